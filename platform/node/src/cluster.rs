@@ -36,11 +36,12 @@ pub struct NotApplied(pub &'static str);
 
 /// The host of the first group.
 pub trait FirstGroup: Send + Sync {
-    /// Replicates a command with the member's own rights, and waits until it is applied here.
+    /// Replicates a command on behalf of the member itself, not of a user, and waits until it is
+    /// applied here.
     fn propose<'a>(&'a self, command: &'a Command) -> Task<'a, Result<Applied, NotApplied>>;
 }
 
-/// This member's part in the volumes.
+/// Access to the volumes (the block store) from this member.
 #[derive(Clone)]
 pub struct VolumeAccess {
     pub volumes: Volumes,
@@ -79,7 +80,7 @@ impl Cluster {
         self.first.member()
     }
 
-    /// Returns the members as applied here. Like the directory, they can be stale.
+    /// Returns the members table as applied on this member. Like the directory, it can be stale.
     pub fn members(&self) -> Arc<Members> {
         self.first.view.table()
     }
@@ -110,7 +111,8 @@ impl Cluster {
     /// See [`FirstGroup::propose`].
     ///
     /// # Errors
-    /// The command was not applied, or may not have been. Its own errors are in [`Applied::outcome`].
+    /// The command was not applied, or may not have been. If it was applied and failed, the error is in
+    /// [`Applied::outcome`] instead.
     pub async fn propose(&self, command: &Command) -> Result<Applied, NotApplied> {
         let host = self.first_group.get().and_then(Weak::upgrade).ok_or(NotApplied("the member stops"))?;
         host.propose(command).await
@@ -175,8 +177,8 @@ impl Cluster {
         *self.volumes.write() = volumes;
     }
 
-    /// Stops the services, and forgets them and their replicas, so that they can be freed: each holds the
-    /// cluster.
+    /// Stops the services and drops them and the replicas' hosts. Each holds a reference to the cluster, so
+    /// this breaks the reference cycles.
     pub fn stop(&self) {
         let services = std::mem::take(&mut *self.services.write());
         services.iter().for_each(|(_, service)| service.stop());

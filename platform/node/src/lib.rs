@@ -6,7 +6,7 @@
 //!
 //! | folder | what it is |
 //! |---|---|
-//! | [`readings`] | the metrics that are read when they are asked for |
+//! | [`readings`] | the metrics whose values are collected at scrape time |
 //! | [`volumes`] | the disk, the threads and the calls for the blocks of large data |
 //! | [`cluster`] | the directory, the members, the level and the running services |
 //! | [`ports`] | listeners, TLS and draining, for the [`Frontend`](ports::Frontend) of any protocol |

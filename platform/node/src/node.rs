@@ -84,7 +84,7 @@ pub enum ManagerInput {
     },
     /// The first group has applied a change of the members.
     Members,
-    /// The first group has applied all entries that this member knew before it started.
+    /// The first group has applied all entries that were committed before this member started.
     CaughtUp,
     Stop,
 }
@@ -94,7 +94,7 @@ pub struct NodeContext {
     pub identity: Identity,
     pub level: Arc<Level>,
 
-    /// The runtime in which requests run, for threads that have to wait for one.
+    /// The runtime in which requests run. Other threads use it to block on a future.
     pub runtime: tokio::runtime::Handle,
     pub peers: Arc<Peers>,
     pub groups: Arc<Groups>,
@@ -133,8 +133,8 @@ impl NodeContext {
         self.workers.spawn(runtime, (name, Box::pin(task)));
     }
 
-    /// Returns the resource that is lacking for a new group, if any. Replicas that are already waiting have
-    /// priority.
+    /// Returns the resource that is lacking for a new group, if any. Replicas that are already waiting to
+    /// start get free descriptors first.
     pub fn shortage_for_new_group(&self) -> Option<Shortage> {
         if !self.descriptors.has_room(CREATION_MARGIN + self.waiting_replicas.load(Ordering::Relaxed)) {
             return Some(Shortage::Descriptors);

@@ -1,4 +1,5 @@
-//! The member's metrics that are read when they are asked for. Those that etcd has, too, have etcd's names.
+//! The member's metrics whose values are collected at scrape time. Metrics that etcd also has use
+//! etcd's names.
 
 mod budgets;
 mod peers;

@@ -12,7 +12,7 @@
 //!
 //! Orderer and machine belong to no thread: the thread that has an input runs them (see
 //! [`combiner`](crate::node::combiner)). They publish in a [`Replica`] the values that other threads must be
-//! able to read without waiting for them.
+//! able to read without waiting for the orderer or the machine.
 
 pub mod apply;
 pub mod checkpoint;
@@ -88,9 +88,10 @@ pub struct Replica {
     first: Option<Arc<Replica>>,
     /// The replicas of all other groups. Only the first group's replica fills this map.
     pub others: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
-    /// The member's shutdown state in the first group; every other group has its own.
+    /// The shutdown state. The first group shares the member's; every other group has its own.
     pub shutdown: Arc<Shutdown>,
-    /// The orderer and the machine. Both hold this replica, so they are set after it is created.
+    /// The orderer and the machine. Both hold a reference to this replica, so they are set after
+    /// it is created.
     handles: OnceLock<(Box<dyn AnyOrderer>, Weak<dyn AnyMachine>)>,
     pub view: ClusterView,
     pub leadership: Leadership,
@@ -115,7 +116,8 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Creates a replica. `peers` are the peers that the state does not list yet.
+    /// Creates a replica. `peers` has the addresses of peers that the state's members table does
+    /// not list yet.
     pub fn new(
         id: GroupId,
         node: &Arc<NodeContext>,

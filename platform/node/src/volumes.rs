@@ -1,8 +1,9 @@
 //! The volumes on a member: the threads, disk and network for [`quorate_volumes::Volumes`], which makes all
 //! decisions.
 //!
-//! Blocks have threads of their own, so that hashing and copying uploads never delays a small request. They
-//! have a lower priority: where uploads take all processors, that more than halves the latency of a put.
+//! Block I/O has threads of its own, so that hashing and copying uploads never delays a small request.
+//! These threads have a lower priority: when uploads use all processors, that more than halves the
+//! latency of a put.
 
 mod disk;
 mod folder;
@@ -24,15 +25,15 @@ pub use folder::{Folder, FolderError, Known};
 pub use host::unavailable;
 use host::{BlockCalls, VolumeHost};
 
-/// This is added to the threads' nice value. They get a tenth of a processor for which they compete with one
-/// other thread.
+/// The increase of the block threads' nice value. Such a thread gets about a tenth of a processor that it
+/// shares with one normal thread.
 const NICENESS: i32 = 10;
 
 /// How long a block write may take to finish when the member stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// # Errors
-/// The system has no room for threads.
+/// The system cannot start more threads.
 pub fn runtime(config: &Config) -> std::io::Result<Runtime> {
     let nodes = config.nodes_in_process;
     tokio::runtime::Builder::new_multi_thread()
@@ -89,8 +90,8 @@ impl RunningVolumes {
         cluster.rpc.open(runtime);
     }
 
-    /// Stops all tasks in the volumes' runtime, and closes the disk. The cluster and the volumes hold each
-    /// other until then.
+    /// Stops all tasks in the volumes' runtime, and closes the disk. This also breaks the reference cycle
+    /// between the cluster and the volumes.
     pub fn stop(&mut self) {
         self.cluster.rpc.close();
         self.cluster.set_volumes(None);

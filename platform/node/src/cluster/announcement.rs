@@ -1,9 +1,9 @@
 //! Announces this member: its name and client URLs go into the members table.
 //!
-//! Once that is applied here, so is everything that was committed before. Until then a member that has
-//! started again does not know how much of its log is committed, and clients may have seen all of it; a new
-//! one has no data. So clients are served only afterwards, as in etcd, and not before there is a majority.
-//! Their connections wait to be accepted.
+//! Once the announcement is applied here, so is everything that was committed before it. Until then, a
+//! restarted member does not know how much of its log is committed, though clients may have seen all of it,
+//! and a new member has no data. So clients are served only afterwards, as in etcd, which requires a
+//! majority. Meanwhile their connections wait to be accepted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,7 +24,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a member logs that it is still waiting.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Announces this member, repeatedly until that has succeeded.
+/// Announces this member, retrying until it succeeds. Then runs the services' checks, and tells the replica
+/// manager that the member has caught up.
 pub async fn run(cluster: Arc<Cluster>) {
     let (node, member) = (&cluster.node, cluster.member());
     let urls: Vec<String> = node.config.advertise_client_urls.iter().map(ToString::to_string).collect();

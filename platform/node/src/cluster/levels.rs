@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long it may take after the start of a cluster until its members know each other.
+/// How long the members of a new cluster may need to learn each other's levels and raise the cluster's.
 const FOUNDING_TIME: Duration = Duration::from_secs(3);
 
 impl Cluster {
@@ -79,7 +79,8 @@ impl Cluster {
 pub async fn run(cluster: Arc<Cluster>) {
     while cluster.node.level.get() < cluster.levels().max {
         let has_risen = cluster.first.leadership.is_leader() && cluster.raise_level().await;
-        // The next step only waits for the log to record this one.
+        // After a raise, continue sooner: the next one only has to wait until the log has
+        // recorded this level.
         tokio::time::sleep(if has_risen { INTERVAL / 10 } else { INTERVAL }).await;
     }
 }

@@ -17,14 +17,15 @@ use crate::node::identity::{member_id, unix_seconds};
 use crate::node::workers::report_failure;
 use crate::replica::RequestError;
 
-/// How often the leader checks whether returning members have caught up.
+/// How often the leader checks whether members that rejoined after losing their disk have caught up.
 const PROMOTION_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Cluster {
-    /// Waits until the membership in force is the one that the table lists.
+    /// Waits until the core's membership matches the members table.
     ///
-    /// The core may need a member that is being `added`, as with the second of two, and that member is
-    /// started only after the answer: then it is enough that the change has begun.
+    /// If a member was `added`, it is enough that the change has begun. Completing it may need the new
+    /// member's vote, as when a cluster grows from one to two, and the operator starts that member only after
+    /// this request has been answered.
     ///
     /// # Errors
     /// The change takes longer than the request timeout.
@@ -102,7 +103,7 @@ impl Cluster {
     }
 }
 
-/// Promotes returning members for as long as the member runs.
+/// Promotes members that rejoined after losing their disk, whenever this member leads. Never returns.
 pub async fn run_promotions(cluster: Arc<Cluster>) {
     let mut interval = tokio::time::interval(PROMOTION_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

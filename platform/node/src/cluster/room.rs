@@ -1,8 +1,9 @@
 //! Checks whether the members that would hold a new group can start its replica.
 //!
 //! The check runs before the group is proposed, so that the client learns the reason for a refusal. The
-//! answer reserves nothing: a replica that finds no room after all waits until there is some. A member that
-//! does not answer, or whose release does not know the question, does not block the creation.
+//! answer reserves nothing: a replica that lacks descriptors or threads after all waits until they are
+//! available. A member that does not answer, or whose release does not know the question, does not block
+//! the creation.
 
 use std::fmt;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::Cluster;
 use crate::node::Shortage;
 use crate::node::groups::FIRST_GROUP;
 
-/// The level that introduced the question.
+/// The cluster level that introduced [`PeerRequest::Room`].
 const LEVEL: u32 = 6;
 
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -34,7 +35,8 @@ impl fmt::Display for NoRoom {
 
 impl Cluster {
     /// # Errors
-    /// One of these members has no room. The error names the first such member, and is logged.
+    /// One of these members lacks the descriptors or threads for another replica. The error names the first
+    /// such member, and is logged.
     pub async fn check_room(&self, members: &[u64]) -> Result<(), NoRoom> {
         let answers = join_all(members.iter().map(|&member| async move {
             self.shortage_of(member).await.map(|shortage| NoRoom { member, shortage })

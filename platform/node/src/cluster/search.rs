@@ -21,7 +21,7 @@ impl Cluster {
     /// is not sent again.
     ///
     /// # Errors
-    /// There is no answer.
+    /// No member could be reached, or the one that may have received the request did not answer.
     pub async fn call_replica<I: Interface>(
         &self,
         group: &DirectoryEntry,

@@ -1,13 +1,13 @@
 //! What a service provides, so that a member can run the groups of its kind and serve their clients.
 //!
-//! | step | before |
+//! | method | is called before |
 //! |---|---|
-//! | [`ServiceBuilder::listeners`] | anything is asked or written |
+//! | [`ServiceBuilder::listeners`] | any peer is contacted or any file is written |
 //! | [`ServiceBuilder::replay`] | the member runs, with `--force-new-cluster` only |
 //! | [`ServiceBuilder::build`] | any replica runs |
 //! | [`Service::start_replica`] | each replica runs |
-//! | [`Service::start`] | any replica is started but that of the first group |
-//! | [`Service::stop`] | the member's threads are awaited |
+//! | [`Service::start`] | any replica is started, except that of the first group |
+//! | [`Service::stop`] | the member's threads are joined |
 
 use std::any::Any;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::replica::replay::{Replay, ReplayResult};
 
 pub type Job = Box<dyn FnOnce() + Send>;
 
-/// A service of a member that does not run yet.
+/// Builds a service while its member is starting.
 pub trait ServiceBuilder {
     fn listeners(&self, config: &Config) -> Vec<Listener>;
 
@@ -46,14 +46,14 @@ pub trait Service: Any + Send + Sync {
     /// [listener](ServiceBuilder::listeners), in that order. Returns the threads to run, with their names.
     fn start(self: Arc<Self>, ports: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)>;
 
-    /// Gives a replica its machine, and whatever serves its clients.
+    /// Creates the state machine of a replica, and whatever serves its clients.
     ///
     /// # Errors
     /// The state is not one of this kind.
     fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError>;
 
-    /// Returns a failure for which the member must stop. Called once, when the member has caught up and
-    /// before it serves clients.
+    /// Runs the service's startup check; an error stops the member. Called once, when the member has caught
+    /// up and before it serves clients.
     fn check_before_serving(&self) -> Task<'_, Result<(), String>> {
         Box::pin(async { Ok(()) })
     }
@@ -62,19 +62,21 @@ pub trait Service: Any + Send + Sync {
     /// and every few seconds.
     fn before_replicas_change(&self, _directory: &Directory) {}
 
-    /// Called before a replica stops, while the member runs on.
+    /// Called before a replica is stopped while the member keeps running.
     fn before_replica_stops(&self, _group: GroupId) {}
 
-    /// Called after the replicas have changed. `is_waiting` tells those that have no room to start yet.
+    /// Called after the replicas have changed. `is_waiting` returns true for a group whose replica cannot
+    /// start yet for lack of descriptors or threads.
     fn after_replicas_change(&self, _directory: &Directory, _is_waiting: &dyn Fn(GroupId) -> bool) {}
 
-    /// Returns the number of sockets that the service has open for single groups.
+    /// Returns the number of sockets that the service has open for individual groups.
     fn group_sockets(&self) -> usize {
         0
     }
 
-    /// Returns a handle to a group of a kind that [owns blobs](quorate_kv::GroupKind::owns_blobs). Without
-    /// one, the volumes keep all blocks of the cluster.
+    /// Returns the handle through which the volumes ask a group which blobs it still uses, for a kind
+    /// that [owns blobs](quorate_kv::GroupKind::owns_blobs). If it is `None`, the volumes keep all blocks
+    /// of the cluster.
     fn owner(&self, _name: &str, _group: GroupId) -> Option<Box<dyn Owner>> {
         None
     }
@@ -83,7 +85,7 @@ pub trait Service: Any + Send + Sync {
         Vec::new()
     }
 
-    /// Ends the service's threads, and drops whatever holds the service itself.
+    /// Stops the service's threads, and drops everything that holds a reference to the service.
     fn stop(&self) {}
 }
 
@@ -103,7 +105,7 @@ pub struct Hosted {
     pub machine: Arc<dyn AnyMachine>,
     /// The kind's threads, each with its name.
     pub threads: Vec<(&'static str, Job)>,
-    /// They are aborted when the replica stops.
+    /// The kind's background tasks, which are aborted when the replica stops.
     pub workers: Vec<Worker>,
     /// Called once the replica runs, to make it visible to clients.
     pub on_start: Job,

@@ -72,7 +72,8 @@ impl<W: Work> Combiner<W> {
         self.wake();
     }
 
-    /// Processes queued inputs on the calling thread, up to a few batches.
+    /// Processes queued inputs on the calling thread, up to a few batches. If more remain, wakes the
+    /// value's own thread.
     pub fn run_inline(&self) {
         for _ in 0..CALLER_BATCHES {
             if self.run_batch() {
@@ -107,7 +108,7 @@ impl<W: Work> Combiner<W> {
         }
     }
 
-    /// Process one batch. Returns true if the calling thread has nothing more to do.
+    /// Processes one batch. Returns true if the calling thread has nothing more to do.
     fn run_batch(&self) -> bool {
         let Some(mut value) = self.value.try_lock() else { return true };
         let Value { work, taken } = &mut *value;

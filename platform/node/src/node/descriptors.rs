@@ -1,10 +1,10 @@
 //! Budgets file descriptors, so that no number of connections can take those that the log and the state need.
 //!
-//! A member that cannot open the next segment of its log must stop. So everything that takes descriptors in
-//! numbers is counted against the process's limit. Fixed shares go to the member itself, to threads that read
-//! blocks, to peers and to monitors. Of the rest the groups take what they need, up to three quarters, and
-//! connections get what they leave. The services that listen get equal parts of that, so that their clients
-//! cannot shut each other out.
+//! A member that cannot open the next segment of its log must stop. So everything that can open many
+//! descriptors is counted against the process's limit. Fixed shares go to the member itself, to threads that
+//! read blocks, to peers and to monitoring connections. Of the rest, the groups take what they need, up to
+//! three quarters, and client connections get the remainder. Each service that listens gets an equal part of
+//! that remainder, so that the clients of one cannot shut out those of another.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -25,7 +25,7 @@ const MAX_PEERS: usize = 256;
 const PER_PEER: usize = 2;
 
 /// The maximum number of connections to the metrics and health ports. They have their own share, so that a
-/// member whose clients have used up theirs still answers health checks and is not restarted.
+/// member whose client connections are exhausted still answers health checks and is not restarted.
 const MAX_MONITORS: usize = 64;
 
 /// The maximum number of concurrent block reads. Each read opens a file.
@@ -41,7 +41,7 @@ pub struct ConnectionBudget {
     /// The label of the budget's metrics.
     pub name: &'static str,
     pub connections: Arc<Connections>,
-    /// A service without a port gets no share.
+    /// Whether the service has a port. Without one, it gets no share of the descriptors.
     pub is_listening: bool,
 }
 
@@ -57,7 +57,8 @@ pub struct Descriptors {
 }
 
 impl Descriptors {
-    /// Raises the process's limit as far as allowed, and returns the share of one of its members.
+    /// Raises the process's limit of open files as far as allowed, and returns the budget of one member.
+    /// Several members in one process get equal shares.
     pub fn of_process(config: &Config) -> Self {
         Descriptors::within(limit_of_node(config.nodes_in_process))
     }
@@ -113,7 +114,7 @@ impl Descriptors {
     }
 }
 
-/// Returns how many blocks each of the process's `nodes` may read at a time.
+/// Returns how many blocks a member may read at a time, if the process runs `nodes` members.
 pub fn for_disk(nodes: usize) -> usize {
     disk_share(limit_of_node(nodes))
 }
@@ -153,8 +154,8 @@ impl Slots {
         Arc::new(Slots { of, max, taken: AtomicUsize::new(0), has_warned: AtomicBool::new(false) })
     }
 
-    /// Takes a slot. Returns `None` if the connection must be closed. That is logged the first time, and
-    /// again after a quarter of the slots has been free.
+    /// Takes a slot. Returns `None` if all are taken, so that the connection must be closed. Only the first
+    /// refusal is logged, until a quarter of the slots has been free again.
     pub fn take(self: &Arc<Self>) -> Option<Slot> {
         let slot = Slot(Arc::clone(self));
         // The connection is counted even if it is refused: dropping the slot undoes the count.

@@ -66,7 +66,7 @@ pub trait GroupHandle: Send + Sync {
     /// Returns the members according to the entries applied here.
     fn roster(&self) -> Roster;
 
-    /// Merges a roster that a peer has sent.
+    /// Merges the list of members that a peer has sent into this member's view.
     fn merge_roster(&self, roster: &Roster);
 
     /// Reports that, according to a peer, this member has been removed from the cluster.

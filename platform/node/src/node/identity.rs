@@ -2,14 +2,14 @@
 //! message.
 //!
 //! The derivation is etcd's (`docs/etcd/reference.md`, Members). A member's id is the first eight bytes,
-//! big-endian, of the SHA-1 of its sorted peer URLs, concatenated, followed by the cluster token; for a
-//! member added to a running cluster, by the decimal unix seconds of that moment instead of the token. The
-//! cluster's id is the same hash of all initial member ids, sorted, eight bytes each, and of the write quorum
-//! if one was set (etcd has none), so that members started with different quorums do not form a cluster.
-//! SHA-1 serves as a name here, not as a defence.
+//! big-endian, of the SHA-1 of its sorted peer URLs, concatenated, followed by the cluster token. For a
+//! member added to a running cluster, the time of the addition, in decimal unix seconds, replaces the token.
+//! The cluster's id is the same hash of all initial member ids, sorted, eight bytes each, and of the write
+//! quorum if one was set (etcd has none), so that members started with different quorums do not form a
+//! cluster. SHA-1 only derives ids here; no security depends on it.
 //!
 //! Invariants: an id is never 0, which means "none" on the wire. Two members with a common peer URL are
-//! refused by [`crate::config`], so ids within a cluster differ.
+//! refused by [`Config::validate`], so ids within a cluster differ.
 
 use sha1::{Digest, Sha1};
 

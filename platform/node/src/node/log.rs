@@ -6,9 +6,9 @@
 //! full. A message that waits for a write is sent by this thread, without going back through the consensus
 //! core.
 //!
-//! There is no fair scheduling between groups. An fdatasync takes about as long whatever it covers, so a
-//! bound on what a busy group writes with one does not make the writes of others faster: measured with 256
-//! KiB for each group, beside one that writes values of 100 KB.
+//! The groups are not scheduled fairly. An fdatasync takes about as long whatever it covers, so limiting how
+//! much a busy group writes per fdatasync does not speed up the other groups. This was measured with a limit
+//! of 256 KiB per group, next to a group that writes values of 100 KB.
 //!
 //! A segment is reused once no group needs it. An idle group would keep every segment since its last write,
 //! so it is asked for its entries from time to time, and they are written again.
@@ -37,7 +37,7 @@ const IDLE: Duration = Duration::from_millis(10);
 /// A commit takes no further writes once it exceeds this many bytes.
 const MAX_COMMIT_BYTES: usize = 16 << 20;
 
-/// An idle group may keep this many of the newest segments.
+/// An idle group may pin this many of the newest segments. If it pins older ones, its entries are rewritten.
 const MAX_PINNED_SEGMENTS: usize = 4;
 
 #[derive(Default)]
@@ -45,7 +45,7 @@ struct Pending {
     /// The last write in the frame being filled.
     written: Option<Seq>,
     outbox: Outbox<GroupMessage>,
-    /// The group was asked for its entries.
+    /// The group has been asked for its entries, to rewrite them, and has not answered yet.
     rewriting: bool,
 }
 
@@ -162,7 +162,8 @@ impl LogWriter {
             }
             durable.push((group, seq));
         }
-        // Other members wait for these messages: a busy group must not delay those of another.
+        // Flush the messages before notifying the groups: other members wait for them, and a busy group's
+        // handler must not delay the messages of another group.
         drop(messages);
         let _cork = cork();
         for (group, seq) in durable {
@@ -177,8 +178,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Asks the groups that pin old segments for their entries. A group that has the log to itself is not
-    /// asked.
+    /// Asks the groups that pin old segments for their entries, to rewrite them. Does nothing if only one
+    /// group uses the log.
     fn request_rewrites(&mut self) {
         if self.pending.len() < 2 {
             return;
@@ -195,7 +196,7 @@ impl LogWriter {
     fn rewrite(&mut self, group: GroupId, entries: Option<Vec<Entry>>) -> Result<(), WalError> {
         self.pending.entry(group).or_default().rewriting = false;
         let Some(entries) = entries else { return Ok(()) };
-        // The writes before the rewrite are reported first.
+        // First commit the buffered writes and report them as durable.
         self.commit()?;
         match self.wal.rewrite(group, entries) {
             // Nothing has changed; the group is asked again at the next segment.

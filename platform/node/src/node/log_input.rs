@@ -20,13 +20,13 @@ pub enum LogInput {
         after: Seq,
     },
     /// Write all entries after the base of an idle group's log again, so that old segments can be reused.
-    /// `None` means that the group has too many, and its next checkpoint frees the segments.
+    /// `None` means that the group has too many entries to rewrite; its next checkpoint frees the segments.
     Rewrite {
         group: GroupId,
         entries: Option<Vec<Entry>>,
     },
     /// This member no longer has a replica of the group, but may get one again. The entries are dropped; the
-    /// replica's promises are kept, also on disk, and are sent to `kept`.
+    /// replica's promises (its votes) are kept, also on disk, and are sent to `kept`.
     Leave {
         group: GroupId,
         kept: crossbeam_channel::Sender<Recovered>,

@@ -32,7 +32,7 @@ pub struct Metrics {
     pub reads_failed: Counter,
     /// Bytes written to the log.
     pub wal_bytes: AtomicU64,
-    /// Damaged places in the log.
+    /// The number of damaged places found in the log.
     pub wal_damaged_places: AtomicU64,
     /// Bytes of the log read again to look for damage.
     pub wal_scrubbed_bytes: AtomicU64,

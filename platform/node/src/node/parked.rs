@@ -16,7 +16,7 @@ impl Parked {
         self.thread.get_or_init(std::thread::current);
         loop {
             // Set the flag before checking `is_idle`, so that a thread that changes the condition afterwards
-            // sees it.
+            // sees the flag and unparks this one.
             self.is_parked.store(true, Ordering::SeqCst);
             if !is_idle() {
                 self.is_parked.store(false, Ordering::SeqCst);

@@ -12,9 +12,9 @@
 //! [`tunnel`]).
 //!
 //! Links follow the members tables ([`Peers::follow`](registry::Peers::follow)). A peer that is not in the
-//! table may still dial: this member may not have applied its addition yet. It is accepted, and since both
-//! ends first send their roster, it can be answered too. Only members known to have been removed are refused,
-//! with the reason.
+//! table may still dial, because this member may not have applied its addition yet. The connection is
+//! accepted. Both ends first send their *roster*, the list of members with their URLs, so this member learns
+//! where to send its answers. Only members known to have been removed are refused, with the reason.
 
 #[doc(hidden)]
 pub mod any_group;

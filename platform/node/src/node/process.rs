@@ -37,7 +37,7 @@ pub fn thread_count() -> usize {
     usize::try_from(stat()(20)).unwrap_or(0)
 }
 
-/// Returns the fields of `/proc/self/stat`, by their numbers in proc(5), from the third on.
+/// Reads `/proc/self/stat`, and returns a function that gives a field by its number in proc(5), from 3 on.
 fn stat() -> impl Fn(usize) -> i64 {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     // The second field is the command in parentheses and may hold spaces.

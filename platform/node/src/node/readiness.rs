@@ -1,4 +1,4 @@
-//! The moment from which a member serves clients.
+//! Tells whether a member is ready to serve clients.
 
 use tokio::sync::watch;
 

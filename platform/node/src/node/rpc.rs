@@ -1,8 +1,8 @@
 //! Calls between members, for any [`Interface`], over [tunnels](crate::node::peers::tunnel) of their own.
 //!
 //! For each [prefix](Interface::PREFIX) a member has two tunnels to each other member, opened on first use:
-//! one for bulk data, and one for requests that should not wait behind those. Neither shares a connection
-//! with consensus, whose heartbeats must not wait at all.
+//! one for bulk data, and one for small requests, which should not wait behind bulk data. Neither shares a
+//! connection with consensus, whose heartbeats must not wait at all.
 //!
 //! A member closes a tunnel on which it gets a request that it does not know. So a new request may be sent
 //! only once the cluster has its [level](quorate_protocol::level).
@@ -35,7 +35,7 @@ use server::Handlers;
 const MAX_BULK: usize = 32;
 const MAX_SMALL: usize = 1024;
 
-/// How long a request may wait for its turn.
+/// How long a request may wait for a permit to be in flight and for its tunnel to open.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A tunnel with requests in flight is closed if it is silent for the request timeout plus this margin.
@@ -43,9 +43,9 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(5);
 
 /// The calls of one service.
 pub trait Interface: 'static {
-    /// The bytes that precede each request, and tell it from those of other interfaces: a zero, and then a
-    /// name. The interfaces of level 5 have none. They share their tunnels, and differ in their tags, none of
-    /// which is zero.
+    /// The bytes that precede each request, and distinguish it from requests of other interfaces: a zero, and
+    /// then a name. The interfaces of level 5 have an empty prefix. They share their tunnels, and their
+    /// requests are distinguished by the first byte, a tag that is never zero.
     const PREFIX: &'static [u8];
 
     type Request: Encode + Decode + Send + Sync + 'static;
@@ -58,7 +58,7 @@ pub trait Interface: 'static {
     }
 }
 
-/// What the member that was called has answered.
+/// The response or the error that the called member has returned.
 pub type Answer<I> = Result<<I as Interface>::Response, <I as Interface>::Error>;
 
 /// Why a call has no answer.
@@ -130,11 +130,12 @@ impl Rpc {
         }
     }
 
-    /// Sends a request to another member, once. A new tunnel is served by the caller's runtime. The future
-    /// should be polled to its end: that is what closes the tunnel to a member that hangs.
+    /// Sends a request to another member, without retries. If that opens a tunnel, its task runs in the
+    /// caller's runtime. Poll the future to completion: its timeout is what closes the tunnel to a
+    /// member that hangs.
     ///
     /// # Errors
-    /// There is no answer.
+    /// No answer was received. The error says whether the request may have been carried out.
     pub async fn call<I: Interface>(
         &self,
         member: u64,

@@ -18,7 +18,7 @@ use super::metrics::Metrics;
 
 const EVERY: Duration = Duration::from_secs(1);
 
-/// The interval on a log that is never idle.
+/// The interval between scrubbing steps while the log is never idle.
 const EVERY_WHEN_BUSY: Duration = Duration::from_secs(10);
 
 /// The approximate number of bytes read in one step. A log of 64 MiB takes four minutes.

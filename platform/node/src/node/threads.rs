@@ -1,8 +1,8 @@
-//! Budgets threads, so that replicas cannot take those that peers and disks need.
+//! Budgets threads, so that replicas cannot use up the threads that peer connections and disk I/O need.
 //!
-//! The system has several limits, and some are shared with other processes. So the lowest that can be read is
-//! divided, and then a few threads are really started to see whether it holds. The limits are read each time:
-//! raising one needs no restart.
+//! The system has several limits on threads, and some are shared with other processes. So the budget is based
+//! on the lowest limit that can be read, and a few threads are actually started to check that there is room.
+//! The limits are read at every measurement, so raising one needs no restart.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -23,10 +23,11 @@ const RESERVED: usize = 64;
 /// The maximum number of threads that wait for the block storage's disk.
 const MAX_FOR_DISK: usize = 64;
 
-/// The number of threads granted to replicas at a time. As many again must be free beyond them.
+/// The number of threads that one measurement grants to replicas at most. The same number must remain
+/// free in addition.
 const BATCH: usize = 4 * PER_REPLICA;
 
-/// A thread has a stack and a stack for signals, each with a guard page.
+/// Memory mappings per thread: a stack and a signal stack, each with a guard page.
 const MAPPINGS_PER_THREAD: usize = 4;
 const OTHER_MAPPINGS: usize = 4096;
 
@@ -41,8 +42,8 @@ pub struct ThreadBudget {
 }
 
 impl ThreadBudget {
-    /// Creates the budget for one of the process's `nodes`. It has no room before it is
-    /// [measured](Self::measure).
+    /// Creates the budget of one member, in a process that runs `nodes` members. It grants no threads before
+    /// it is [measured](Self::measure).
     pub fn new(nodes: usize) -> Self {
         ThreadBudget {
             nodes: nodes.max(1),
@@ -93,7 +94,8 @@ impl ThreadBudget {
     }
 }
 
-/// Returns how many threads may wait for the block storage's disk, for each of the process's `nodes`.
+/// Returns how many threads of a member may wait for the block storage's disk, if the process runs
+/// `nodes` members.
 pub fn for_disk(nodes: usize) -> usize {
     disk_share(system_limit() / nodes.max(1))
 }
@@ -114,7 +116,7 @@ pub fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     std::thread::Builder::new().spawn(work).map(drop).map_err(explain)
 }
 
-/// Returns how many of `wanted` threads can run at the same time now.
+/// Starts up to `wanted` threads at the same time, and returns how many could be started.
 fn probe(wanted: usize) -> usize {
     let gate = RwLock::new(());
     std::thread::scope(|scope| {

@@ -15,9 +15,9 @@ use super::port::Port;
 use super::tls::{Acceptor, Handshakes};
 use quorate_config::{Config, Url};
 
-/// Connections that may wait to be accepted. The standard library asks for 128: where more clients connect at
-/// the same time, as after a restart, the system drops them, and they try again a second later. The system
-/// has a limit of its own.
+/// The listen backlog. The standard library asks for 128; if more clients connect at the same time, as
+/// after a restart, the kernel drops their SYNs and they retry a second later. The kernel caps this value
+/// at its own limit.
 const BACKLOG: i32 = 1 << 16;
 
 /// A port cannot be opened.
@@ -42,8 +42,8 @@ pub struct Binder {
 }
 
 impl Binder {
-    /// Binds the URLs of one flag. URLs with the same address share a port. As in etcd, it serves whatever
-    /// one of them allows. Call it within the clients' runtime.
+    /// Binds the URLs of one flag. URLs with the same address share a port, which, as in etcd, serves both
+    /// plaintext and TLS if their schemes differ. Call it within the clients' runtime.
     ///
     /// # Errors
     /// A port is in use, or needs permissions that the process lacks.
@@ -82,14 +82,15 @@ impl Binder {
     }
 }
 
-/// Returns the ports on which a listener of the member has an IPv6 address.
+/// Returns the port numbers on which the member listens at an IPv6 address. On these, an IPv4 wildcard
+/// address must not also cover IPv6.
 pub fn ipv6_ports(config: &Config, listeners: &[Listener]) -> Vec<u16> {
     let urls = listeners.iter().flat_map(|listener| &listener.urls).chain(&config.listen_peer_urls);
     urls.filter_map(Url::bind_address).filter(SocketAddr::is_ipv6).map(|address| address.port()).collect()
 }
 
-/// Checks that the ports are free, before anything is asked or written, and leaves them closed. Do not call
-/// it once the member has bound them.
+/// Checks that the ports are free, and leaves them closed. Call it before any peer is contacted or any file
+/// is written, and not once the member has bound the ports.
 ///
 /// # Errors
 /// A port is in use, or needs permissions that the process lacks.
@@ -147,7 +148,7 @@ impl ListenAddress<'_> {
         }
     }
 
-    /// Returns true if the system gives each listener there a port of its own.
+    /// Returns true if the port is 0, so that the system assigns each listener a port of its own.
     fn is_any(&self) -> bool {
         matches!(self, ListenAddress::Tcp(address) if address.port() == 0)
     }

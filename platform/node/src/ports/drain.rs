@@ -38,18 +38,19 @@ impl DrainGuard {
         self.slot.as_ref().map_or_else(Client::default, |slot| slot.client().clone())
     }
 
-    /// Completes when the holder must close.
+    /// Completes when draining begins, so that the holder of this guard must close.
     pub async fn closing(&mut self) {
         // An error means that the `Drain` is gone.
         let _ = self.closing.wait_for(|&closing| closing).await;
     }
 
-    /// Runs a connection to its end. If the holder must close earlier, calls `shut_down` to tell the
-    /// connection.
+    /// Runs a connection to its end. If draining begins first, calls `shut_down` to start the connection's
+    /// graceful shutdown, and keeps running it.
     pub async fn run<C: Future>(&mut self, connection: C, shut_down: impl FnOnce(Pin<&mut C>)) -> C::Output {
         let mut connection = pin!(connection);
         tokio::select! {
-            // Poll the connection first: it must know of a request that has begun.
+            // Poll the connection first, so that it sees a request that has arrived before it is told
+            // to shut down.
             biased;
             result = &mut connection => result,
             () = self.closing() => {
@@ -78,7 +79,7 @@ impl WeakDrainGuard {
     }
 }
 
-/// Ends all holders of a [`DrainGuard`].
+/// Tells all holders of a [`DrainGuard`] to close, and waits for them.
 #[derive(Debug)]
 pub struct Drain {
     closing: watch::Sender<bool>,

@@ -10,35 +10,35 @@ use super::drain::DrainGuard;
 use super::socket::Socket;
 use crate::node::Task;
 
-/// The URLs of one flag. Those with `https` use the certificate for clients.
+/// The listen URLs of one flag. URLs with `https` use the certificate of the client ports.
 #[derive(Clone, Debug)]
 pub struct Listener {
     /// The flag's name, for messages.
     pub flag: &'static str,
     pub urls: Vec<Url>,
-    /// TLS offers HTTP/2.
+    /// Whether TLS offers HTTP/2 (ALPN).
     pub has_http2: bool,
-    /// TLS asks clients for certificates, if the configuration says so.
+    /// Whether TLS asks clients for certificates, if the configuration says so.
     pub asks_for_certificates: bool,
 }
 
-/// A connection whose client has begun to speak.
+/// A client connection that has been admitted and has completed its TLS handshake, if any.
 pub struct Accepted {
     pub socket: Socket,
     pub info: Arc<ConnectionInfo>,
-    /// The bytes that were read in search of the [preface](Frontend::preface).
+    /// The bytes already read from the socket to detect the [preface](Frontend::preface).
     pub begun: Vec<u8>,
-    /// The connection's place in its budget. It also says when the connection must close.
+    /// Holds the connection's slot in its budget, and signals when the connection must close.
     pub open: DrainGuard,
 }
 
 /// Serves the connections of a port.
 pub trait Frontend: Send + Sync {
-    /// Returns the budget of the connections. One may be evicted for a new one until its client is
-    /// [known](quorate_budget::Standing).
+    /// Returns the budget of this port's connections. A connection may be evicted for a new one until its
+    /// client is [known](quorate_budget::Standing).
     fn connections(&self) -> &Arc<Connections>;
 
-    /// Returns the first bytes of a protocol that must be told from others on the same port.
+    /// Returns the first bytes by which a protocol is distinguished from others on the same port.
     fn preface(&self) -> &'static [u8] {
         &[]
     }
@@ -48,8 +48,8 @@ pub trait Frontend: Send + Sync {
         true
     }
 
-    /// Returns true if requests may take minutes. A member that stops finishes those first, while it still
-    /// serves everything else.
+    /// Returns true if requests may take minutes. A stopping member finishes such requests first, while its
+    /// other ports are still served.
     fn has_long_transfers(&self) -> bool {
         false
     }

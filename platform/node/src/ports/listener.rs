@@ -19,7 +19,8 @@ use super::tls::Acceptor;
 use crate::node::NodeContext;
 use crate::node::peers::tunnel::Purpose;
 
-/// How long the system may take to complete connections that have begun when a port is closed: a round trip.
+/// How long a closing port keeps accepting, so that TCP handshakes in progress can complete: about
+/// a round trip.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// How long a new client may take for its handshake and the beginning of its first request while the ports
@@ -29,7 +30,7 @@ const BEGIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often idle or stalled connections for transfers are ended while the ports are closing.
 const INACTIVE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The open client ports of a member. When this is dropped, their holders are told to close.
+/// The open client ports of a member. Dropping this tells all listeners and connections to close.
 pub struct ClientPorts {
     requests: Phase,
     /// The ports for [long transfers](Frontend::has_long_transfers), which are closed before the others.
@@ -65,7 +66,8 @@ impl Phase {
     }
 }
 
-/// Opens ports while the member runs. They are closed with the others, or when their task is aborted.
+/// Opens ports while the member runs. Such a port is closed with all other [`ClientPorts`], or when its
+/// task is aborted.
 #[derive(Clone)]
 pub struct PortOpener {
     node: Arc<NodeContext>,
@@ -95,7 +97,7 @@ impl PortOpener {
         Some(self.node.runtime.spawn(accepting.run(port, of_port)).abort_handle())
     }
 
-    /// Serves the tunnels on which other members pass their clients' calls on.
+    /// Serves the tunnels on which other members relay their clients' calls.
     pub fn open_relays(&self, frontend: Arc<dyn Frontend>) {
         let open = self.requests.connections.clone();
         let runtime = self.node.runtime.clone();
@@ -144,10 +146,12 @@ impl ClientPorts {
         }
     }
 
-    /// Closes the other ports gracefully: accepts no more connections, tells clients to make new calls
-    /// elsewhere, and waits for the running calls. Returns false if some have not finished after `timeout`.
+    /// Gracefully closes the ports that are not for long transfers: accepts no more connections, tells
+    /// clients to make new calls elsewhere, and waits for the running calls. Returns false if some have not
+    /// finished after `timeout`.
     pub async fn close(&mut self, timeout: Duration) -> bool {
-        // The ports come first, or a client that is told to go elsewhere might come back.
+        // Close the ports before the connections, or a client that is told to go elsewhere might
+        // reconnect here.
         self.requests.close_ports(timeout).await && self.requests.connections.close(timeout).await
     }
 }
@@ -160,14 +164,14 @@ struct Accepting {
 }
 
 impl Accepting {
-    /// Accepts connections until the port must close. If it closed too early, the system would reset the
-    /// connections that are not accepted yet, and their clients could not know that their calls were never
-    /// read.
+    /// Accepts connections until the port must close, and then those still in the accept queue. Otherwise the
+    /// kernel would reset them, and their clients could not know that their calls were never read.
     async fn run(self, mut port: Port, mut open: DrainGuard) {
         if self.frontend.waits_for_readiness() {
             tokio::select! {
                 () = self.node.readiness.wait() => {}
-                // No bytes of the waiting clients have been read.
+                // The member stops before it was ready. Nothing that the waiting clients have sent
+                // has been read.
                 () = open.closing() => return,
             }
         }
@@ -233,7 +237,7 @@ async fn connect(frontend: Arc<dyn Frontend>, acceptor: Acceptor, socket: Socket
     }
 }
 
-/// Reads a protocol's preface, or the beginning of something else.
+/// Reads until `preface` is complete, the bytes differ from it, or the stream ends. Returns the bytes read.
 pub async fn read_preface(socket: &mut (impl AsyncRead + Unpin), preface: &[u8]) -> io::Result<Vec<u8>> {
     let mut begun = Vec::with_capacity(preface.len());
     while begun.len() < preface.len() && preface.starts_with(&begun) {

@@ -32,7 +32,7 @@ const REFUSE_SYN: [(u16, u8, u8, u32); 4] = [
     (0x30, 0, 0, 13),
     // Skip an instruction unless SYN is set.
     (0x45, 0, 1, 0x02),
-    // Keep no byte of the packet, or all.
+    // Return how many bytes of the packet to keep: none for a SYN, all for any other.
     (0x06, 0, 0, 0),
     (0x06, 0, 0, u32::MAX),
 ];
@@ -56,8 +56,8 @@ impl Port {
         }
     }
 
-    /// Stops new clients from connecting. A client that tries before the port is closed retries a second
-    /// later, and is refused. Clients that are already connecting are still accepted.
+    /// Stops new clients from connecting, by dropping their SYNs. Such a client retries a second later, when
+    /// the port is closed, and is refused. TCP handshakes in progress still complete.
     pub fn refuse(&mut self) {
         match &mut self.listener {
             Listener::Tcp(listener) => {
@@ -69,7 +69,8 @@ impl Port {
         }
     }
 
-    /// Accepts a pending connection without waiting. [`accept`](Self::accept) may not know of it yet.
+    /// Accepts a pending connection without waiting. Unlike [`accept`](Self::accept), it asks the kernel
+    /// directly, so it also finds a connection that the runtime has not noticed yet.
     ///
     /// # Errors
     /// No connection is pending.

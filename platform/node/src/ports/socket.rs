@@ -39,7 +39,8 @@ macro_rules! below {
 
 impl Socket {
     pub fn tcp(stream: TcpStream) -> Self {
-        // Answers must not wait for more data. A connection that cannot be configured has ended.
+        // Disable Nagle's algorithm, which would delay answers. Errors are ignored: they mean that the
+        // connection has ended.
         let _ = stream.set_nodelay(true);
         let keep_alive =
             TcpKeepalive::new().with_time(KEEP_ALIVE_INTERVAL).with_interval(KEEP_ALIVE_INTERVAL);
@@ -67,7 +68,7 @@ impl Socket {
         }
     }
 
-    /// Registers the socket with the runtime that calls this, so that its events cross no threads.
+    /// Moves the socket to the calling runtime, so that its I/O events need not wake another thread.
     ///
     /// # Errors
     /// The socket cannot be registered with the runtime.

@@ -5,7 +5,7 @@
 //! and there is a bound on how many are open; beyond it the oldest is aborted, since honest clients finish
 //! theirs within a few round trips.
 //!
-//! A port of a URL with `https` tells clients that speak in the clear what is wrong, in their own protocol.
+//! If a client speaks plaintext to an `https` port, it gets an error message in its own protocol.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -68,7 +68,7 @@ pub struct Acceptor {
 /// The handshakes of all client ports.
 pub struct Handshakes {
     server: quorate_tls::Server,
-    /// The common name of a client's certificate is its user.
+    /// Whether the common name of a client's certificate counts as the client's user name.
     names_users: bool,
     /// `Some` until this is dropped.
     runtime: Option<Runtime>,
@@ -164,8 +164,8 @@ async fn refuse_plain(stream: &mut TcpStream) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "it does not speak TLS")
 }
 
-/// Closes the connection of a client that has been told why it is refused. Closed with unread data, it would
-/// be reset, and the reason lost.
+/// Closes the connection of a client that has been told why it is refused. Reads the remaining input first:
+/// closing with unread data would reset the connection, and the client might never see the reason.
 async fn close(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     if socket.shutdown().await.is_ok() {
         let mut rest = socket.take(CLOSE_BYTES);

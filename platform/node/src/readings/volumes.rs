@@ -1,5 +1,5 @@
-//! Metrics of this member's part in the volumes. The series exist before the first volume does, so that
-//! no alert has to wait for them.
+//! Metrics of the blocks on this member. The series exist even before the first volume does, so that alerts
+//! never refer to a missing series.
 
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 

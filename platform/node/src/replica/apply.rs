@@ -1,9 +1,9 @@
 //! Runs a replica's [`Machine`], and carries out its outputs.
 //!
-//! Small batches are applied by the thread that brings them, large ones by the apply thread (see
+//! Small batches are applied by the thread that submits them, large ones by the apply thread (see
 //! [`combiner`](crate::node::combiner)). Either way entries are decoded without a lock, and applied under the
-//! state's write lock in slices short enough for readers. All other inputs take the read lock. Outputs are
-//! carried out without a lock.
+//! state's write lock in slices short enough not to stall readers. All other inputs take the read lock.
+//! Outputs are carried out without a lock.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -55,7 +55,7 @@ pub trait KindHost: Sized + Send + Sync + 'static {
 
     fn proposer(&self) -> &Proposer<Self::Outcome>;
 
-    /// Returns the origin that an entry names, or `None` if no client waits for such an entry.
+    /// Returns the member and request that proposed an entry, or `None` if no client waits for such an entry.
     fn origin_of(entry: &Bytes) -> Option<Origin>;
 
     /// Encodes a command that changes nothing.
@@ -206,8 +206,7 @@ impl<H: KindHost> Applier<H> {
                 self.step(Input::Dropped(proposals));
             }
             ApplyInput::Ticks(count) => (0..count).for_each(|_| self.step(Input::Tick)),
-            // The orderer continues once `done` is dropped: by then it must be able to see that the member
-            // has failed.
+            // The orderer continues once `done` is dropped, so a failure must be signalled before that.
             ApplyInput::Install(image, done) => match self.install(&image) {
                 Ok(()) => _ = done.send(()),
                 Err(error) => self.host.replica().node.stop_signal.fail(error.to_string()),

@@ -23,11 +23,11 @@ const MAX_PENDING_AGE: Duration = Duration::from_secs(5);
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Index steps of a compaction under one hold of the state's lock.
+/// The number of index steps that a compaction takes each time it holds the state's lock.
 const COMPACT_STEP: usize = 500;
 
-/// A file is shrunk only if it has at most this many bytes in use, because its clients wait meanwhile. A
-/// larger file just reuses its free space.
+/// A file is shrunk only if it has at most this many bytes in use, because the group's clients wait while it
+/// is shrunk. A larger file just reuses its free space.
 const MAX_SHRUNK_BYTES: u64 = 4 << 20;
 
 /// The minimum number of unused bytes that makes shrinking a file worthwhile.
@@ -60,7 +60,8 @@ pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
         let is_compacting = machine.read(|store| store.meta().finished_compaction < store.compact_revision());
         has_more = is_compacting && continue_compaction(replica, machine);
         let (progress, bytes) = machine.read(|store| (Progress::of(store), store.storage().pending_bytes()));
-        // Records that a compaction has removed take space until the file is written.
+        // A finished compaction makes a checkpoint due: the removed records take space until the
+        // file is written.
         let has_compacted = progress.compacted != saved.compacted;
         let is_due = bytes >= MAX_PENDING_BYTES || last.elapsed() >= MAX_PENDING_AGE || has_compacted;
         if progress != saved && is_due {
@@ -89,7 +90,8 @@ fn continue_compaction(replica: &Replica, machine: &Arc<dyn AnyMachine>) -> bool
 
 fn shrink_if_nearly_empty(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
     let Size { total, in_use } = machine.read(|store| store.storage().size());
-    // The engine's pages may be half empty, and it doubles the file to grow it.
+    // The factor 4 allows for normal overhead: the storage engine's pages may be half empty, and it doubles
+    // the file to grow it.
     if in_use <= MAX_SHRUNK_BYTES && total >= 4 * in_use + MIN_UNUSED_BYTES {
         let _files = replica.files_lock.lock();
         machine.write(false, |store| store.storage_mut().shrink());
@@ -119,7 +121,8 @@ pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     drop((retired, files));
     replica.node.metrics.backend_commit.observe(held_up.as_secs_f64());
     replica.node.metrics.checkpoint.observe(began.elapsed().as_secs_f64());
-    // No lock may be held here: the core may be about to replace the state's files.
+    // No lock may be held here: this call may run the core, which may install a snapshot and needs the
+    // locks for that.
     replica.orderer().checkpointed(Index(applied));
     Ok(applied)
 }

@@ -3,9 +3,9 @@
 //! [`ClusterView`] holds the cluster's members table, the group's [`Target`] and its membership as last
 //! applied, and the status that its orderer last reported.
 //!
-//! A member that has just joined has no table yet, and one that was away may have an old one. The addresses
-//! it learned from other members' rosters (*unconfirmed peers*) provide its links until its own table lists
-//! them.
+//! A member that has just joined has no members table yet, and one that was away may have an old one. It
+//! therefore also links to *unconfirmed peers*: members that it has learned of from other members' lists
+//! (*rosters*), and that its own table does not list yet.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -108,7 +108,8 @@ impl ClusterView {
         self.known.read().in_force.contains(node)
     }
 
-    /// Returns true if these voters of the membership in force can elect a leader.
+    /// Returns true if the voters for which `holds` is true are an election quorum of the
+    /// membership in force.
     pub fn has_election_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         self.known.read().in_force.has_election_quorum(holds)
     }
@@ -129,7 +130,8 @@ impl ClusterView {
         is_new
     }
 
-    /// Adds the peers of a roster that this member does not know. Returns true if there were any.
+    /// Adds the members in a peer's list that this member does not know as unconfirmed peers. Returns true if
+    /// there were any.
     pub fn add_unconfirmed(&self, roster: &Roster) -> bool {
         let mut known = self.known.write();
         let is_new = |node: &NodeId, at: &Vec<String>| {
@@ -142,7 +144,7 @@ impl ClusterView {
         any
     }
 
-    /// Returns true if the membership that the table lists is in force, settled and committed.
+    /// Returns true if the last applied membership equals the target, so that no change is pending.
     pub fn is_reconciled(&self) -> bool {
         let known = self.known.read();
         known.target.is_reached(&known.applied)
@@ -154,9 +156,9 @@ impl ClusterView {
         known.in_force.leave_joint() == known.target.membership(&known.in_force)
     }
 
-    /// Returns the peers that this member needs links to, and the former members that it does not talk to any
-    /// more. A removed member keeps its link until the membership without it is committed; its address is
-    /// then only in `linked`.
+    /// Returns the peers that this member needs links to, and the former members whose connections it
+    /// refuses. A removed member keeps its link until the membership without it is committed. Meanwhile the
+    /// table lacks its address, which is taken from the current links, `linked`.
     pub fn peers(&self, linked: PeerAddresses) -> (PeerAddresses, Vec<NodeId>) {
         let known = self.known.read();
         let mut wanted = known.unconfirmed_peers.clone();
@@ -177,8 +179,8 @@ impl ClusterView {
         known.target.successor(&known.in_force, &known.progress)
     }
 
-    /// Returns true if a member has nine tenths of the log, etcd's measure; `None` if there is no such
-    /// member. Meaningful only while this member, `own`, leads.
+    /// Returns whether member `id` has at least 90% of the log, which is etcd's criterion; `None` if there is
+    /// no such member. Meaningful only while this member, `own`, leads.
     pub fn is_in_sync(&self, id: u64, own: u64) -> Option<bool> {
         let known = self.known.read();
         known.table.get(id)?;

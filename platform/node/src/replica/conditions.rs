@@ -69,8 +69,8 @@ impl Replica {
         }
     }
 
-    /// Waits until a condition is met. It is checked whenever entries have been applied, a compaction has
-    /// advanced or a checkpoint is written.
+    /// Waits until `is_met` returns true. It is called whenever entries have been applied, a compaction has
+    /// advanced or a checkpoint has been written.
     ///
     /// # Errors
     /// The deadline has passed, or the group stops.

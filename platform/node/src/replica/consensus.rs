@@ -6,8 +6,9 @@
 //! waits for a disk or a socket. The one exception is the installation of a snapshot, during which the
 //! replica has nothing else to do.
 //!
-//! While a write is in progress, or a round of reads, clients only queue their requests: its completion takes
-//! all of them together. So requests are batched all the way from the client's connection.
+//! While a log write or a round of reads is in progress, clients only queue their requests. The run that
+//! handles its completion then takes all of them together. So requests are batched all the way from the
+//! client's connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,7 +36,8 @@ pub trait Core: Consensus<Message: Send + 'static> + Send + 'static {}
 
 impl<C: Consensus<Message: Send + 'static> + Send + 'static> Core for C {}
 
-/// The operations that the core is waiting for. Their completion processes all inputs queued until then.
+/// Whether the core is waiting for a log write or a round of reads. The run that handles the completion also
+/// processes all inputs queued until then.
 #[derive(Debug, Default)]
 pub struct InProgress {
     pub write: AtomicBool,
@@ -87,8 +89,8 @@ pub fn run<C: Core>(core: &Combiner<Driver<C>>, has_clock: bool) {
     }
 }
 
-/// Generates ticks for all groups but the first, except quiescent ones, until the member stops. Separate
-/// threads for each group would be woken too often.
+/// Generates ticks for all groups but the first, except quiescent ones, until the member stops. One thread
+/// does this for all of them, because a timer in each group's thread would cause too many wake-ups.
 pub fn run_clock(first: &Replica) {
     let mut turn = 0;
     while !first.is_stopping() {
@@ -135,7 +137,8 @@ impl<C: Core> Work for Driver<C> {
         if !proposals.is_empty() {
             self.step(Event::Propose(proposals).into());
         }
-        // These stay apart from the clients' proposals, which may be forwarded to another leader.
+        // The leader's own commands are not merged with the clients' proposals, which may be forwarded to
+        // another leader.
         if !own.1.is_empty() {
             self.step(Input::LeaderCommands { round: own.0, commands: own.1 });
         }
@@ -182,15 +185,17 @@ impl<C: Core> Driver<C> {
     fn take(&mut self, input: Input<C::Message>) {
         let (peers, id) = (&self.replica.node.peers, self.replica.id);
         match input {
-            // The follower will need the entries after its snapshot.
+            // Do not compact the log while a snapshot is being sent: the follower will need the
+            // entries after it.
             Input::Core(Event::Compact(_)) if peers.is_sending_image(id) => {}
             Input::Core(Event::SnapshotReady { to, .. }) => self.offer_image(to, input),
             _ => self.step(input),
         }
     }
 
-    /// Tells the core about a staged snapshot, and drops the snapshot unless the core sends it. The role
-    /// cannot decide this: under Zab, a candidate synchronises its followers before it is the leader.
+    /// Tells the core about a staged snapshot, and drops the snapshot unless the core sends it. Checking for
+    /// the leader role instead would be wrong: under Zab, a candidate synchronises its followers before it
+    /// is the leader.
     fn offer_image(&mut self, to: NodeId, ready: Input<C::Message>) {
         self.orderer.step(ready, &mut self.outputs);
         let sends_it = |output: &Output<C::Message>| match output {
@@ -206,7 +211,8 @@ impl<C: Core> Driver<C> {
     fn take_with_image(&mut self, input: Input<C::Message>, image: Image) {
         self.staged = Some(image);
         self.step(input);
-        // The core did not use the snapshot, because it already has its content.
+        // If the snapshot is still staged, the core did not install it, because the replica already
+        // has its content.
         if let Some(Err(error)) = self.staged.take().map(Image::discard) {
             tracing::warn!("a snapshot that is not needed stays: {error}");
         }

@@ -37,8 +37,8 @@ pub fn connect<C: Core>(
     core
 }
 
-/// The replica's own handle to its orderer, which therefore must not hold the replica. It does nothing once
-/// the core has stopped.
+/// The replica's handle to its orderer. It is weak, because the orderer holds the replica. It does nothing
+/// once the core has stopped.
 struct ConsensusHandle<C: Core> {
     core: Weak<Combiner<Driver<C>>>,
     in_progress: Arc<InProgress>,
@@ -63,12 +63,13 @@ impl<C: Core> ConsensusHandle<C> {
         }
     }
 
-    /// Queues an input, and runs the core unless it `will_run` soon anyway.
+    /// Queues an input and runs the core, unless `will_run` is set: an operation is then in progress whose
+    /// completion runs the core anyway.
     fn submit_unless(&self, will_run: &AtomicBool, input: Input<C::Message>) {
         let Some(core) = self.core.upgrade() else { return };
         core.enqueue([ConsensusInput::Orderer(input)]);
-        // Read the flag after the input is queued: a run that clears the flag takes the queue once more
-        // afterwards.
+        // Read the flag after the input is queued. A run that clears the flag checks the queue again
+        // afterwards, so the input cannot be missed.
         if !will_run.load(Ordering::SeqCst) {
             core.run_inline();
         }

@@ -42,7 +42,7 @@ pub enum ApplyInput {
     },
     Dropped(Vec<Bytes>, DropReason),
     Ticks(u32),
-    /// Replace the state by this snapshot, then answer.
+    /// Replace the state with this snapshot, and then signal the sender.
     Install(Image, crossbeam_channel::Sender<()>),
     Stop,
 }
@@ -56,8 +56,8 @@ pub trait AnyMachine: Send + Sync {
     /// Calls `read` under the state's read lock.
     fn lock_shared(&self, read: &mut dyn FnMut(&State<Store>));
 
-    /// Calls `write` under the write lock. With `is_saving`, the store then has everything that a checkpoint
-    /// must have.
+    /// Calls `write` under the state's write lock. With `is_saving`, the kind first saves to the store all
+    /// other state that a checkpoint must contain.
     fn lock_exclusive(&self, is_saving: bool, write: &mut dyn FnMut(&mut State<Store>));
 
     /// See [`KindHost::answer`](super::apply::KindHost::answer).

@@ -21,11 +21,12 @@ use crate::node::peers::registry::PeerAddresses;
 /// How long a removed member keeps running so that its last answers get out, as in etcd.
 const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
-/// How long a removed member keeps running for keyspaces that have not removed it yet, and may need its vote
-/// for that.
+/// How long a removed member keeps running for other groups that have not removed it yet, and may need its
+/// vote to do so.
 const KEYSPACES_GRACE: Duration = Duration::from_secs(5);
 
-/// The delay between two attempts to confirm the members of the cluster.
+/// The delay between two attempts at the linearizable read that confirms a target, and between two checks
+/// whether all groups have removed this member.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Replica {
@@ -83,7 +84,8 @@ impl Replica {
         self.view.changed.send_replace(());
     }
 
-    /// Keeps links to the peers that this group needs. A stopped replica of a keyspace needs none.
+    /// Keeps links to the peers that this group needs. A stopping replica needs none, unless it is the
+    /// first group's.
     pub fn update_links(&self) {
         let peers = &self.node.peers;
         peers.follow(self.id, |linked| {
@@ -133,7 +135,7 @@ impl Replica {
         }
     }
 
-    /// Merges a peer's roster, which may list members that this one does not know yet.
+    /// Merges a peer's list of members, which may have some that this member does not know yet.
     pub fn merge_roster(&self, roster: &Roster) {
         if roster.cluster == self.node.identity.cluster && self.view.add_unconfirmed(roster) {
             self.update_links();

@@ -1,8 +1,9 @@
 //! Proposes commands and waits for their outcomes, for every kind of group.
 //!
-//! A kind gives its encoding and its no-op, as a [`KindHost`](super::apply::KindHost). Each entry names its
-//! [`Origin`], so that the member that has proposed it finds the waiting client when it applies the entry. A
-//! proposal is never repeated here: one without an answer in time may still be committed later.
+//! A kind's [`KindHost`](super::apply::KindHost) provides the encoding of its entries and a no-op command.
+//! Each entry names its [`Origin`], so that the member that has proposed it finds the waiting client when
+//! it applies the entry. A proposal is never repeated here, because one that timed out may still be
+//! committed later.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,7 +18,8 @@ use super::waiters::{Inbox, Sent, Waiter, Waiters};
 use super::{MAX_REQUESTS, Replica, RequestError};
 use crate::node::entropy;
 
-/// How long an earlier leader may still hand back proposals after a new leader's first entry.
+/// How long after a new leader's first entry an earlier leader may still return proposals that it has
+/// not accepted.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
 /// New writes are refused while more than this many entries are committed but not applied.
@@ -54,7 +56,7 @@ pub struct Proposer<T> {
     waiters: Waiters<Proposed<T>>,
 }
 
-/// The right to propose one command.
+/// A reserved request number and waiter, with which one command can be proposed.
 pub struct Ticket<'a, T> {
     proposer: &'a Proposer<T>,
     waiter: Waiter<'a, Proposed<T>>,
@@ -86,7 +88,7 @@ impl<T> Proposer<T> {
     /// Admits a client's write.
     ///
     /// # Errors
-    /// The replica stops, or the write would only queue up.
+    /// The replica is stopping, or too many committed entries are waiting to be applied.
     pub fn check(&self) -> Result<(), RequestError> {
         let replica = &self.replica;
         if replica.is_stopping() {
@@ -100,8 +102,8 @@ impl<T> Proposer<T> {
         }
     }
 
-    /// Prepares a proposal. A command that makes the state grow waits while checkpoints are behind: `growth`
-    /// is then the number of bytes that it takes of a quota.
+    /// Reserves a ticket for a proposal. For a command that makes the state grow, `growth` is the number of
+    /// bytes that it takes of the quota; such a command first waits while checkpoints are behind.
     ///
     /// # Errors
     /// Too many proposals are in progress, or the checkpoints have not caught up in time.
@@ -119,8 +121,8 @@ impl<T> Proposer<T> {
         Ok(Ticket { proposer: self, waiter, deadline })
     }
 
-    /// Prepares a proposal that the caller gives to the orderer itself, among others. Its outcome goes to
-    /// `inbox`, and is then for [`result`](Self::result).
+    /// Registers a proposal that the caller submits to the orderer itself, as part of a batch. Its outcome
+    /// arrives in `inbox`; pass it to [`result`](Self::result).
     ///
     /// # Errors
     /// Too many proposals are in progress.
@@ -160,12 +162,14 @@ impl<T> Proposer<T> {
         self.waiters.bytes()
     }
 
-    /// Answers those of these commands that this member has proposed.
+    /// Delivers outcomes to the waiting clients. Outcomes of commands that other members have
+    /// proposed are ignored.
     pub fn complete(&self, outcomes: impl IntoIterator<Item = (Origin, T)>) {
         self.complete_after(outcomes, || {});
     }
 
-    /// See [`Waiters::complete_after`].
+    /// Like [`complete`](Self::complete), but calls `act` after the requests' quota bytes are released and
+    /// before any client is answered.
     pub fn complete_after(&self, outcomes: impl IntoIterator<Item = (Origin, T)>, act: impl FnOnce()) {
         let own = outcomes.into_iter().filter(|(origin, _)| origin.member == self.replica.member());
         self.waiters.complete_after(own.map(|(origin, outcome)| (origin.request, Ok(outcome))), act);
@@ -191,9 +195,10 @@ impl<T> Proposer<T> {
     /// proposal that was sent to a predecessor and is not applied by then is probably lost: its client gets
     /// an error without waiting for the request timeout.
     ///
-    /// But a leader that has transferred its leadership hands back the proposals that it has not accepted,
-    /// and they are proposed again. So there is a short grace period, and then a no-op is replicated. It is
-    /// ordered after all proposals repeated by then, however long they take to commit.
+    /// But a leader that has transferred its leadership returns the proposals that it has not accepted,
+    /// and they are proposed again. So this waits for a short grace period, and then replicates a no-op.
+    /// The no-op is ordered after all proposals repeated by then, so only those still unanswered after
+    /// it are failed.
     pub(super) async fn fail_lost(&self, before: u64, leader: NodeId, noop: impl FnOnce(Origin) -> Bytes) {
         tokio::time::sleep(FORWARDING_GRACE).await;
         let unanswered = || self.waiters.sent_to_others(before, leader.0);

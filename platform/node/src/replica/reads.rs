@@ -1,4 +1,4 @@
-//! Linearizable reads, and how current a replica is.
+//! Linearizable reads, and how up to date a replica's state is.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -37,8 +37,9 @@ impl Replica {
         }
     }
 
-    /// Waits for [`has_caught_up`](Self::has_caught_up). A keyspace's group checks this only when its first
-    /// client asks, because there may be thousands of quiescent groups.
+    /// Waits until [`has_caught_up`](Self::has_caught_up) is true, by a linearizable read if necessary.
+    /// Groups other than the first call this only on their first client request, so that a start does not
+    /// wake thousands of quiescent groups.
     ///
     /// # Errors
     /// The group has no majority, for example.

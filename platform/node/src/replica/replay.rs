@@ -1,4 +1,4 @@
-//! Applies a log without consensus, for a member that continues alone.
+//! Applies a log without consensus, for a member that continues alone (`--force-new-cluster`).
 
 use quorate_group::machine::{UnknownEntry, decode};
 use quorate_group::{Kind, Machine, Now, Replicated, applied_id};
@@ -22,7 +22,7 @@ pub struct Replayed(());
 
 pub type ReplayResult = Result<Replayed, ReplayError>;
 
-/// Takes the state after a replay, and the id of its last entry.
+/// A callback that receives the state after a replay, and the id of its last entry.
 pub type Finish<'a> = &'a mut dyn FnMut(&mut State<Store>, LogId) -> Result<(), StorageError>;
 
 /// The state and the log of a group.
@@ -45,7 +45,8 @@ impl Replay<'_> {
     }
 }
 
-/// Applies the entries in the log, and then a final entry that comes after all that the log has ever held.
+/// Applies the entries in the log, and then a no-op whose index is above any that the log has ever held.
+/// Returns the id of that no-op.
 fn apply_log<K: Kind>(kind: K, state: &mut K::State, recovered: Recovered) -> Result<LogId, UnknownEntry> {
     let applied = applied_id(state.store().meta());
     let ids = recovered.entries.iter().map(|entry| entry.id).chain([recovered.held, applied]);

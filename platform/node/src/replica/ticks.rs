@@ -6,20 +6,21 @@
 //! would be unsafe: a leader that slept past the end of its lease would answer from an outdated state. So
 //! with leases every run of the core reads the clock first, *after* it has taken its inputs, and processes
 //! the due ticks before everything else. A read among those inputs was requested before the clock was read,
-//! so that moment lies within the read, and a lease valid then covers it.
+//! and is answered after it. So if the lease is valid at that clock reading, the read is linearizable.
 //!
 //! Without leases, ticks only pace elections and heartbeats. Then the clock is read when the core's thread
 //! wakes, and all but a few missed ticks are dropped: after a suspension a whole election timeout must not
 //! pass in one step.
 //!
-//! The clock continues while the machine sleeps, where the system has such a clock.
+//! The clock keeps counting while the machine is suspended, where the system has such a clock.
 
 use std::time::Duration;
 
 /// The length of a tick.
 pub const TICK: Duration = Duration::from_millis(10);
 
-/// A keyspace that has a leader gets this many ticks at once, to be woken less often.
+/// A group other than the first gets this many ticks at once while it has a leader, so that it is
+/// woken less often.
 pub const TICKS_OF_KEYSPACE: u32 = 5;
 
 /// The maximum number of ticks processed at once without leases.

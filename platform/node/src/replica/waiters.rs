@@ -1,11 +1,12 @@
 //! Clients that wait for an outcome.
 //!
-//! A request that goes through the log is named by (member, number). The member that proposed it keeps a
+//! A request that goes through the log is identified by (member, number). The member that proposed it keeps a
 //! waiter under the number until the entry is applied here or the client gives up. Reads wait the same way.
 //! The number of waiters is bounded: a member refuses requests that it could not answer in time.
 //!
-//! A client waits in a task of its own, by a [`Waiter`], or as one of many whose outcomes gather in an
-//! [`Inbox`]. The inbox wakes its owner once for all outcomes that come together.
+//! A request is awaited either by a task of its own, through a [`Waiter`], or together with many
+//! others, whose outcomes gather in an [`Inbox`]. The inbox wakes its owner once for all outcomes that
+//! arrive together.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,10 +15,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-/// The outcome of a request by its number; `None` if the member stops first.
+/// A request's number and its outcome, which is `None` if the member stops first.
 pub type Arrival<T> = (u64, Option<T>);
 
-/// Outcomes for the owner of many requests.
+/// Collects the outcomes for a task that waits for many requests.
 #[derive(Debug)]
 pub struct Inbox<T> {
     arrivals: Mutex<Vec<Arrival<T>>>,
@@ -151,7 +152,7 @@ impl<T> Waiters<T> {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the number that comes next.
+    /// Returns the number that the next request will get.
     pub fn next(&self) -> u64 {
         self.next.load(Ordering::Relaxed)
     }
@@ -170,7 +171,7 @@ impl<T> Waiters<T> {
         self.complete_after(values, || {});
     }
 
-    /// Like [`complete`](Self::complete), but calls `act` after these requests have left
+    /// Like [`complete`](Self::complete), but calls `act` after these requests have been subtracted from
     /// [`bytes`](Self::bytes) and before any client is answered.
     pub fn complete_after(&self, values: impl IntoIterator<Item = (u64, T)>, act: impl FnOnce()) {
         let mut ready = Vec::new();
@@ -182,7 +183,7 @@ impl<T> Waiters<T> {
         }
         drop(waiting);
         act();
-        // Usually there is one inbox: its arrivals are put there together.
+        // Consecutive outcomes for the same inbox are delivered together. Usually there is only one inbox.
         let mut batch: Option<Delivery<T>> = None;
         for (client, number, value) in ready {
             match client {
@@ -248,7 +249,8 @@ mod tests {
         assert_eq!(waiters.sent_to_others(waiters.next(), 2), [before]);
     }
 
-    /// Otherwise a client whose write was answered could write more than there is room for.
+    /// If the answer came before `act`, a client could send its next write before the quota counts
+    /// the first one.
     #[test]
     fn what_is_done_before_an_answer_comes_before_it() {
         let waiters: Waiters<()> = Waiters::new(1, 1);

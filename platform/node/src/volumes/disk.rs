@@ -15,8 +15,8 @@ use tokio::sync::Semaphore;
 use super::folder::Folder;
 use quorate_config::Config;
 
-/// The maximum number of concurrent block writes, which share an fdatasync. The other threads remain free for
-/// reads.
+/// The maximum number of concurrent block writes, which share an fdatasync. The limit keeps the other
+/// blocking threads free for reads.
 const MAX_WRITES: usize = 32;
 
 pub struct Disk {

@@ -1,8 +1,9 @@
 //! The folder of a member's blocks. Checks that it belongs to this member and that it can be used.
 //!
-//! [`judge`] decides whether the folder belongs to the member. Until then the packs are not even loaded, so
-//! nothing in the folder is removed, punched or overwritten, including its label. The data directory forgets
-//! its folder only if `judge` says that it has none.
+//! The folder has a *label* that names its owner, and the data directory has a copy of it. From these,
+//! [`judge`] decides whether the folder belongs to the member. Until then the pack files are not even loaded,
+//! so nothing in the folder is removed, hole-punched or overwritten, including its label. The copy is deleted
+//! only if `judge` finds the folder unused.
 //!
 //! A folder that cannot be read or written does not stop the member: its keyspaces and the other members keep
 //! working. [`Folder::check`] finds out when such a failure has passed.
@@ -23,11 +24,11 @@ use quorate_wal::{Disk, RealDisk};
 use crate::node::identity::Identity;
 use quorate_config::Config;
 
-/// The file in the data directory that has the copy of the label.
+/// The file in the data directory that has the copy of the folder's label.
 const COPY: &str = "files-label";
 
-/// The interval between two generations of the label while blocks are written. A copy of the data directory
-/// that is younger than this is not recognized as outdated.
+/// How often the generation counter in the label is incremented while blocks are written. The counter reveals
+/// an outdated backup of the data directory, unless the backup is younger than this.
 const GENERATION_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The delay before packs that failed to load are tried again. It doubles up to `MAX_RELOAD_INTERVAL`,
@@ -45,11 +46,11 @@ pub enum FolderError {
     Blocks(#[from] BlockError),
 }
 
-/// A member's knowledge of its cluster.
+/// What a member knows of its cluster: the directory and the members table.
 pub struct Known {
     pub directory: Arc<Directory>,
     pub members: Arc<Members>,
-    /// Whether a linearizable read has confirmed this knowledge since the start.
+    /// Whether a linearizable read since the member's start has confirmed that these are current.
     pub is_confirmed: bool,
 }
 
@@ -71,9 +72,10 @@ pub struct Folder {
     state: Mutex<State>,
     failure: Mutex<Option<String>>,
     is_gone: AtomicBool,
-    /// Whether this process has begun a generation, which it does before its first block.
+    /// Whether this process has incremented the label's generation, which it does before its
+    /// first block write.
     has_generation: AtomicBool,
-    /// Whether a block was written since the last generation began.
+    /// Whether a block was written since the label's generation was last incremented.
     has_news: AtomicBool,
 }
 
@@ -81,9 +83,10 @@ pub struct Folder {
 struct State {
     /// The folder's label; `None` until the folder is known to be this member's and is loaded.
     label: Option<Label>,
-    /// When folder and data directory were last given the label, or were found to have it.
+    /// When the label was last written to both the folder and the data directory, or was found in both.
     recorded: Option<Instant>,
-    /// The verdict waits for the other members, so it still counts as a part of the startup.
+    /// Whether the folder belongs to this member cannot be decided without the other members yet. A later
+    /// refusal then stops the member, as it would have at startup.
     is_waiting: bool,
     /// When packs last failed to load, and the delay before the next attempt.
     left_out: Option<(Instant, Duration)>,
@@ -110,7 +113,7 @@ impl Folder {
         }
     }
 
-    /// Judges the folder, and changes nothing.
+    /// Checks whether the folder would be refused, without changing anything.
     ///
     /// # Errors
     /// The folder is refused.
@@ -145,7 +148,7 @@ impl Folder {
     /// that can be read or written has changed.
     ///
     /// # Errors
-    /// The other members have shown the folder to belong to another member, so the member must stop.
+    /// The folder has turned out not to be this member's, so the member must stop.
     pub fn check(&self, known: &Known) -> Result<bool, FolderError> {
         let mut state = self.state.lock();
         let (had_failed, had_left_out) = (self.has_failed(), state.left_out.is_some());
@@ -163,7 +166,7 @@ impl Folder {
         Ok(self.has_lost_packs() || has_recovered)
     }
 
-    /// Returns true if files of packs have gone since the last check. A folder that cannot be listed is
+    /// Returns true if pack files have disappeared since the last check. A folder that cannot be listed is
     /// reported separately.
     fn has_lost_packs(&self) -> bool {
         let lost = if self.is_gone() { 0 } else { self.blocks.doubt_vanished_packs().unwrap_or(0) };
@@ -216,7 +219,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Loads the packs if the folder is the member's own.
+    /// Decides whether the folder is this member's. If so, loads its packs and returns its label.
     fn decide(&self, state: &mut State, known: &Known) -> Result<Label, FolderError> {
         let (verdict, is_recorded) = self.judge(known)?;
         let label = match verdict {
@@ -246,10 +249,10 @@ impl Folder {
         Ok(label)
     }
 
-    /// Returns the verdict on the folder, and whether the folder and the data directory already have the
-    /// verdict's label.
+    /// Decides whether the folder is this member's. Also returns whether both the folder and the data
+    /// directory already have the label that the verdict names.
     fn judge(&self, known: &Known) -> Result<(Verdict, bool), BlockError> {
-        // A damaged copy still says that there was a folder.
+        // A damaged copy of the label still shows that this member has had a folder.
         let parse =
             |text: Vec<u8>| Label::parse(&text).unwrap_or(Label { member: self.member, ..Label::default() });
         let facts = Facts {
@@ -280,7 +283,8 @@ impl Folder {
         Ok(())
     }
 
-    /// Begins a generation, in the order that [`judge`] relies on.
+    /// Increments the label's generation, and writes the label to the data directory first and then to the
+    /// folder. [`judge`] relies on that order.
     fn record(&self, state: &mut State) -> Result<(), BlockError> {
         let Some(label) = &mut state.label else {
             return Err(BlockError::from_io(
@@ -335,7 +339,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Records a last generation if blocks were written. Call it after the last write.
+    /// Increments the label's generation a last time if blocks were written. Call it after the last write.
     pub fn close(&self) {
         if self.has_news.load(Ordering::Relaxed)
             && !self.has_failed()

@@ -50,7 +50,7 @@ impl From<CallError> for Error {
     }
 }
 
-/// Converts the error of a request that has certainly changed nothing.
+/// Converts the error of a request that has certainly had no effect.
 pub fn unavailable(error: RequestError) -> Error {
     if error == RequestError::Overloaded { Error::Overloaded } else { Error::Unavailable }
 }

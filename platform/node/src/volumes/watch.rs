@@ -15,7 +15,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub async fn watch_folder(cluster: Arc<Cluster>, folder: Arc<Folder>, volumes: Volumes) {
     let mut is_confirmed = false;
     loop {
-        // Only a folder that is not in use yet can be waiting for a confirmed read.
+        // Only a folder whose ownership is undecided needs a linearizable read, and such a folder
+        // counts as failed.
         is_confirmed = is_confirmed || (folder.has_failed() && cluster.first.confirm_read().await.is_ok());
         let Some(known) = known(&cluster, is_confirmed) else { return };
         let checked = Arc::clone(&folder);
@@ -29,8 +30,8 @@ pub async fn watch_folder(cluster: Arc<Cluster>, folder: Arc<Folder>, volumes: V
     }
 }
 
-/// Gives the store an id, and returns once it has one. The leader proposes `id`, which is random, when there
-/// are volumes and the level allows it.
+/// Gives the object store an id, and returns once it has one. The leader proposes `id`, which is random, when
+/// there are volumes and the cluster's level allows it.
 pub async fn identify_store(cluster: Arc<Cluster>, id: u64) {
     let command = Command::Keyspace(DirectoryChange::IdentifyStore { id });
     loop {

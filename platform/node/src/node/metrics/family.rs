@@ -1,4 +1,4 @@
-//! A metric as it was read, and its encoding.
+//! A snapshot of one metric's values, and its encoding.
 
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType::{self, Counter};
@@ -10,7 +10,8 @@ pub struct Family {
     /// The metric's name, without `_total` for a counter.
     pub name: &'static str,
     pub help: &'static str,
-    /// `Unknown` for a counter whose name has no `_total`: OpenMetrics has no such thing.
+    /// The metric's type. A counter whose name lacks `_total` is `Unknown`, because OpenMetrics requires that
+    /// suffix of counters.
     pub kind: MetricType,
     pub samples: Vec<(Labels, Value)>,
 }
@@ -25,8 +26,8 @@ pub enum Value {
 }
 
 impl Family {
-    /// Sorts labels by name, and samples by their labels, as Go's library writes them: scripts look for whole
-    /// lines.
+    /// Sorts labels by name, and samples by their labels, as Go's Prometheus client does, because scripts
+    /// match whole lines.
     pub fn sort(&mut self) {
         self.samples.iter_mut().for_each(|(labels, _)| labels.sort_unstable());
         self.samples.sort_by(|(one, _), (other, _)| one.cmp(other));

@@ -72,7 +72,7 @@ pub fn peers(max_connections: usize) -> Arc<Peers> {
     Arc::new(Peers::new(local, groups, PeerTls::default(), 0, Slots::new("peers", max_connections)))
 }
 
-/// Returns the hello of a member, or of a stranger.
+/// Returns the hello of a member, or of a process that is not a member.
 pub fn hello(is_member: bool) -> Hello {
     let hello = Hello::stranger("raft", 1);
     if is_member { Hello { cluster: CLUSTER, from: MEMBER, to: NODE, ..hello } } else { hello }

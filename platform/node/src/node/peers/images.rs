@@ -49,7 +49,7 @@ impl Peers {
             }
             peers.end_sending(group);
             if sent.is_err() {
-                // The core tries again as soon as it is told.
+                // Delay the report of the failure, because the core retries as soon as it gets it.
                 std::thread::sleep(RETRY_INTERVAL);
             }
             peers.report_sent(group, to, sent.is_ok());
@@ -93,7 +93,8 @@ impl Peers {
         let end = SnapshotChunk { stream, offset, last: true, bytes: bytes::Bytes::new() };
         self.send_chunk(&mut socket, end)?;
         write_all(&mut socket, message)?;
-        // The receiver answers with one byte when it has taken the message, or closes.
+        // The receiver answers with one byte once it has accepted the message; otherwise it closes
+        // the connection.
         socket.finish()?;
         socket.set_read_timeout(Some(ACCEPT_TIMEOUT))?;
         match read_some(&mut socket, &mut [0; 1])? {

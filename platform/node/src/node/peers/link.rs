@@ -5,8 +5,8 @@
 //! the connection's thread writes as the socket drains. While there is a backlog, messages queue behind it,
 //! up to a bound. A thread that has several messages to send [`cork`]s them: they are written with one call.
 //!
-//! Nothing is received on this connection. Its thread watches for the peer to close it, because the first
-//! message written after that would be lost.
+//! Nothing is received on this connection. Its thread still watches for the peer closing it; otherwise only a
+//! later write would reveal that, and the message of that write would be lost.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -43,8 +43,9 @@ pub struct Cork {
     _not_send: PhantomData<*const ()>,
 }
 
-/// Queues this thread's messages instead of writing them, until the returned guard is dropped. Another thread
-/// that sends to the same peer writes them earlier, so the order is kept and no other thread waits.
+/// Queues this thread's messages instead of writing them, until the returned guard is dropped. If another
+/// thread sends to the same peer meanwhile, it writes the queued messages before its own, so the order is
+/// kept and no thread waits.
 pub fn cork() -> Cork {
     let is_outermost = CORKED.with_borrow_mut(|links| match links {
         Some(_) => false,
@@ -73,7 +74,7 @@ pub struct Link {
     connected: Mutex<Option<Instant>>,
     /// When the peer last answered a ping.
     pub(super) answered: Mutex<Option<Instant>>,
-    /// The peer is no longer wanted: its thread ends.
+    /// The link has been closed permanently, and its thread must end.
     closed: AtomicBool,
     out: Mutex<Out>,
     /// Wakes the connection's thread.
@@ -87,9 +88,9 @@ struct Out {
     seal: Seal,
     backlog: VecDeque<Bytes>,
     backlog_bytes: usize,
-    /// The socket takes no more: the connection's thread writes the backlog.
+    /// The socket's send buffer is full, so the connection's thread writes the backlog.
     is_blocked: bool,
-    /// Why the connection broke, until its thread has picked it up.
+    /// The error that broke the connection, kept until the connection's thread takes it.
     broken: Option<io::Error>,
 }
 
@@ -150,7 +151,7 @@ impl Link {
         }
     }
 
-    /// Waits for this time between two attempts, or until [`redial`](Self::redial).
+    /// Waits for `time` between two attempts to connect, or until [`redial`](Self::redial) is called.
     pub fn pause(&self, time: Duration) {
         self.waker.wait(time);
     }

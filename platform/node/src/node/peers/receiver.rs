@@ -109,7 +109,8 @@ fn for_each_packet(
             let packet = Packet::decode(frame).map_err(io::Error::other)?;
             match packet {
                 Packet::Message { .. } => _ = corked.get_or_insert_with(cork),
-                // Uncork first: the answer to a question may need other members.
+                // Flush the queued messages first: answering a request may block on other members, which may
+                // be waiting for them.
                 _ => corked = None,
             }
             if let ControlFlow::Break(purpose) = take(packet, socket)? {
@@ -202,7 +203,7 @@ impl InboundConnection<'_> {
     fn take(&mut self, packet: Packet, socket: &mut Stream) -> io::Result<()> {
         match packet {
             Packet::Message { group, body } => {
-                // A keyspace that this member does not serve yet, or not any more.
+                // Drop messages for a group of which this member has no replica yet, or has none any more.
                 let Some(group) = self.peers.groups.get(group) else { return Ok(()) };
                 match self.staged.take() {
                     None => group.receive(self.from, body),

@@ -24,7 +24,7 @@ use crate::node::descriptors::Slots;
 use crate::node::groups::{FIRST_GROUP, GroupId, Groups};
 use crate::node::level::Level;
 
-/// The token of a roster that was sent without a question.
+/// The token of a packet outside a request-response pair: a notification, or a members list sent unasked.
 pub const UNREQUESTED: u64 = 0;
 
 /// The identity that this member announces in a handshake.
@@ -148,7 +148,8 @@ impl Peers {
         self.links.read().iter().map(|(node, link)| (*node, link.addresses())).collect()
     }
 
-    /// Returns true if a peer that dials may be a member.
+    /// Returns true if a connection from this peer is accepted: there is a link to it, or it is not known to
+    /// have been removed.
     pub(super) fn accepts(&self, from: NodeId) -> bool {
         self.links.read().contains_key(&from) || !self.removed.lock().contains(&from)
     }
@@ -201,7 +202,7 @@ impl Peers {
     }
 
     /// Returns true while a snapshot of this group is being sent. The log is not compacted meanwhile, or the
-    /// receiver would need another one right after.
+    /// receiver would need another snapshot right after this one.
     pub fn is_sending_image(&self, group: GroupId) -> bool {
         self.images.lock().sending.get(&group).is_some_and(|&count| count > 0)
     }
@@ -336,8 +337,8 @@ impl Peers {
         self.stopping.load(Ordering::SeqCst)
     }
 
-    /// Closes the connection that has waited longest without identifying itself as a member's, so that idle
-    /// strangers cannot lock members out. Returns false if there is none.
+    /// Closes the oldest connection that has not identified itself as a member's, so that idle connections of
+    /// other processes cannot lock members out. Returns false if there is none.
     pub(super) fn evict_stranger(&self) -> bool {
         let sockets = self.sockets.lock();
         let strangers = sockets.iter().filter(|(_, (with, _))| *with == self.local.node);
@@ -345,7 +346,8 @@ impl Peers {
         oldest.is_some_and(|(_, (_, socket))| socket.shutdown(std::net::Shutdown::Both).is_ok())
     }
 
-    /// Registers a socket for as long as the returned guard lives.
+    /// Registers a socket, so that it is shut down when the member stops or the peer is removed. The
+    /// registration ends when the returned guard is dropped.
     pub(super) fn track(&self, with: NodeId, socket: &TcpStream) -> Tracked<'_> {
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
         if let Ok(copy) = socket.try_clone() {
@@ -358,7 +360,7 @@ impl Peers {
     }
 }
 
-/// Returns the frame that sends a roster without a question.
+/// Returns the frame that sends the list of members to a peer that has not asked for it.
 pub(super) fn roster_frame(roster: Roster) -> Option<Frame> {
     Packet::response(UNREQUESTED, &PeerResponse::Members(roster)).encode().ok()
 }

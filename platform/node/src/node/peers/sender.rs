@@ -29,22 +29,24 @@ const PING_INTERVAL: Duration = Duration::from_millis(500);
 const SILENT_PINGS: u32 = 2;
 
 impl Peers {
-    /// Returns true if a peer has answered pings before, but not for more than two intervals. A peer that
-    /// hangs stays connected.
+    /// Returns true if a peer has answered pings before, but not for more than two intervals. This detects a
+    /// peer that hangs, whose connection stays open.
     pub fn is_silent(&self, peer: NodeId) -> bool {
         let answered = self.link(peer).and_then(|link| *link.answered.lock());
         answered.is_some_and(|at| at.elapsed() > SILENT_PINGS * PING_INTERVAL)
     }
 
-    /// Keeps links to the peers that this group wants, besides those that other groups want, and to no
-    /// others. Where groups disagree on an address, the lowest group id wins.
+    /// Sets the peers that this group needs, and opens and closes links so that there is one to each peer
+    /// that any group needs. Where groups disagree on an address, the lowest group id wins.
     ///
-    /// `choose` is given the current links. Calls are serialized, so the last call sees the latest state.
+    /// `choose` gets the current links and returns the group's peers. Calls are serialized, so the last call
+    /// sees the latest state.
     pub fn follow(self: &Arc<Self>, group: GroupId, choose: impl FnOnce(PeerAddresses) -> PeerAddresses) {
         let mut by_group = self.wanted.lock();
         let (linked, before) = (self.linked(), by_group.remove(&group).unwrap_or_default());
         let chosen = choose(linked.clone());
-        // The usual case, in which the other groups need not be examined: there may be thousands.
+        // Fast path: if this group changes no link, the other groups need not be examined. There may
+        // be thousands.
         let is_same = before.keys().all(|node| chosen.contains_key(node))
             && chosen
                 .iter()
@@ -134,8 +136,8 @@ fn non_blocking(stream: Stream) -> io::Result<(TcpStream, Seal)> {
     Ok((socket, seal))
 }
 
-/// Sends the roster to a peer, which may have been away for so long that it knows none of the current
-/// members.
+/// Sends the list of members to a peer, which may have been away for so long that it knows none of the
+/// current members.
 fn send_roster(peers: &Peers, link: &Arc<Link>) {
     let roster = peers.groups.first().map(|group| group.roster());
     if let Some(frame) = roster.and_then(roster_frame) {
@@ -216,7 +218,7 @@ fn serve(
         if peers.is_stopping() || link.is_closed() {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the link is closed"));
         }
-        // Pings are counted, not time, since none is sent while there is a backlog.
+        // Count unanswered pings instead of elapsed time, since no ping is sent while there is a backlog.
         let answer = *link.answered.lock();
         unanswered = if answer.is_some() && answer == last_answer { unanswered + 1 } else { 0 };
         last_answer = answer;

@@ -1,7 +1,7 @@
 //! Reading and writing on a blocking socket.
 //!
 //! A signal may interrupt a system call: on Linux even SIGCONT does, without a handler, if the socket has a
-//! timeout. So nothing else calls `read` on a peer's socket.
+//! timeout. The functions here retry then, so all reads of a peer's socket must go through them.
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::TcpStream;
@@ -94,7 +94,7 @@ impl Waker {
         let _ = (&self.sender).write(&[1]);
     }
 
-    /// Waits until the waker is used, for `timeout` at most.
+    /// Waits until [`wake`](Self::wake) is called, for `timeout` at most.
     pub fn wait(&self, timeout: Duration) {
         let _ = poll(&mut [PollFd::new(&self.receiver, PollFlags::IN)], Some(&timespec(timeout)));
         self.rest();
@@ -119,8 +119,8 @@ const PEER_CLOSED: PollFlags = PollFlags::RDHUP;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 const PEER_CLOSED: PollFlags = PollFlags::empty();
 
-/// Waits until the waker is used, or if `to_write`, until the socket can be written to. Returns false after
-/// `timeout`.
+/// Waits until `waker` is woken or, with `to_write`, until the socket is writable. Returns false if `timeout`
+/// passes first.
 ///
 /// # Errors
 /// The connection has ended.

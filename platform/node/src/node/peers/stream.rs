@@ -1,9 +1,9 @@
 //! A peer's connection, in the clear or over TLS, on a blocking socket.
 //!
 //! Received bytes come through [`Stream`]. Sent messages do not: the [link](super::link) writes to the socket
-//! itself, without blocking, so what it writes goes through a [`Seal`] first. A member sends nothing on a
-//! connection that it has accepted but answers to questions, and reads nothing on one that it has dialled but
-//! the answer to its hello, so the two paths never conflict.
+//! itself, without blocking, so a [`Seal`] encrypts them first. A connection needs only one of the two paths.
+//! After the handshake, a member reads nothing on a link that it has dialled, and an accepted connection
+//! writes its few answers through its `Stream`.
 
 use std::fmt;
 use std::io::{self, IoSlice, Read, Write};
@@ -32,12 +32,12 @@ pub struct PeerTls {
     pub server: Option<Server>,
     /// The client side, for peers whose URL has `https`.
     pub client: Option<Client>,
-    /// A peer's certificate must fit the address that it dials from.
+    /// Whether a peer's certificate must be valid for the address that it dials from.
     pub checks_address: bool,
 }
 
 impl PeerTls {
-    /// Completes a connection that a peer has dialled, within `timeout`.
+    /// Runs the TLS handshake, if any, on a connection that a peer has dialled, within `timeout`.
     ///
     /// # Errors
     /// The peer does not speak TLS, or its certificate is refused.
@@ -54,8 +54,8 @@ impl PeerTls {
         Ok(stream)
     }
 
-    /// Completes a connection that this member has dialled, within `timeout`. `host` is `None` for a URL
-    /// without TLS.
+    /// Runs the TLS handshake on a connection that this member has dialled, within `timeout`. `host` is
+    /// `None` for a URL without TLS, which needs no handshake.
     ///
     /// # Errors
     /// The peer does not speak TLS, or one of the two refuses the other's certificate.
@@ -136,8 +136,8 @@ impl Read for Stream {
         loop {
             match tls.reader().read(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                // Treat a close without `close_notify` as a normal end, as without TLS. Frames have checksums
-                // and lengths.
+                // Treat a close without `close_notify` as a normal end, as without TLS. Frames have lengths
+                // and checksums, so a truncated one is never accepted.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 read => return read,
             }
@@ -169,7 +169,7 @@ impl Write for Stream {
     }
 }
 
-/// Turns messages into the bytes that are written to the socket.
+/// Encrypts outgoing messages if the connection has TLS, for a caller that writes to the socket itself.
 #[derive(Default)]
 pub struct Seal(Option<Box<Connection>>);
 

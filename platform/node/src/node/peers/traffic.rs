@@ -9,7 +9,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 pub struct Traffic {
     pub sent_bytes: AtomicU64,
     pub received_bytes: AtomicU64,
-    /// Messages dropped, because there was no connection or no room.
+    /// Messages dropped, because there was no connection or the backlog was full.
     pub dropped: AtomicU64,
     /// Connections to the peer that ended.
     pub disconnects: AtomicU64,

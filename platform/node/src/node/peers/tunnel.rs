@@ -3,9 +3,9 @@
 //! Tunnels begin like every connection to a peer, so only members can open one. Then both ends serve them in
 //! tasks. Peer TLS uses blocking sockets, so with TLS, two threads at each end encrypt and decrypt the bytes.
 //!
-//! Clients' calls cannot be forwarded to the other member's client port, because that port lets no caller
-//! claim the name in another client's certificate. Nor can a client's connection be copied as a whole: its
-//! calls may be for several keyspaces, chosen by host name or metadata.
+//! Clients' calls need a tunnel because they cannot be forwarded to the other member's client port: there,
+//! the forwarding member could not act under the name in the client's certificate. Nor can a client's
+//! connection be proxied as a whole: its calls may be for several keyspaces, chosen by host name or metadata.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -96,8 +96,8 @@ impl Tunnel {
 }
 
 /// Encrypts the bytes from `inner` and writes them to `socket`. No other thread writes to the socket, so
-/// TLS's own messages wait for the next piece. The lock is not held while a socket blocks, or two ends that
-/// only write would deadlock.
+/// TLS's own messages are sent with the next piece of data. The lock is not held while a socket blocks:
+/// otherwise two ends that both write could not decrypt, and would deadlock.
 fn seal(tls: &Mutex<Connection>, inner: &mut impl Read, socket: &mut impl Write) -> io::Result<()> {
     let (mut piece, mut sealed) = (vec![0; PIECE_BYTES], Vec::new());
     loop {

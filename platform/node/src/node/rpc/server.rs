@@ -15,14 +15,14 @@ use super::{Answer, Interface, MAX_BULK, MAX_SMALL, Reply, Rpc};
 use crate::node::Task;
 use crate::node::peers::tunnel::{Purpose, Tunnel};
 
-/// A request that has been decoded, and has not begun.
+/// A request that has been decoded, but whose handler has not run yet.
 pub(super) struct Accepted {
     is_bulk: bool,
     runtime: Handle,
     reply: Task<'static, io::Result<Frame>>,
 }
 
-/// Takes a request with its token, unless it belongs to another interface.
+/// Decodes a request, given with its token. Returns `None` if it belongs to another interface.
 type Handler = Box<dyn Fn(u64, &Bytes) -> Option<Accepted> + Send + Sync>;
 
 pub(super) type Handlers = RwLock<Vec<Handler>>;
