@@ -1,8 +1,9 @@
 //! A group as a site of atomic commit. The protocols are in `quorate-commit`; this module connects them to
 //! the group's log.
 //!
-//! The established leader drives the protocol. Its records are proposed as leader commands, and messages to
-//! its own site are delivered locally. All other effects are returned to the [`Kind`](crate::Kind).
+//! The group's leader drives the protocol once it has applied an entry of its own round. Its records are
+//! proposed as leader commands, and messages to its own site are delivered locally. All other effects are
+//! returned to the [`Kind`](crate::Kind).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -111,7 +112,8 @@ impl<R: Rules> Commits<R> {
                 other => others.push(other),
             }
         }
-        // End records that are held back count towards the site's limit of proposed records.
+        // Buffered end records count towards the site's limit of proposed records, so flush them before they
+        // take up much of it.
         if !context.proposals.is_empty() || self.end_records.len() >= max_proposed / 4 {
             context.proposals.append(&mut self.end_records);
         }

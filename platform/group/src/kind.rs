@@ -59,7 +59,7 @@ pub struct Context<O> {
     pub is_leader: bool,
     /// The replica leads and has applied an entry of its own round.
     pub is_established: bool,
-    /// Commands that the leader itself proposes. They are dropped if it no longer leads.
+    /// Commands that the leader itself proposes. They are dropped if this replica no longer leads.
     pub proposals: Vec<Bytes>,
     /// Outputs for the host.
     pub outputs: Vec<O>,

@@ -96,14 +96,14 @@ pub enum Output<O> {
     },
     /// The state is now recent enough for these linearizable reads.
     ReadsReady(Vec<ReadId>),
-    /// The members table or the membership has changed.
+    /// The members table (names and URLs) or the core's membership (voters and learners) has changed.
     Members {
         table: Arc<Members>,
         membership: Membership,
     },
     /// The orderer needs a new [`Target`](crate::Target).
     NeedsTarget,
-    /// This leader's first entry is applied, and so is everything that its predecessors have committed.
+    /// A new leader's first entry has been applied, and so has everything that earlier leaders committed.
     NewLeader(NodeId),
     /// The directory has changed.
     Directory,
@@ -117,10 +117,10 @@ type Outputs<K> = Vec<Output<<K as Kind>::Output>>;
 #[derive(Debug)]
 pub struct Machine<K: Kind> {
     pub kind: K,
-    /// The round in which this replica leads.
+    /// The round in which this replica leads; `None` if it does not lead.
     round: Option<u64>,
     is_established: bool,
-    /// Reads that wait for entries up to the index.
+    /// Confirmed reads, each batch with the index that must be applied before it can be served.
     reads: Vec<(Index, Vec<ReadId>)>,
     /// The members as last reported. `directory` and `level` also hold the last reported values.
     members: (Arc<Members>, Bytes),
@@ -174,7 +174,7 @@ impl<K: Kind> Machine<K> {
         if self.is_established != self.has_applied_own(state) {
             self.on_role(state, &mut context);
         }
-        // Report changes first, so that a client that has changed the members sees its change.
+        // Report changes before the answers, so that a client that has changed the members sees its change.
         self.report_changes(state, new_leader.is_some(), out);
         self.finish(context, out);
         out.extend(new_leader.map(Output::NewLeader));

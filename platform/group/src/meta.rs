@@ -7,7 +7,7 @@ use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId};
 pub fn membership(meta: &Meta) -> Membership {
     match meta.membership.is_empty() {
         true => Membership::default(),
-        // If one replica cannot decode the membership, none can; the core has stopped by then.
+        // The fallback has no effect: a core stops on a membership that it cannot decode, on every replica.
         false => Membership::from_bytes(meta.membership.clone()).unwrap_or_default(),
     }
 }

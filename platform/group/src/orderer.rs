@@ -12,9 +12,9 @@
 //! 2. A read is confirmed with an index no smaller than that of any write acknowledged before it was
 //!    requested.
 //! 3. Waiting proposals and reads are bounded in number and in time.
-//! 4. A core with read leases gets exactly the host's ticks, whatever the [`Limits`] say. More ticks would
-//!    cut short a promise that it gave before it restarted, while a leader still relies on it; fewer would
-//!    prolong a lease.
+//! 4. A core with read leases gets exactly the host's ticks, whatever the [`Limits`] say. Extra ticks could
+//!    make it campaign while a leader still relies on its promise, given before a restart, not to campaign.
+//!    Omitted ticks would prolong a leader's lease.
 
 mod contract;
 mod quiescence;
@@ -35,7 +35,7 @@ use reads::Reads;
 use reconciler::{Action, Reconciler};
 use retention::Retention;
 
-/// The read by which the reconciler confirms the leadership.
+/// The id of the read by which the reconciler confirms that this replica still leads.
 const OWN_READ: ReadId = ReadId(0);
 
 type Outputs<C> = Vec<Output<<C as Consensus>::Message>>;
@@ -43,9 +43,9 @@ type Outputs<C> = Vec<Output<<C as Consensus>::Message>>;
 /// The source of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
-    /// Any leader may order it.
+    /// A client's proposal, which any leader may order.
     Client,
-    /// It ends with this replica's leadership: see [`Input::LeaderCommands`].
+    /// The leader's own command, which is dropped when this leadership ends: see [`Input::LeaderCommands`].
     Leader,
 }
 
@@ -130,7 +130,7 @@ impl<C: Consensus> Orderer<C> {
         self.written > self.durable
     }
 
-    /// Returns true if a group of reads is in flight.
+    /// Returns true if a batch of reads is waiting for the core's confirmation.
     pub fn is_reading(&self) -> bool {
         self.reads.in_flight()
     }
@@ -139,7 +139,7 @@ impl<C: Consensus> Orderer<C> {
         self.quiescence.is_resting()
     }
 
-    /// Returns false if ticks make no difference before the next other input.
+    /// Returns false if the host may omit ticks until it delivers an input of another sort.
     pub fn needs_ticks(&self) -> bool {
         !self.quiescence.is_silent()
     }
@@ -211,8 +211,8 @@ impl<C: Consensus> Orderer<C> {
         Some(status)
     }
 
-    /// Returns true if the group is quiescent and `leader` leads it. A quiescent group would not notice that
-    /// its leader is silent.
+    /// Returns true if the group is quiescent and `leader` leads it. The host must then wake the group if
+    /// that leader stops answering, because a quiescent group has no election timer.
     pub fn rests_under(&self, leader: NodeId) -> bool {
         self.is_resting() && self.core.status().leader == Some(leader)
     }
@@ -338,7 +338,7 @@ impl<C: Consensus> Orderer<C> {
         }
     }
 
-    /// Starts the next group of reads, if none is in flight.
+    /// Starts the next batch of reads, if none is in flight.
     fn start_reads(&mut self, out: &mut Outputs<C>) {
         while self.leader.is_some()
             && let Some(group) = self.reads.next_group(self.now)

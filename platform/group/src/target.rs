@@ -1,9 +1,9 @@
 //! The members that a group ought to have.
 //!
 //! The target is replicated separately from the consensus core's membership: in the members table for the
-//! first group, in the directory for all others. A core knows ids and quorums, not names, URLs and reasons to
-//! refuse a change; and the steps of a change may have to wait, or be continued by the next leader. While the
-//! two differ, only the membership says what a quorum is.
+//! first group, in the directory for all others. There are two reasons. A core knows only ids and quorums,
+//! not names, URLs or the rules for refusing a change. And the steps of a change may have to wait, or be
+//! continued by the next leader. While target and membership differ, only the membership defines a quorum.
 
 use alloc::vec::Vec;
 
@@ -21,7 +21,7 @@ pub struct Target {
     members: Membership,
     /// New voters are learners until they have caught up. In the first group, that is the operator's choice.
     learners_first: bool,
-    /// The directory waits to be told that the target is reached.
+    /// The directory records a move of this group, and must be told when the target is reached.
     pub(crate) is_moving: bool,
     /// The applied index of the first group at which the target was read from the directory. Targets can
     /// arrive out of order.

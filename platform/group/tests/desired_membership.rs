@@ -1,9 +1,8 @@
 //! A state that lags behind the log must not restore former members.
 //!
-//! Tested with Multi-Paxos, which makes the error likely: a leader re-proposes the entries that it finds, so
-//! that old entries are applied under its own ballot, and a state that has applied some of those is no more
-//! current than before. (Found by `sim --protocol paxos --seed 601814`: a member that had been removed and
-//! switched off was made a voter again.)
+//! Tested with Multi-Paxos, which makes the error likely: a new leader proposes the entries that it finds
+//! again, so old entries are applied under its own ballot. A state that has applied some of those can still
+//! be stale, and could make a voter of a member that was removed and switched off.
 
 use bytes::Bytes;
 use quorate_group::Target;
@@ -81,12 +80,12 @@ fn a_state_that_lags_behind_the_log_may_not_change_the_membership() {
     );
     assert_eq!(status.membership.voters().nodes().len(), 1);
 
-    // The state has applied slots up to 2, where member 2 still voted: its request may be obsolete.
+    // The state lags behind the log, so the target read from it, in which member 2 votes, may be obsolete.
     for at in [2, 4] {
         step(&mut replica, Input::Target { target: both.clone(), at: Index(at) });
         assert_eq!(replica.core().status().membership, status.membership, "at {at}");
     }
-    // Once it has applied everything that the log held when this leader began, it is current.
+    // Once the state has applied all that the log held when this leadership began, its target counts.
     step(&mut replica, Input::Target { target: both.clone(), at: Index(5) });
     assert!(replica.core().status().membership.is_joint());
 }

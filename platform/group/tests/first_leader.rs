@@ -1,6 +1,6 @@
-//! The replica chosen to lead a new group first does become its leader: at once on a fast network, and also
-//! when a message takes longer than a tick. (Under Zab, on a machine whose processors were all busy, it began
-//! one election after another, and none could finish.)
+//! The replica chosen as the first leader of a new group is elected: at once on a fast network, and also
+//! when a message takes longer than a tick. In that case, repeated campaigns could abort each other, so that
+//! none finishes.
 
 use std::collections::VecDeque;
 
@@ -77,8 +77,8 @@ fn campaign_ticks<C: Consensus>(voters: u64, lease_drift_percent: Option<u8>) ->
     (1..=ticks).find(has_begun).expect("it campaigns")
 }
 
-/// Before it restarted, a replica may have promised a leader not to campaign. Even the only voter may have,
-/// to a leader that was removing itself.
+/// Before it restarted, a replica may have promised a leader not to campaign. That holds even for the only
+/// voter: it may have made the promise to a leader that was removing itself.
 #[test]
 fn with_read_leases_nobody_campaigns_early() {
     let promised = Config::new(NodeId(1), Vec::new()).election_ticks;

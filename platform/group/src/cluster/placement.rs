@@ -51,7 +51,7 @@ fn ring_of(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bo
     let zones: BTreeSet<&str> = directory.nodes().values().map(|node| &*node.zone).collect();
     let zone =
         |settings: &NodeSettings| zones.iter().position(|zone| *zone == settings.zone).unwrap_or(0) as u32;
-    // A member that has just been added gets its replicas once it has started.
+    // A member that has just been added gets no replicas until it has started.
     let with_replicas: BTreeSet<u64> =
         directory.iter().flat_map(|(_, keyspace)| keyspace.replicas.iter().copied()).collect();
     let is_ready = |member: &Member| {
@@ -91,7 +91,8 @@ fn begin(
     groups[old..].iter().map(|group| group.replicas.iter().map(|node| node.0).collect()).collect()
 }
 
-/// Returns the moves that are needed for the entries of a kind that are not moving already.
+/// Returns the replica moves that balance the directory entries of a kind. Entries that are already
+/// moving are skipped.
 pub fn plan(
     members: &Members,
     directory: &Directory,
@@ -111,8 +112,8 @@ pub fn plan(
     planned.collect()
 }
 
-/// Returns the member that should lead each keyspace, chosen among those that are reachable and have all its
-/// data.
+/// Returns the member that should lead each group, chosen among the members that are reachable and have all
+/// of the group's data.
 pub fn leaders(
     members: &Members,
     directory: &Directory,

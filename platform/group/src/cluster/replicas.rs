@@ -6,12 +6,13 @@
 //!
 //! 1. No replica is created before the first group has caught up after the start. Replicas on the disk are
 //!    resumed at once.
-//! 2. A replica that is no longer named is first *suspended*: it ignores its peers, so no leader can make it
-//!    a voter again. It is removed only if a linearizable read that began after that confirms the directory.
+//! 2. A replica that the directory no longer lists is first *suspended*: it ignores its peers, so no leader
+//!    can make it a voter again. It is removed only if a linearizable read, begun after the suspension,
+//!    confirms that the directory does not list it.
 //!
-//! A replica that leaves keeps its promises in the log. The member has the same id when it gets a replica
-//! again, and the group may still count its earlier promises. A separate id for each replica would also work,
-//! but every message would need its ids translated.
+//! When a replica is removed, its promises (the ballots for which it has voted) stay in the log. The member
+//! has the same id if it gets a replica again, and the group may still count on its earlier promises. A
+//! separate id for each replica would also work, but every message would need its ids translated.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -29,7 +30,7 @@ pub const DELETED: LogId = LogId { ballot: Ballot { round: 0, node: NodeId(0) },
 pub enum Stored {
     /// A deletion mark in the log, and perhaps files that must still be removed.
     Deleted,
-    /// The promises of a replica that has left.
+    /// Only the promises (votes) of a replica that has been removed from this member.
     Promises,
     /// A state without any promise, from an interrupted start.
     Unused,
@@ -156,7 +157,8 @@ impl Replicas {
         }
         match (self.groups.get(&id)?, self.suspended.get(&id)) {
             (Replica::Stopped(Stored::Promises), _) => None,
-            // A suspended voter would be missed while the first group has no quorum.
+            // Do not suspend yet: the directory may be stale, and the read that decides this needs a quorum
+            // of the first group. Until then, the replica's own group would lack a voter.
             _ if !self.has_caught_up => None,
             (_, None) => {
                 self.suspended.insert(id, Confirmation::Needed);
@@ -171,7 +173,8 @@ impl Replicas {
         }
     }
 
-    /// Returns true if the host is to begin a linearizable read of the first group now.
+    /// Returns true if the host must begin a linearizable read of the first group now, to confirm that the
+    /// suspended replicas can be removed.
     pub fn begin_read(&mut self) -> bool {
         let begins = !self.is_reading && self.advance(Confirmation::Needed, Confirmation::InFlight);
         self.is_reading |= begins;
@@ -204,7 +207,7 @@ impl Replicas {
         let by_members =
             |group: &&DirectoryEntry| Placement { id: group.id, replicas: group.replicas.clone() };
         let by_generation = |group: &&DirectoryEntry| Move { id: group.id, generation: group.generation };
-        // All groups of a directory have generations, or none has.
+        // Either all groups of a directory number their moves (`generation` above 0), or none does.
         Some(match complete.first()?.generation {
             0 => DirectoryChange::Settle(complete.iter().map(by_members).collect()),
             _ => DirectoryChange::SettleMoves(complete.iter().map(by_generation).collect()),

@@ -26,7 +26,7 @@ pub struct Limits {
     /// The maximum number of proposals that wait for a leader.
     pub max_proposals: usize,
     pub max_reads: usize,
-    /// Applied entries retained for followers.
+    /// The maximum number of applied entries that are retained for lagging followers.
     pub retain_entries: usize,
     pub retain_bytes: usize,
     /// Ticks between two comparisons of the membership with its target.
@@ -39,7 +39,7 @@ pub struct Limits {
 
 impl Default for Limits {
     /// Returns the defaults for ticks of 10 ms: 7 s for a request, as in etcd, and half a heartbeat interval
-    /// between attempts.
+    /// between attempts at a read.
     fn default() -> Self {
         Limits {
             request_ticks: 700,
@@ -62,13 +62,13 @@ pub enum Input<M> {
     /// An event for the core. Proposals and reads wait for a leader. `Compact` gives the index of the durable
     /// checkpoint; the orderer retains a tail of the log before it.
     Core(Event<M>),
-    /// Reads that arrive together. Their ids are not 0.
+    /// Linearizable reads that arrive together. Id 0 is reserved for the orderer.
     Reads(Vec<ReadId>),
     /// Commands that are proposed only while this replica is the leader of this round.
     LeaderCommands { round: u64, commands: Vec<Bytes> },
     /// The members that the group ought to have, determined after everything up to `at` was applied.
     Target { target: Target, at: Index },
-    /// The leader of this round quiesces the group after entry `last`.
+    /// The leader of this round announces that the group quiesces; `last` is its last entry.
     Rest { leader: NodeId, round: u64, last: Index },
     /// The state machine starts or stops needing ticks. The group does not quiesce while it needs them.
     MachineActive(bool),
@@ -91,6 +91,6 @@ pub enum Output<M> {
     Apply(Vec<Entry>),
     /// These reads may be served once the state machine has applied up to `index`.
     ReadsConfirmed { ids: Vec<ReadId>, index: Index },
-    /// Give this follower an [`Input::Rest`].
+    /// Tell follower `to` that the group quiesces, by delivering an [`Input::Rest`] to it.
     Rest { to: NodeId, round: u64, last: Index },
 }

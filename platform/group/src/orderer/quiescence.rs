@@ -1,6 +1,6 @@
 //! Decides when a group may quiesce: it then sends no heartbeats and gets no ticks until there is work. The
-//! term is CockroachDB's; TiKV calls this hibernated regions. It costs less than heartbeats that idle groups
-//! share.
+//! term is CockroachDB's; TiKV calls this hibernated regions. Quiescence costs less than the alternative,
+//! which is to coalesce the heartbeats of idle groups.
 //!
 //! - The *leader* quiesces when all entries are committed and all connected members have them. It tells those
 //!   members, and stops its clock.
@@ -9,8 +9,9 @@
 //! - A group wakes on a request, on any event that makes its core write, apply or send, and whenever a
 //!   connection opens or closes; otherwise a dead leader would go unnoticed. A leader that stops answering
 //!   pings counts as a closed connection.
-//! - A message also wakes the group, unless it can still be a reply to the last heartbeat. This is needed
-//!   because a follower that did not quiesce campaigns, and replicas that have a leader silently ignore that.
+//! - A message also wakes the group, unless it can still be a reply to the last heartbeat. Otherwise a
+//!   follower that did not quiesce would campaign for ever, because replicas that have a leader silently
+//!   ignore its requests.
 //!
 //! To a consensus core, a stopped clock is a slow clock, which is safe. Only read leases rely on clocks.
 
@@ -114,8 +115,8 @@ mod tests {
         assert_eq!(rests(&status(Role::Follower, 7, [7, 7]), &[2, 3]), None);
     }
 
-    /// Found by a seeded run under Paxos: a member had accepted an entry that was never chosen, and kept its
-    /// keyspace awake for ever.
+    /// Under Paxos, a follower may have accepted an entry that was never chosen. That entry must not keep the
+    /// group awake for ever.
     #[test]
     fn a_follower_rests_with_more_than_its_leader_has() {
         let follower = status(Role::Follower, 8, [0, 0]);

@@ -1,4 +1,4 @@
-//! Batches linearizable reads into groups.
+//! Batches linearizable reads. In this module, a *group* is such a batch.
 //!
 //! One read of the core is in flight at a time, on behalf of a group; reads that arrive meanwhile form the
 //! next group. If it fails (the leadership ended, or no leader is known) it is retried a little later, until
@@ -15,9 +15,9 @@ type Waiting = (ReadId, u64);
 pub(crate) struct Reads {
     waiting: Vec<Waiting>,
     in_flight: Option<(ReadId, Vec<Waiting>)>,
-    /// The number of groups started so far.
+    /// The number of read batches started so far, which is also the id of the latest.
     groups: u64,
-    /// No group is read before this tick.
+    /// After a failure, no batch of reads is started before this tick.
     not_before: u64,
 }
 
@@ -34,7 +34,8 @@ impl Reads {
         self.waiting.push((id, deadline));
     }
 
-    /// Returns the id of the group to read now, if any.
+    /// Starts a batch with all waiting reads and returns its id. Returns `None` if no read waits, a batch is
+    /// in flight, or a retry is not due yet.
     pub fn next_group(&mut self, now: u64) -> Option<ReadId> {
         if self.in_flight.is_some() || self.waiting.is_empty() || now < self.not_before {
             return None;
@@ -45,7 +46,7 @@ impl Reads {
         Some(group)
     }
 
-    /// Returns the reads of a group that the core has confirmed.
+    /// Removes a batch that the core has confirmed, and returns the ids of its reads.
     pub fn answered(&mut self, group: ReadId) -> Vec<ReadId> {
         match self.in_flight.take_if(|(in_flight, _)| *in_flight == group) {
             Some((_, reads)) => reads.into_iter().map(|(id, _)| id).collect(),
@@ -53,7 +54,7 @@ impl Reads {
         }
     }
 
-    /// Queues a group's reads again after the core's read has failed.
+    /// Queues the reads of a batch again after the core's read has failed.
     pub fn failed(&mut self, group: ReadId, not_before: u64) {
         if let Some((_, mut reads)) = self.in_flight.take_if(|(in_flight, _)| *in_flight == group) {
             reads.append(&mut self.waiting);

@@ -1,13 +1,14 @@
 //! Changes the membership of a leader's core towards the [`Target`], one change at a time.
 //!
-//! 1. A target counts only if it was determined after everything was applied that the log held when this
-//!    leadership began. An older target could restore former members, which may be switched off. An applied
-//!    entry of the leader's own ballot proves nothing: Multi-Paxos proposes old entries anew under it.
+//! 1. A target counts only if it was determined after all entries were applied that the log held when this
+//!    leadership began. An older target could restore former members, which may be switched off. It is not
+//!    enough that an entry with the leader's own ballot is applied, because Multi-Paxos proposes old entries
+//!    again under the new ballot.
 //! 2. A leader that is to lose its vote first transfers its leadership, or the group would have no leader for
 //!    an election timeout. If no voter takes over in time, the change is made anyway.
 //! 3. A move is *settled*, and the former members remove their replicas, only when the target is in force and
-//!    committed, and a quorum has confirmed the leadership since. A deposed leader may have the right members
-//!    because it has missed a change.
+//!    committed, and a quorum has confirmed the leadership since. Without that confirmation, a deposed
+//!    leader's membership could match the target only because it has missed a later change.
 
 use quorate_protocol::{Index, Membership, NodeId, Status};
 
@@ -15,7 +16,8 @@ use crate::target::Target;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Change the membership. A core may ignore a change or a transfer, so both are repeated.
+    /// Change the membership. A core may ignore a change or a transfer, so the reconciler repeats both until
+    /// they take effect.
     Change(Membership),
     Transfer(NodeId),
     /// Confirm the leadership by a read, then call [`Reconciler::confirmed`].
