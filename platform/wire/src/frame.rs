@@ -207,8 +207,8 @@ impl FrameDecoder {
             },
         };
         if self.buffer.len() < header.len {
-            // Memory for large payloads is reserved at once, but only up to a limit: the sender has yet to
-            // prove that it has that many bytes.
+            // Reserve memory for a large payload in advance, but only up to a limit: the length in the header
+            // does not prove that the sender will send that many bytes.
             self.buffer.reserve((header.len - self.buffer.len()).min(1 << 20));
             return Ok(None);
         }

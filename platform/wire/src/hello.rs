@@ -5,17 +5,17 @@
 //! incarnation increases with every start of a member, which distinguishes a restarted peer from a second
 //! connection of the same one.
 //!
-//! A process that joins a cluster knows neither its own id nor the cluster's. It sends a hello with zeros
-//! ([`Hello::stranger`]) and gets a hello addressed to id 0. It is not a peer, and may only
-//! [ask](crate::peer_request) questions. A removed member is told so in the hello that answers its own, since
-//! the remaining members no longer connect to it.
+//! A process that joins a cluster knows neither its own id nor the cluster's. As a *stranger*, it sends a
+//! hello with zeros ([`Hello::stranger`]) and gets a hello addressed to id 0. It is not a peer, and may only
+//! [ask](crate::peer_request) questions. A removed member learns of its removal from the hello that answers
+//! its own, since the remaining members no longer connect to it.
 //!
 //! The highest and the lowest [level](quorate_protocol::level) that the sender supports come first. The
-//! fields after them never move, and new fields are appended, where earlier releases ignore them. So each end
-//! understands why it is refused.
+//! fields after them never move, and new fields are appended, where earlier releases ignore them. So any two
+//! releases can decode each other's hello, and report why a connection is refused.
 //!
-//! Releases of level 3 begin with that number instead, append nothing, and refuse every other hello. Members
-//! send this old format as long as the cluster is at level 3.
+//! Releases of level 3 begin their hello with the number 3 instead of the two levels, append nothing, and
+//! refuse every other hello. Members send this old format as long as the cluster is at level 3.
 
 use bytes::Bytes;
 use quorate_protocol::codec::{Decode, Malformed, Reader, Writer};
@@ -31,11 +31,11 @@ pub struct Hello {
     pub levels: Option<Levels>,
     /// The name of the consensus protocol.
     pub protocol: String,
-    /// The sender's cluster; 0 from a stranger.
+    /// The sender's cluster; 0 if the sender is a stranger, that is, not yet a member.
     pub cluster: u64,
-    /// The sender; 0 for a stranger.
+    /// The sender's member id; 0 if it is not yet a member.
     pub from: NodeId,
-    /// The intended receiver; 0 from and to a stranger.
+    /// The intended receiver; 0 if either end is not yet a member.
     pub to: NodeId,
     /// A number that increases with every start of `from`.
     pub incarnation: u64,
@@ -113,7 +113,7 @@ pub enum HelloError {
          add it with `member add` and start it with an empty data directory and --initial-cluster-state=existing"
     )]
     Removed { by: u64, me: u64, cluster: u64 },
-    /// The peer is a stranger, which may only ask questions.
+    /// The peer is not a member, and may only send the requests that a joining process needs.
     #[error("the peer is not a member (yet): it may only ask questions")]
     Stranger,
     #[error("the peer's greeting is {0}: it is not a Quorate node, or the stream was damaged")]
@@ -149,8 +149,9 @@ impl Hello {
     /// Checks that the sender is a valid peer.
     ///
     /// # Errors
-    /// The first check that fails. Levels come first: without a common one, nothing else matters. The cluster
-    /// is checked before the receiver: ids of different clusters cannot be compared.
+    /// The first check that fails. Levels come first: without a common level, nothing else matters.
+    /// The cluster id is checked before the receiver's id, because member ids of different clusters
+    /// cannot be compared.
     pub fn check(&self, local: &Local<'_>) -> Result<(), HelloError> {
         let from = self.from.0;
         if let Some(theirs) = self.levels.filter(|theirs| !theirs.meet(Levels::OWN)) {

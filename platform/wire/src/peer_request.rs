@@ -1,7 +1,7 @@
 //! Questions that members ask each other directly, not through the log.
 //!
 //! Only the leader renews leases, in memory, as in etcd: a follower forwards a client's request and returns
-//! the answer. Only the leader knows, too, whether a learner has caught up. A process that joins knows
+//! the answer. Likewise, only the leader knows whether a learner has caught up. A process that joins knows
 //! neither its own id nor the cluster's; it asks as a [stranger](crate::Hello::stranger), with the questions
 //! that [`PeerRequest::is_for_strangers`] allows.
 //!
@@ -32,7 +32,7 @@ pub enum PeerRequest {
     },
     /// Requests a new identity for the sender, which was the member `old` and has lost its disk. A repeated
     /// request gets the same identity as before, as long as that identity still has the same URLs. Refused
-    /// while the member is connected: then it is running, and the request is a mistake.
+    /// while member `old` is connected, because it is then still running and the request is a mistake.
     ReplaceLost {
         old: u64,
         /// The member's peer URLs, as a safeguard against mistakes, not as authentication.
@@ -74,7 +74,7 @@ pub enum PeerRequest {
 }
 
 impl PeerRequest {
-    /// Returns true if processes that are not (yet) members get an answer.
+    /// Returns true if this request is also answered for a process that is not a member.
     pub fn is_for_strangers(&self) -> bool {
         matches!(self, PeerRequest::Probe | PeerRequest::Members | PeerRequest::ReplaceLost { .. })
     }

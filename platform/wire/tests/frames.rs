@@ -161,7 +161,7 @@ proptest! {
         }
     }
 
-    /// A changed byte gives an error or another value that is written as these very bytes.
+    /// With one byte changed, decoding fails or yields a value that encodes to exactly the changed bytes.
     #[test]
     fn a_damaged_question_or_answer_never_panics(
         ask in ask(), answer in answer(), at: prop::sample::Index, byte: u8,
