@@ -155,9 +155,9 @@ pub(crate) fn is_valid_for(certificate: &CertificateDer<'_>, host: &str) -> bool
         .is_ok_and(|certificate| certificate.verify_is_valid_for_subject_name(&name).is_ok())
 }
 
-/// Checks that a peer's certificate fits the address that the peer dials from, as etcd does: one of its
-/// addresses is this one, or one of its host names belongs to this address, by a forward or a reverse lookup.
-/// A certificate without any names fits.
+/// Checks that a peer's certificate is valid for the address that the peer dials from, as etcd does: one of
+/// its IP addresses is this one, or one of its host names matches this address by a forward or a reverse
+/// lookup. A certificate without any names is accepted.
 ///
 /// # Errors
 /// The certificate does not match the address. The text says why.

@@ -1,9 +1,10 @@
-//! Certificates of X.509 version 1, as `openssl x509 -req` makes them without a file of extensions. Go
-//! accepts them from clients, so many users of etcd have some; `webpki` accepts only version 3.
+//! Certificates of X.509 version 1, which `openssl x509 -req` creates unless it is given a file of
+//! extensions. Go accepts them from clients, so many users of etcd have such certificates; `webpki` accepts
+//! only version 3.
 //!
-//! These certificates have no names but the subject, and no rules for their use. So they are never accepted
-//! from a server, and only their signature and validity period remain to be checked (RFC 5280, section 6.1).
-//! The certificates above them are checked as Go does: each must be an authority that may sign certificates.
+//! These certificates have no alternative names and no key usage. So they are never accepted from a server,
+//! and only their signature and validity period remain to be checked (RFC 5280, section 6.1). Their issuers
+//! are checked as in Go: each must be an authority that may sign certificates.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -89,8 +90,8 @@ fn is_signed(
         && known.any(|algorithm| key.verify_signature(*algorithm, content, &signature).is_ok()))
 }
 
-/// Returns true for an authority that may sign certificates of clients, with `below` others in between. An
-/// issuer without extensions must itself be trusted.
+/// Returns true if `issuer` is an authority that may sign client certificates, with `below` intermediates
+/// between it and the client. An issuer without extensions is accepted only as a trusted root.
 fn may_sign(issuer: &Fields, below: usize, is_root: bool) -> ASN1Result<bool> {
     let Some(extensions) = &issuer.extensions else { return Ok(is_root && !issuer.is_version_3) };
     let extensions = yasna::parse_der(extensions, |tagged| {
@@ -136,7 +137,7 @@ fn read_extension(reader: yasna::BERReader<'_, '_>) -> ASN1Result<Extension> {
     })
 }
 
-/// Returns whether the certificate is an authority's, and the number of authorities that may be below it.
+/// Returns whether the certificate is an authority's, and the maximum number of intermediates below it.
 fn basic_constraints(value: &[u8]) -> ASN1Result<(bool, Option<u64>)> {
     yasna::parse_der(value, |constraints| {
         constraints.read_sequence(|fields| {

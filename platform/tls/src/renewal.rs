@@ -23,7 +23,7 @@ pub struct Renewed<T> {
 }
 
 struct State<T> {
-    /// The stamps of the files at the last attempt to load the value.
+    /// The fingerprints of the files at the last attempt to load the value.
     seen: Vec<Option<Stamp>>,
     value: Arc<T>,
 }

@@ -103,7 +103,8 @@ impl Policy {
         self.provider().map(drop)
     }
 
-    /// Returns the names in `cipher_suites` that are known and not served.
+    /// Returns the names in `cipher_suites` that etcd accepts, but that Quorate does not offer because
+    /// they are weak.
     pub fn weak_suites(&self) -> Vec<&str> {
         let weak = |name: &&str| WEAK_SUITES.contains(name);
         self.cipher_suites.iter().map(String::as_str).filter(weak).collect()

@@ -1,8 +1,9 @@
 //! The requirements on the other side's certificate: an authority's signature, then no revocation, then an
 //! allowed name.
 //!
-//! A certificate that is itself in the file of authorities is trusted as it is, as Go does. `webpki` refuses
-//! the most common kind, a self-signed one that `openssl req -x509` marks as an authority.
+//! A certificate that is itself in the file of authorities is trusted directly, as in Go. This needs its own
+//! check, because `webpki` refuses the most common such certificate: a self-signed one that
+//! `openssl req -x509` marks as an authority.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use crate::certificate::{common_name, is_current, is_valid_for, serial};
 use crate::legacy::{self, is_legacy};
 use crate::settings::Allowed;
 
-/// The requirements beside an authority's signature.
+/// The requirements on a certificate in addition to an authority's signature.
 #[derive(Debug)]
 pub(crate) struct Rules {
     /// The certificates in the file of authorities.

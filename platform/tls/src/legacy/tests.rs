@@ -143,7 +143,7 @@ fn a_client_with_such_a_certificate_is_let_in() {
         let insecure = Client::new(ClientSettings { skips_verification: true, ..client.clone() });
         let (server, insecure) = (server.expect("a server"), insecure.expect("a client"));
         assert_eq!(shake(&server, &insecure), Ok(()), "{version:?}");
-        // A certificate of version 1 names no host.
+        // A certificate of version 1 names no host, so a client that verifies the server refuses it.
         let strict = Client::new(ClientSettings { trusted_ca_file: Some(authority.clone()), ..client });
         assert_eq!(shake(&server, &strict.expect("a client")), Err(CertificateError::NotValidForName.into()));
     }
