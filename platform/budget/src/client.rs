@@ -20,15 +20,17 @@ pub enum Standing {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// How far a transfer may fall behind `least_bytes_per_second`. A transfer that moves no bytes ends after
-    /// this time.
+    /// How far a transfer may fall behind a rate of `least_bytes_per_second`. A transfer that moves no bytes
+    /// ends after this time.
     pub stall: Duration,
     pub least_bytes_per_second: u32,
-    /// How far a stranger may fall behind while others wait for resources that it holds.
+    /// How far an unauthenticated client's transfer may fall behind the minimum rate while other clients wait
+    /// for resources that it holds.
     pub contended_stranger: Duration,
-    /// How far a known client may fall behind while others wait for resources that it holds.
+    /// How far an authenticated client's transfer may fall behind the minimum rate while other clients wait
+    /// for resources that it holds.
     pub contended_known: Duration,
-    /// How long a new or just answered connection is safe from eviction.
+    /// How long a connection is safe from eviction after it was opened or its last request was answered.
     pub grace: Duration,
     /// How long a request waits for memory.
     pub queue: Duration,
@@ -56,7 +58,7 @@ struct Shared {
     timeouts: Timeouts,
     activity: Mutex<Activity>,
     is_ended: watch::Sender<bool>,
-    /// The number of strangers on the client's port.
+    /// The number of unauthenticated clients on this client's port.
     strangers: Arc<AtomicUsize>,
 }
 
@@ -66,20 +68,20 @@ struct Activity {
     requests: usize,
     /// When the last request ended.
     idle_since: Instant,
-    /// The time since which the client has been behind, indexed by [`Direction`].
+    /// The time since which the client's transfer has been behind the minimum rate, indexed by [`Direction`].
     behind_since: [Option<Instant>; 2],
 }
 
 /// The condition of a client at one moment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Condition {
-    /// How long the client has been a stranger; `None` for a known client.
+    /// How long the client has been unauthenticated; `None` for an authenticated client.
     pub stranger_for: Option<Duration>,
-    /// How long the client has been idle, or how far it is behind.
+    /// How long the client has been idle, or how far its transfer is behind the minimum rate.
     pub delay: Duration,
     /// The client has had no request for longer than the grace period.
     pub is_idle: bool,
-    /// The client is so far behind that it may be evicted for others.
+    /// The client's transfer is so far behind the minimum rate that it may be evicted for other clients.
     pub is_stalled: bool,
 }
 

@@ -1,10 +1,10 @@
 //! Limits the number of connections to a port.
 //!
-//! The client of a new connection is not yet known, so refusing it when the port is full would let strangers
+//! A new connection is not authenticated yet, so refusing it when the port is full would let *strangers*
 //! (unauthenticated clients) lock out all others. Instead another connection is evicted: that of the stranger
-//! for which the member has waited longest. A known client's connection is evicted only if it is idle or has
-//! stalled, and only if strangers hold a small share of the port, so that a flood of strangers does not
-//! displace the connections that clients keep open.
+//! for which the member has waited longest. An authenticated (*known*) client's connection is evicted only if
+//! it is idle or has stalled, and only if strangers hold a small share of the port, so that a flood of
+//! strangers does not displace the connections that clients keep open.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -21,7 +21,8 @@ use crate::client::{Client, Timeouts};
 /// How often a waiting connection looks for another to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(50);
 
-/// While strangers hold less than 1/N of the port's limit, connections of known clients may be evicted, too.
+/// While unauthenticated clients hold less than 1/N of the port's limit, connections of authenticated clients
+/// may be evicted, too.
 const NEWCOMERS_DIVISOR: usize = 8;
 
 /// The open connections of a port, and their limit. See the [module](self).
@@ -54,8 +55,8 @@ pub struct Slot {
 }
 
 impl Connections {
-    /// Creates the limit for a port. `name` identifies its connections in the log. `max_strangers` bounds the
-    /// buffers of strangers when `limit` is large.
+    /// Creates the limit for a port. `name` identifies its connections in the log. `max_strangers` limits the
+    /// unauthenticated connections, and so the memory of their buffers, even when `limit` is large.
     pub fn new(name: &'static str, limit: usize, max_strangers: usize, timeouts: Timeouts) -> Arc<Self> {
         let state = Mutex::new(State { limit, ..State::default() });
         Arc::new(Connections {
@@ -79,7 +80,8 @@ impl Connections {
             }
             {
                 let mut state = self.state.lock();
-                // Keep waiting if there is a stranger: it can be evicted when its grace period ends.
+                // Keep waiting if there is an unauthenticated connection: it can be evicted when its
+                // grace period ends.
                 if !self.evict(&mut state, 1, Instant::now()) && self.strangers.load(Ordering::Relaxed) == 0 {
                     state.refusals += 1;
                     return None;
@@ -89,8 +91,9 @@ impl Connections {
         }
     }
 
-    /// Admits a connection without evicting. Returns `None` if the port is full or has too many strangers. A
-    /// full port is logged the first time, and again after a quarter of the port has been free.
+    /// Admits a connection without evicting. Returns `None` if the port is full or has too many
+    /// unauthenticated connections. A full port is logged the first time, and again after a quarter of the
+    /// port has been free.
     pub fn try_admit(self: &Arc<Self>) -> Option<Slot> {
         let mut state = self.state.lock();
         let is_full = state.open.len() >= state.limit;

@@ -3,18 +3,18 @@
 //!
 //! | type | bounds | when it is used up |
 //! |---|---|---|
-//! | [`Connections`] | the connections of a port | a stranger's or an idle one is closed for the new one |
-//! | [`Budget`] | bytes in memory | a request waits its turn; holders that have stalled are ended; then it is refused |
+//! | [`Connections`] | the connections of a port | a stranger's or an idle connection is evicted |
+//! | [`Budget`] | bytes in memory | a request queues until a timeout; stalled holders are evicted |
 //! | [`Pace`], [`Paced`] | the time that a client takes to send or to read | its connection ends |
 //!
-//! A port admits a connection, and so gets its [`Client`]. It marks each request, reports when it has
-//! authenticated the caller, takes a [`Lease`] before it keeps anything large, and drops the connection when
-//! [`Client::ended`] completes.
+//! A port gets a [`Client`] when it admits a connection. It then marks each request as in progress, reports
+//! when it has authenticated the caller, takes a [`Lease`] before it buffers anything large, and drops the
+//! connection when [`Client::ended`] completes.
 //!
 //! Invariants:
-//! 1. Strangers together have only a share of each bound. They never cause a known client's request to be
-//!    ended.
-//! 2. A known client's request is ended only if the member has been waiting for that client.
+//! 1. Strangers together get only a share of each limit. They never cause an authenticated client's request
+//!    to be ended.
+//! 2. An authenticated client's request is ended only if that client is too slow to send or to read.
 #![forbid(unsafe_code)]
 
 mod client;

@@ -1,8 +1,9 @@
 //! Limits the bytes that requests may hold in memory.
 //!
 //! A request takes its lease before it allocates, and for the most that it will hold: if requests took bytes
-//! piece by piece, many half-done requests could deadlock. Waiting requests are served in order. A stranger
-//! first waits for the strangers' share, so no more than that share is ever in line before a known client.
+//! piece by piece, many half-done requests could deadlock. Waiting requests are served in order.
+//! Unauthenticated clients (*strangers*) first queue for a share of the budget that is set aside for them, so
+//! they never have more than that share queued ahead of an authenticated client.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -20,7 +21,7 @@ use crate::client::{Client, Standing};
 /// How often a request that waits looks for holders that have stalled.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Strangers together get 1/N of a budget.
+/// Unauthenticated clients together get 1/N of a budget.
 const STRANGERS_DIVISOR: usize = 8;
 
 /// The budgets of a member, which all its ports share.
@@ -121,8 +122,8 @@ impl Budget {
         }))
     }
 
-    /// Waits in line for the bytes, and meanwhile ends holders that have stalled. Needs a runtime with
-    /// timers.
+    /// Queues for the bytes, and meanwhile evicts lease holders that have stalled. Needs a
+    /// runtime with timers.
     ///
     /// # Errors
     /// The bytes were not granted within [`Timeouts::queue`](crate::Timeouts::queue).
@@ -210,8 +211,8 @@ impl Budget {
         Exhausted(self.0.name)
     }
 
-    /// Ends stalled holders until `bytes` are covered: strangers first, and among them the one that is
-    /// furthest behind.
+    /// Evicts stalled lease holders until their leases add up to `bytes`: unauthenticated ones first, and the
+    /// furthest behind first. Authenticated holders are evicted only for an authenticated `waiter`.
     fn evict(&self, waiter: Standing, mut bytes: usize, now: Instant) {
         let stalled = |(client, held): &(Client, usize)| {
             let condition = client.condition(now);

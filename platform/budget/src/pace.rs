@@ -1,9 +1,9 @@
 //! Ends transfers that stall or trickle.
 //!
-//! The time for which the member waits for a client is that client's debt. Each byte that moves pays back the
-//! time that it would take at the minimum rate, but earns no credit. So a pause is forgiven once data flow
-//! again, a byte now and then does not keep a transfer alive, and time that the member takes itself never
-//! counts.
+//! The time that the member spends waiting for a client accumulates as that client's *debt*. Each byte
+//! transferred reduces the debt by the time that it would take at the minimum rate, but never below zero. A
+//! transfer ends when the debt reaches the stall timeout. So a pause is made up for once data flow again, a
+//! byte now and then does not keep a transfer alive, and the member's own delays never count.
 
 use std::io;
 use std::pin::Pin;
@@ -15,7 +15,8 @@ use tokio::time::Sleep;
 
 use crate::client::{Client, Standing};
 
-/// The maximum size of one read from a stranger. Libraries enlarge their buffers when a read fills them.
+/// The maximum size of one read from an unauthenticated client. This keeps its buffers small, since libraries
+/// enlarge a buffer when a read fills it.
 const STRANGER_READ_BYTES: usize = 12 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,8 +47,8 @@ impl Pace {
         Pace { client: client.clone(), direction, debt: Duration::ZERO, waiting_since: None, timer: None }
     }
 
-    /// Becomes ready when the client is too slow. Call it whenever the client is not ready. Needs a runtime
-    /// with timers.
+    /// Becomes ready when the client is too slow. Call it whenever a read or write returns `Pending`. Needs a
+    /// runtime with timers.
     pub fn poll_wait(&mut self, context: &mut Context) -> Poll<TooSlow> {
         let timeouts = *self.client.timeouts();
         let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeouts.stall)));
@@ -84,8 +85,8 @@ impl Drop for Pace {
     }
 }
 
-/// A socket whose writes fail if the client reads too slowly. Only a protocol knows when a client owes bytes,
-/// so it keeps the [`Pace`] of reads itself.
+/// A socket whose writes fail if the client reads too slowly. Reads have no such timeout, because only the
+/// protocol knows when the client ought to be sending; it keeps a [`Pace`] for reads itself.
 #[derive(Debug)]
 pub struct Paced<S> {
     socket: S,
