@@ -13,12 +13,12 @@ pub struct FileSettings {
     pub directory: Option<PathBuf>,
     /// `--replace-lost-files`: the folder of the blocks is lost, and the member begins with an empty one.
     pub replace_lost: bool,
-    /// `--adopt-files-dir`: the blocks in the folder are this member's, whatever its label says.
+    /// `--adopt-files-dir`: the blocks in the folder are this member's, whichever owner its label file names.
     pub adopt: bool,
     /// The URLs that serve S3. With `https`, they use the same certificate as the client ports.
     pub listen_s3_urls: Vec<Url>,
-    /// A client that asks for the host `BUCKET.DOMAIN` means that bucket. The domains are in lower case,
-    /// without ports.
+    /// Domains for virtual-hosted requests: the host `BUCKET.DOMAIN` addresses that bucket. They are in lower
+    /// case, without ports.
     pub s3_domains: Vec<String>,
     /// The id and the secret of an access key that may do everything, and is not stored. No flag sets it.
     pub s3_root_key: Option<(String, String)>,

@@ -54,7 +54,8 @@ pub const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 /// The default of `--max-request-bytes`, as in etcd.
 pub const DEFAULT_MAX_REQUEST_BYTES: usize = 1_572_864;
 
-/// A lease that allowed for a larger drift would be too short to be useful.
+/// The highest clock drift that read leases may allow for. With more, a lease would be too short
+/// to be useful.
 pub const MAX_DRIFT_PERCENT: u8 = 50;
 
 /// The most that framing adds to a request in the log.
@@ -115,7 +116,8 @@ pub struct Config {
     pub files: FileSettings,
     pub listen_client_urls: Vec<Url>,
     pub advertise_client_urls: Vec<Url>,
-    /// URLs that serve plain HTTP instead of the client URLs. If empty, the client URLs serve it.
+    /// URLs that serve plain HTTP (not gRPC) in place of the client URLs. If empty, the client
+    /// URLs serve both.
     pub listen_client_http_urls: Vec<Url>,
     /// Additional URLs that serve metrics and health.
     pub listen_metrics_urls: Vec<Url>,
@@ -123,7 +125,7 @@ pub struct Config {
     pub has_extensive_metrics: bool,
     /// Applying a batch of entries for longer than this is logged.
     pub warning_apply_duration: Duration,
-    /// Origins whose pages may read the answers to plain HTTP. Empty allows all.
+    /// The CORS origins whose pages may read the answers to plain HTTP. Empty allows all.
     pub cors: Vec<String>,
     /// The host names that HTTP requests without TLS may use. Empty allows all.
     pub host_whitelist: Vec<String>,
@@ -137,8 +139,8 @@ pub struct Config {
     pub protocol: Protocol,
     /// The number of voters that must accept a write, for a new cluster. `None` for a majority.
     pub write_quorum: Option<u32>,
-    /// The number of voters that elect a leader. It follows from `write_quorum`, and is only compared with
-    /// that.
+    /// The number of voters that elect a leader. It is derived from `write_quorum`; a value given here is
+    /// only checked against that.
     pub election_quorum: Option<u32>,
     /// A token that is hashed into all ids, so that two clusters with equal URLs do not mix.
     pub initial_cluster_token: String,
@@ -155,7 +157,7 @@ pub struct Config {
     pub max_txn_ops: usize,
     /// The maximum size of one client request.
     pub max_request_bytes: usize,
-    /// How long a request may wait for the members, besides two election timeouts.
+    /// How long a request may wait for consensus, in addition to two election timeouts.
     pub request_timeout: Duration,
     /// The maximum number of concurrent calls on one HTTP/2 connection; 0 for no limit.
     pub max_concurrent_streams: u32,
@@ -167,7 +169,7 @@ pub struct Config {
     pub log: LogSettings,
     /// The interval between two comparisons of the members' data. Zero disables them.
     pub corrupt_check_time: Duration,
-    /// Compare this member's data with those of others before it serves clients.
+    /// Compare this member's data with that of the other members before it serves clients.
     pub has_initial_corrupt_check: bool,
     /// Refuse a change of members that could leave the cluster without a quorum.
     pub strict_reconfig_check: bool,
@@ -178,8 +180,8 @@ pub struct Config {
     pub max_learners: u32,
     /// The voter with the highest priority should lead. 0 for no preference.
     pub election_priority: u8,
-    /// Serve reads by lease, given that the clocks of two members drift by no more than this. The same on all
-    /// members.
+    /// Enables read leases, assuming that the clocks of two members drift apart by at most this percentage.
+    /// Must be the same on all members.
     pub read_lease_drift_percent: Option<u8>,
     /// The maximum bytes of snapshots sent per second; 0 for no limit.
     pub snapshot_rate_bytes: u64,
@@ -187,8 +189,8 @@ pub struct Config {
     pub replace_lost_disk: bool,
     /// Keep the data, and become the only member of the cluster.
     pub force_new_cluster: bool,
-    /// Peer URLs, by member, that replace those in the data: for a cluster that moves while all of it is
-    /// stopped.
+    /// New peer URLs, by member id, that replace the stored ones. For a cluster whose addresses change while
+    /// all its members are stopped.
     pub moved_members: BTreeMap<u64, Vec<Url>>,
     pub client_tls: Tls,
     pub peer_tls: Tls,
@@ -196,11 +198,11 @@ pub struct Config {
     pub tls_policy: TlsPolicy,
     /// The validity of self-signed certificates, in years.
     pub self_signed_cert_validity: u32,
-    /// A client that asks for the host `NAME.DOMAIN` means the keyspace NAME. Empty disables such names.
+    /// The host `NAME.DOMAIN` addresses the keyspace NAME, where DOMAIN is this value. Empty disables that.
     pub keyspace_domain: String,
-    /// For several members on one host: the client port of the member that serves keyspaces on exactly their
-    /// configured ports. Each other member shifts those ports by the offset of its own client port. With
-    /// `None`, all members use the same ports.
+    /// Keeps the keyspace ports of several members on one host apart. The member with this client port serves
+    /// each keyspace on its configured port; every other member adds the difference between its own client
+    /// port and this one. With `None`, all members use the configured ports.
     pub first_client_port: Option<u16>,
     /// The highest [level](quorate_protocol::level) that this member supports. Tests lower it to simulate an
     /// earlier release.
@@ -293,7 +295,8 @@ impl Config {
         self.enable_console && self.enable_grpc_gateway
     }
 
-    /// Returns the size at which writes to a keyspace are refused. `own` is its own quota, or 0.
+    /// Returns the size at which writes to a keyspace are refused, or `None` for no limit. `own` is the
+    /// keyspace's own quota; 0 selects the member's.
     pub fn keyspace_quota_bytes(&self, own: u64) -> Option<u64> {
         if own == 0 { self.quota_bytes() } else { Some(own) }
     }

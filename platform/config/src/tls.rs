@@ -14,15 +14,15 @@ pub struct Tls {
     /// The certificate presented instead of `cert_file` when this member dials.
     pub client_cert_file: Option<PathBuf>,
     pub client_key_file: Option<PathBuf>,
-    /// The common name of a client's certificate is its user.
+    /// Whether the common name of a client's certificate counts as the client's user name.
     pub client_cert_auth: bool,
     /// Clients must show a certificate that one of these authorities has signed.
     pub trusted_ca_file: Option<PathBuf>,
     pub crl_file: Option<PathBuf>,
     pub allowed: Allowed,
-    /// Generate a self-signed certificate if none is given. It cannot be verified.
+    /// Generate a self-signed certificate if none is given. The other side cannot verify such a certificate.
     pub auto: bool,
-    /// Peers only: their certificate need not fit the address that they dial from.
+    /// For peers only: do not check that a peer's certificate is valid for the address that it dials from.
     pub skips_address_check: bool,
 }
 

@@ -1,9 +1,9 @@
 //! A listening or advertised address as etcd writes it: `scheme://host:port`, and nothing after it.
 //!
 //! This is deliberately not a general URL: no path, no query, no user, and the port is always written. That
-//! is what etcd accepts for every URL flag, and what two members must spell alike, because member ids are
-//! hashed from these texts (see [`crate::node::identity`]). The text is therefore preserved: `localhost`
-//! stays `localhost`, an address is not rewritten. Only the scheme becomes lower case, as in Go.
+//! is what etcd accepts for every URL flag. All members must spell a URL alike, because member ids are hashed
+//! from these texts (see `quorate_node::identity`). The text is therefore preserved: `localhost` stays
+//! `localhost`, an address is not rewritten. Only the scheme becomes lower case, as in Go.
 //!
 //! The other form is `unix://path`, for clients on the same machine.
 
@@ -208,8 +208,8 @@ pub fn same_urls(a: &[String], b: &[String]) -> bool {
     !a.is_empty() && set(a) == set(b)
 }
 
-/// Returns true if each URL of one list equals one of the other, or differs from it only in another name for
-/// the same address. Names are resolved only if that matters.
+/// Returns true if each URL of either list equals one of the other list, or differs from it only by a host
+/// that resolves to the same address. Hosts are resolved only for URLs that differ in nothing else.
 pub fn lead_to_same_places(a: &[Url], b: &[Url]) -> bool {
     let has_all = |of: &[Url], others: &[Url]| {
         of.iter().all(|url| others.iter().any(|other| is_same_place(url, other)))

@@ -73,7 +73,7 @@ impl Config {
             }
             bound.append(&mut own);
         }
-        // A member without peers need not be dialled by any.
+        // Port 0 is allowed for the only member of a cluster, because no peer dials it.
         let least_port = u16::from(self.initial_cluster.len() > 1);
         check_dialled("initial-advertise-peer-urls", &self.initial_advertise_peer_urls, least_port)?;
         let (sockets, addresses): (Vec<Url>, Vec<Url>) =
@@ -232,8 +232,8 @@ fn bind_address(flag: &'static str, url: &Url) -> Result<SocketAddr, ConfigError
     url.bind_address().ok_or_else(|| ConfigError::ListenName { flag, url: url.clone() })
 }
 
-/// Checks that there is a URL and that others can dial each one. As in etcd, port 0 is allowed where it does
-/// no harm.
+/// Checks that there is a URL and that others can dial each one. `least_port` is 0 where port 0 does no harm,
+/// which etcd allows too, and otherwise 1.
 fn check_dialled(flag: &'static str, urls: &[Url], least_port: u16) -> Result<(), ConfigError> {
     check_given(flag, urls)?;
     let leads_nowhere =
