@@ -2,8 +2,8 @@
 //! Served by the default keyspace only.
 //!
 //! The work runs on the object store's runtime, so that it takes no time from the threads that serve keys.
-//! Names of buckets are checked here by S3's rules: the buckets that the store keeps for itself have other
-//! names, and are out of reach.
+//! Names of buckets are checked here by S3's rules. The store's internal buckets have names that break these
+//! rules, so these calls cannot reach them.
 
 mod keys;
 mod status;
@@ -25,13 +25,13 @@ use quorate_etcd_host::grpc::admission::{Caller, Service};
 use quorate_s3_host::S3Service;
 use status::ProgressStream;
 
-/// How long a listing waits for one bucket, and how many it asks at a time.
+/// How long a listing waits for one bucket's information. `INFO_WINDOW` buckets are asked at a time.
 const INFO_TIMEOUT: Duration = Duration::from_secs(3);
 const INFO_WINDOW: usize = 64;
 
 pub(super) fn status_of(error: Error) -> Status {
     let code = match error {
-        // Clients know these texts.
+        // Use the API's own errors, whose texts clients recognize.
         Error::OutcomeUnknown => return ApiError::Timeout.into(),
         Error::NotAllUpgraded => return ApiError::NeedsLevel5.into(),
         Error::NoSuchBucket | Error::NoSuchKey => Code::NotFound,
@@ -224,7 +224,7 @@ impl pb::files_server::Files for FilesAdmin {
         let (group, files) = (Arc::clone(caller.as_node()), store.files.clone());
         let scrub = async move {
             files.scrub_all().await;
-            // Without a majority no member can tell which blocks it lacks.
+            // Report success only with a majority: without one, no member can tell which blocks it lacks.
             group.confirm_read_by(group.replica.deadline(None)).await.map_err(|_| Error::Unavailable)
         };
         Ok(Response::new(status::with_progress(caller.as_node(), &store, scrub)))

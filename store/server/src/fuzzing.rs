@@ -7,9 +7,9 @@
 //! An input is as close to what is sent as possible. Where a checksum or a signature guards a decoder, the
 //! target computes it, since a fuzzer cannot.
 //!
-//! The files of the log and the state are not among the targets: the simulator and the tests of
-//! `platform/wal` and `platform/storage` damage them in every way, and the state's library may panic on a
-//! damaged file, which the store reports as damage.
+//! The files of the log and the state are not among the targets. The simulator and the tests of
+//! `platform/wal` and `platform/storage` already damage them in every way. Besides, the storage engine may
+//! panic on a damaged file, which the store catches and reports as damage.
 
 mod client;
 mod cores;

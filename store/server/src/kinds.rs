@@ -10,7 +10,8 @@ use crate::admin;
 use crate::start::error::StartError;
 use crate::start::running::Node;
 
-/// A [`Table`](crate::start::services::Table). It has no catch-all, so a kind without a row does not compile.
+/// Returns the service of a kind; this is the server's [`Table`](crate::start::services::Table). The match
+/// has no catch-all, so a kind without an arm does not compile.
 #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuilder>>, StartError> {
     Ok(match kind {

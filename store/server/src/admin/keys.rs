@@ -1,4 +1,4 @@
-//! Access keys as messages. A secret is in the answer to the creation of its key, and in no other.
+//! Creates, lists and deletes access keys. A key's secret is returned only in the answer to its creation.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Reports the members' storage status, once or as the progress of a long operation.
 //!
-//! Invariants of a stream of progress: its first message is from before the work, and the one that says
-//! `done` from after it; it holds one message for a client that does not read; and it ends when the client
-//! has gone or the member stops.
+//! Invariants of a progress stream: its first message shows the status before the work, and the message with
+//! `done` the status after it; it buffers only one message if the client does not read; and it ends when the
+//! client has gone or the member stops.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,8 @@ pub type ProgressStream = ReceiverStream<Result<pb::FilesProgress, Status>>;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a status waits for a majority. Without one it shows the directory as this member has it.
+/// How long a status request waits for a linearizable read. After that it shows this member's possibly
+/// stale directory.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 const REPORT_TIMEOUT_MS: u64 = 2_000;
@@ -55,7 +56,7 @@ fn health_message(health: Health) -> pb::FilesHealth {
     }
 }
 
-/// Returns the current status. It finishes soon even if members hang.
+/// Returns the current status. Every wait has a timeout, so it returns soon even if members hang.
 pub async fn current(group: &KeyspaceReplica, files: &ObjectStore) -> pb::FilesStatusResponse {
     let _ = group.confirm_read_by(group.replica.deadline(Some(CONFIRM_TIMEOUT))).await;
     describe(group, files.volumes().survey_members(Some(REPORT_TIMEOUT_MS)).await)
@@ -103,7 +104,7 @@ pub fn with_progress(
             () = progress.group.replica.shutdown.draining() => Err(ApiError::Stopped.into()),
             () = progress.answers.closed() => Ok(()),
         };
-        // The client may take its time, and must not keep the group alive meanwhile.
+        // Release the group before sending the error: a slow client must not keep it alive.
         let Progress { answers, group, files } = progress;
         drop((group, files));
         if let Err(status) = result {
@@ -136,8 +137,8 @@ impl Progress {
         Ok(())
     }
 
-    /// Sends a progress message. It waits for members as long as the work does, so that a slow member is not
-    /// reported as absent.
+    /// Sends a progress message. It waits as long for each member's report as the work itself would, so that
+    /// a slow member is not reported as absent.
     async fn send(&self, done: bool) {
         let status = Some(describe(&self.group, self.files.volumes().survey_members(None).await));
         let _ = self.answers.send(Ok(pb::FilesProgress { status, done })).await;

@@ -1,7 +1,7 @@
 //! A connection to the client port, from its first byte: HTTP/1 and HTTP/2, gRPC, the JSON gateway, tokens.
 //!
-//! The member has no leader. So it answers the requests that need none and lets the others wait until the
-//! client has gone, and no input affects the next one.
+//! The member has no leader. So it answers the requests that need no leader, and lets the others wait until
+//! the client has gone. No input can change the state and affect the next input.
 
 use std::io;
 use std::sync::{Arc, LazyLock};
@@ -135,7 +135,7 @@ fn call(path: &str, message: &[u8]) -> Vec<u8> {
     let literal = |name: u8, value: &str| [&[name, value.len() as u8], value.as_bytes()].concat();
     let named = |name: &str, value: &str| [literal(0, name), literal(0, value)[1..].to_vec()].concat();
     let fields = [
-        // POST, http.
+        // `:method: POST` and `:scheme: http`, from HPACK's static table.
         vec![0x83, 0x86],
         literal(0x44, path),
         literal(0x41, "a"),

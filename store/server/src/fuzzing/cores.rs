@@ -14,7 +14,7 @@ const NODES: u64 = 3;
 
 pub fn run(data: &[u8]) {
     let mut input = Reader::new(Bytes::copy_from_slice(data));
-    // The end of the input is an error, too.
+    // Ignore the result: a run ends with a decoding error when the input is used up.
     let _ = match input.u8() {
         Ok(0) => bombard::<Raft>(&mut input),
         Ok(1) => bombard::<Paxos>(&mut input),
@@ -111,7 +111,8 @@ fn note<M: Encode>(event: &Event<M>, seen: &mut Writer) {
         Event::Durable(_) => seen.u8(1),
         Event::Propose(_) => seen.u8(2),
         Event::Receive { from, message } => {
-            // The first multiple of the number of members that is not the tag of another event.
+            // Encode the sender in a tag that `bombard` decodes modulo `NODES`. Tags below `2 * NODES` stand
+            // for other events.
             seen.u8((2 * NODES + from.0 - 1) as u8);
             message.encode(seen);
         }

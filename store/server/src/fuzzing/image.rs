@@ -1,4 +1,4 @@
-//! The snapshot that a peer sends. Its blocks get their checksums and numbers here.
+//! The snapshot that a peer sends. This target adds the checksums and sequence numbers of its blocks.
 //!
 //! An input is a sequence of blocks, each its kind, its length in two bytes, and its payload.
 

@@ -1,8 +1,8 @@
-//! A connection to the peer port: the greeting, and the packets after it.
+//! A connection to the peer port: the hello, and the packets after it.
 //!
-//! The first byte selects the sender of the hello; 0 is for bytes that are sent as they are. Then come
-//! packets, each its kind, its length in two bytes, and its payload. They get their checksums here. The
-//! effects of a core's messages are fuzzed in [`cores`](super::cores).
+//! The first byte selects the sender of the hello (a member or not); with 0, the rest is sent unchanged. Then
+//! come packets, each its kind, its length in two bytes, and its payload. This target adds their checksums.
+//! The effects of a core's messages are fuzzed in [`cores`](super::cores).
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -33,7 +33,7 @@ pub fn run(data: &[u8]) {
     let served = listener.accept().expect("a connection").0;
     // Set the linger time to zero, or the system runs out of ports.
     [&socket, &served].iter().for_each(|end| drop(SockRef::from(*end).set_linger(Some(Duration::ZERO))));
-    // The system's buffers hold more than any input.
+    // This cannot block: the socket buffers hold more than any input.
     socket.write_all(&sent).and_then(|()| socket.shutdown(Shutdown::Write)).expect("room for the input");
     let _ = serve(peers, served);
     let answered = io::copy(&mut socket.take(1 << 20), &mut io::sink()).unwrap_or(0);

@@ -47,7 +47,7 @@ fn read_back(content: Bytes) {
         assert_eq!(origin, Ok((read.origin, read.request)));
         let again =
             encode_request_by(Levels::OWN.max, &read.principal, read.origin, read.request, &read.command);
-        // A level that no release has cannot be proposed.
+        // A decoded command may need a level that no release supports; encoding refuses it.
         assert!(again == Ok(content) || matches!(again, Err(EncodeError::Level { .. })));
     }
 }

@@ -1,8 +1,8 @@
 //! A file for `snapshot restore`.
 //!
-//! The file consists of pages that are mostly empty. So an input has each page without the zeros at its end,
-//! after its length in two bytes. The meta pages get their checksums here, and the file's hash is not
-//! checked.
+//! The file consists of pages that are mostly empty. So an input has, for each page, a length in two bytes
+//! and then the page without its trailing zeros. This target adds the checksums of the meta pages, and the
+//! file's hash is not checked.
 
 use std::fs;
 use std::io;

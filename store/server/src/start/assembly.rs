@@ -62,7 +62,7 @@ fn assemble(
     raise_file_limit();
     let services = Services::new(table, &config)?;
     let listeners = services.listeners(&config);
-    // A member that has to ask others does so before they can reach it.
+    // A new member asks the others before it binds the ports, so that they cannot reach it yet.
     let asked = (!config.has_run()).then(|| first_bootstrap(&config, protocol, &listeners)).transpose()?;
     let peer_tls = tls::for_peers(&config)?;
     let Ports { runtime, clients, peers, binder } = Ports::bind(&config, &listeners)?;
@@ -112,7 +112,7 @@ fn assemble(
     })
 }
 
-/// The first group is the default keyspace.
+/// Starts the host of the first group, which is the default keyspace.
 fn host_first_group(cluster: &Cluster, store: State<Store>) -> Result<Hosted, StorageError> {
     let service = cluster.service(GroupKind::Keyspace).expect("a kind with consensus has a service");
     let settings = GroupSettings::default();
@@ -124,7 +124,8 @@ fn first_bootstrap(
     protocol: &str,
     listeners: &[Vec<Listener>],
 ) -> Result<Bootstrap, StartError> {
-    // Check the ports first, or a member that is started twice would be told that it has lost its disk.
+    // Check the ports first. Otherwise a member that is started a second time, with another data directory,
+    // would be told that it has lost its disk.
     check_free(config, &listeners.concat())?;
     bootstrap(config, protocol)
 }

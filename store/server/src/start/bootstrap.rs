@@ -4,8 +4,8 @@
 //! ignored, as in etcd. Otherwise there are three ways:
 //!
 //! - *A new cluster* (`--initial-cluster-state=new`): the ids follow from the flags. An initial member that
-//!   has lost its directory must not start anew: it has forgotten its promises. So it asks the others whether
-//!   they have seen it before, as etcd does. No member answers when a cluster is really new.
+//!   has lost its directory must not start afresh, because it has forgotten its votes. So it asks the others
+//!   whether they have seen it before, as etcd does. No member answers when a cluster is really new.
 //! - *Joining* (`existing`): this member has been added. The members in `--initial-cluster` are asked for the
 //!   member list, and this member finds itself in it by its peer URLs. It starts empty; a leader sends it the
 //!   state.
@@ -13,10 +13,10 @@
 //!
 //! Every question has a timeout, and nothing has changed on disk when one fails.
 //!
-//! An initial member that has lost its directory and reaches no other one does start anew, as in etcd
-//! (`docs/operate/README.md`). Only consensus on which members have taken part would prevent that. As initial
-//! members start at different times, it would take a decision for each of them, by acceptors that are durable
-//! before there is a log, and that answer for as long as a member may come back.
+//! An initial member that has lost its directory and reaches no other member does start afresh, as in etcd
+//! (`docs/operate/README.md`). Only consensus on which members have already run would prevent that. As
+//! initial members start at different times, that would take one decision for each of them, by acceptors that
+//! have durable state before there is a log, and that stay available for as long as a member may come back.
 //!
 //! Source: etcd 3.5, `server/etcdserver/bootstrap.go` and `ValidateClusterAndAssignIDs` in
 //! `membership/cluster.go`.
@@ -53,7 +53,7 @@ pub enum Bootstrap {
     Restart(Identity),
     /// Start as an initial member.
     NewCluster(InitialCluster),
-    /// Start as a member that has been added to this cluster.
+    /// Start as a member that has been added to a running cluster, with that cluster's list of members.
     Join(Identity, Roster),
 }
 
@@ -63,11 +63,12 @@ pub fn bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartErro
     match identity_in(&config.data_dir, protocol) {
         Ok(Some(identity)) => return Ok(Bootstrap::Restart(identity)),
         Ok(None) => {}
-        // A damaged log can still be replaced.
+        // With `--replace-lost-disk`, a damaged log counts as a lost disk.
         Err(StartError::Log(error)) if config.replace_lost_disk && is_damage(&error) => {}
         Err(error) => return Err(error),
     }
-    // An interrupted first start leaves a directory that looks as if the member had run.
+    // Validate the flags of the initial cluster, too. They may have been skipped, because an interrupted
+    // first start leaves a directory that looks as if the member had run.
     config.validate()?;
     if exists(&config.data_dir.join("member"))? {
         return Err(StartError::OfEtcd { directory: config.data_dir.clone() });
@@ -179,7 +180,8 @@ impl<'a> Others<'a> {
                 Err(error) => errors.push(error),
             }
         }
-        // The roster with the most changes is the most recent.
+        // Sort the most recent list first: the one with the most removed members, and then with the
+        // most members.
         rosters.sort_by_key(|roster| std::cmp::Reverse((roster.removed.len(), roster.members.len())));
         (rosters, errors)
     }
@@ -209,14 +211,16 @@ impl<'a> Others<'a> {
         if rosters.iter().any(seen) {
             return Err(StartError::Bootstrapped { member, directory: self.config.data_dir.clone() });
         }
-        // etcd continues here, with a cluster of its own that its peers ignore.
+        // Refuse to start if the peers belong to another cluster. etcd would continue, with a cluster of its
+        // own that the peers ignore.
         match rosters.iter().find(|roster| roster.cluster != initial.identity.cluster) {
             Some(other) => Err(StartError::FoundedAlready { cluster: other.cluster }),
             None => Ok(Bootstrap::NewCluster(initial)),
         }
     }
 
-    /// Asks all members repeatedly until `take` accepts a roster.
+    /// Asks all members for their list of members, repeatedly, until `take` accepts one or the
+    /// search times out.
     fn search<T>(&self, take: impl Fn(&Roster) -> Result<T, String>) -> Result<T, StartError> {
         let deadline = Instant::now() + SEARCH_TIMEOUT;
         loop {
@@ -249,7 +253,7 @@ impl<'a> Others<'a> {
         Ok(Bootstrap::Join(identity, roster))
     }
 
-    /// Returns this member's entry in the roster.
+    /// Returns this member's entry in a peer's list of members.
     fn find_self<'r>(&self, roster: &'r Roster) -> Result<&'r Member, String> {
         let own = self.own_urls();
         let found = roster.members.iter().find(|member| same_urls(&member.peer_urls, &own));

@@ -5,19 +5,18 @@
 //! | `wal/` | the log of all groups, or a symbolic link to `--wal-dir` |
 //! | `state/` | the state of the first group |
 //! | `state-<id>/` | the state of a keyspace's group |
-//! | `files-label` | which folder has its blocks of objects |
+//! | `files-label` | a copy of the label that identifies the member's folder of blocks |
 //!
 //! The lock on the directory and the identity in the log keep two processes, and two members, from using one
 //! directory.
 //!
 //! # What is repaired here
 //!
-//! - *A state is damaged, lost, or older than the log allows.* It can be rebuilt from the log and the other
-//!   members. It is set aside, and the group starts with an empty state and, since the log alone is not
-//!   enough, an empty log. The promises in the log are kept, and the member does not campaign until it has
-//!   regained the entries that its log is known to have held.
-//! - *The log is damaged*, but its promises are readable: the log reads around the damage and reports what it
-//!   lost.
+//! - *A state is damaged, lost, or ends before the log begins.* It can be rebuilt from the other members. It
+//!   is set aside, and the group starts with an empty state and, since the log alone is not enough, an empty
+//!   log. The promises (votes) in the log are kept, and the member does not campaign until it has regained
+//!   the entries that its log is known to have held.
+//! - *The log is damaged*, but its promises are readable: the log skips the damage and reports what it lost.
 //! - *The log is damaged beyond that.* With `--replace-lost-disk` the directory is moved aside and the member
 //!   comes back as a new member; without it, the error says so.
 //!
@@ -52,7 +51,7 @@ use quorate_node::peers::registry::PeerAddresses;
 use quorate_node::replica::cluster_view::roster_addresses;
 use quorate_node::replica::{Replica, StateFiles};
 
-/// How long the last log message may take to be written.
+/// How long to wait before exiting, so that the last log message gets written.
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub struct Opened {
@@ -60,9 +59,9 @@ pub struct Opened {
     pub wal: Wal<RealDisk>,
     /// The groups, ordered by id, so that the first group comes first.
     pub groups: Vec<OpenedGroup>,
-    /// The promises of replicas that have left this member.
+    /// The promises (votes) of replicas that have moved away from this member.
     pub promises: BTreeMap<GroupId, Recovered>,
-    /// The roster that the other members have sent to a joining member.
+    /// The list of members that the others have sent, if this member is joining.
     pub roster: Option<Roster>,
 }
 
@@ -70,7 +69,7 @@ pub struct OpenedGroup {
     pub id: GroupId,
     pub state: State<Store>,
     pub files: StateFiles,
-    /// Peers that the state does not list yet.
+    /// The addresses of peers that the state's members table does not list yet.
     unconfirmed_peers: PeerAddresses,
     pub recovered: Recovered,
 }
@@ -171,7 +170,7 @@ pub fn files(config: &Config, group: GroupId) -> StateFiles {
     }
 }
 
-/// Removes the files of a keyspace that was deleted.
+/// Removes the files of a group's state, if there are any.
 ///
 /// # Errors
 /// The disk has failed.
@@ -262,7 +261,7 @@ impl DataDir<'_> {
             };
             states.insert(id, state);
         }
-        // Entries that a state contains need not be readable in the log.
+        // Tell the log what each state has applied: damage to those entries does not matter.
         let applied =
             |state: &LoadedState| state.as_ref().map_or(LogId::default(), |state| applied_id(state.meta()));
         let applied: BTreeMap<_, _> = states.iter().map(|(id, state)| (*id, applied(state))).collect();
@@ -274,13 +273,13 @@ impl DataDir<'_> {
             }
             found => found?,
         };
-        // A keyspace that was deleted has left a mark in the log, and perhaps files.
+        // A group that was deleted has left a mark in the log, and perhaps files.
         let is_forgotten = |id: &GroupId| recovered.get(id).is_some_and(|found| found.base == DELETED);
         for (id, _) in states.extract_if(.., |id, _| is_forgotten(id)) {
             remove_state(&files(self.config, id))?;
         }
         recovered.retain(|_, found| found.base != DELETED);
-        // A replica that has moved to other members has left its promises.
+        // A replica that has moved to other members has left only its promises (votes) in the log.
         let has_left = |id: &GroupId, found: &mut Recovered| {
             *id != FIRST_GROUP && Stored::of(found, states.contains_key(id)) == Stored::Promises
         };
@@ -308,8 +307,9 @@ impl DataDir<'_> {
         Ok(Opened { identity, wal, groups, promises, roster: None })
     }
 
-    /// Asks for the members if the first group's state cannot be used, or is empty because this member was
-    /// stopped before a leader sent it anything. Otherwise that state lists the members.
+    /// Asks the other members for the peers' addresses if the first group's state cannot be used, or is empty
+    /// because this member was stopped before a leader sent it anything. Otherwise returns none, since that
+    /// state lists the members.
     fn find_peers(
         &self,
         identity: Identity,
@@ -339,15 +339,16 @@ impl DataDir<'_> {
         peers: PeerAddresses,
     ) -> Result<OpenedGroup, StartError> {
         let files = files(self.config, id);
-        // An empty state is left by a start that was interrupted here. It must not displace the one that was
-        // set aside then.
+        // An empty state remains if an earlier start was interrupted in this function. Do not set it aside:
+        // it would replace the damaged state that the earlier start has set aside.
         let is_empty = self.load(id).is_ok_and(|state| state.meta().applied_index == 0);
         let aside = if is_empty { None } else { quorate_storage::set_aside(&files.directory)? };
         tracing::warn!(
             ?aside,
             "the state cannot be used, is set aside, and will be sent anew by the leader: {why}"
         );
-        // The leader's snapshot may end before the first entry of the old log.
+        // Drop the log's entries, too: the leader's snapshot may end before the first of them, which
+        // would leave a gap.
         let recovered = wal.start_over(id)?;
         let state = self.load(id)?;
         Ok(self.opened(id, state, recovered, peers))
@@ -373,7 +374,8 @@ impl DataDir<'_> {
         Ok(State::restore(store))
     }
 
-    /// Opens the log. Entries up to `applied` are not needed. Damage is reported.
+    /// Opens the log, and logs any damage. Entries up to `applied` need not be readable. `is_alone` means
+    /// that this is the only member, so that lost entries cannot be fetched from others.
     fn log(
         &self,
         identity: Identity,
@@ -441,7 +443,7 @@ fn check_continuous(state: State<Store>, log: &Recovered) -> LoadedState {
 /// Exits the process. The state machine cannot answer correctly without a record that it cannot read.
 fn exit_unreadable(error: StorageError) -> ! {
     tracing::error!("this node must stop: {error}");
-    // Another thread may be writing log messages.
+    // Log messages may be written by another thread; give it time.
     std::thread::sleep(LOG_TIMEOUT);
     std::process::exit(1)
 }

@@ -37,13 +37,13 @@ pub enum StartError {
     /// The keys for signed tokens cannot be used.
     #[error(transparent)]
     AuthToken(#[from] quorate_etcd_host::jwt::KeyError),
-    /// There is a state without a log: the promises this member made to the others are lost.
+    /// There is a state without a log, so the votes that this member has cast are lost.
     #[error(
         "{directory} holds a state but no log: what this member promised to the others is lost. If the log is on a disk of its own, \
          mount that. Otherwise start it once with --replace-lost-disk, so that it comes back as a new member"
     )]
     LogLost { directory: PathBuf },
-    /// `--wal-dir` has a log, and the data directory does not know of it.
+    /// `--wal-dir` has a log, but the data directory has no link to it.
     #[error(
         "{log} (--wal-dir) holds a log that {directory} has no link to: mount the disk of the data directory, or correct the flags. If \
          the data directory is lost, start once with --replace-lost-disk; for a new or restored cluster, name an empty --wal-dir"
@@ -87,7 +87,7 @@ pub enum StartError {
          load it"
     )]
     WrittenByOther { directory: PathBuf, theirs: String, ours: String },
-    /// The others run another protocol.
+    /// The other members run another consensus protocol.
     #[error(
         "the members in --initial-cluster run --protocol {theirs}, this one was started with --protocol {ours}: start it \
          with --protocol {theirs}"
@@ -100,7 +100,7 @@ pub enum StartError {
         list(.refusals)
     )]
     NoPeers { refusals: Vec<String> },
-    /// The cluster does not have this member, or not as the flags say.
+    /// This member has not been added to the cluster, or the flags do not match the cluster's members.
     #[error("{why}")]
     NotAdded { why: String },
     /// No peer has replaced this member.

@@ -19,7 +19,8 @@ use quorate_node::entropy;
 use quorate_node::groups::FIRST_GROUP;
 use quorate_node::volumes::{Folder, Known};
 
-/// Refuses to initialize an empty data directory if there are old blocks: its disk may just not be mounted.
+/// Refuses to initialize an empty data directory if the folder of the blocks has old blocks: the data
+/// directory's disk may just not be mounted.
 ///
 /// # Errors
 /// There are such blocks.
@@ -61,7 +62,7 @@ fn origin(config: &Config, first: &OpenedGroup, known: &Known) -> Origin {
         1 if has_no_log => Origin::Founded,
         // The state is lost, and the log shows that the member has run.
         0 => Origin::Restarted { has_volumes: true },
-        // After a crash the state may lag behind the log.
+        // After a crash the state may lag behind the log, so look for the creation of volumes there, too.
         _ => {
             Origin::Restarted { has_volumes: known.has_volumes() || log.entries.iter().any(creates_volumes) }
         }

@@ -3,7 +3,7 @@
 //! This is for a cluster that has lost its majority permanently. No quorum is left to say what was chosen, so
 //! the member decides alone, as the only voter of its protocol would: it applies the entries that its log
 //! holds after its state, up to the first hole. Then the other members are removed from its table, and the
-//! log begins anew after all that it has ever held.
+//! log is reset to an index above any that it has ever held.
 //!
 //! Data that only the others had is lost, including keyspaces without a replica here. A write that was in
 //! progress may be kept, although it was never acknowledged.

@@ -102,8 +102,8 @@ pub struct Threads {
 
 impl Threads {
     /// # Panics
-    /// The system is out of threads. Before a replica starts, the member's thread budget has checked that it
-    /// is not.
+    /// The system is out of threads. For a replica's threads, the member's thread budget has checked
+    /// beforehand that there is room.
     pub fn spawn(&mut self, name: &str, work: impl FnOnce() + Send + 'static) {
         let work: Job = Box::new(work);
         let name = format!("{name} {}", self.member);

@@ -1,8 +1,8 @@
 //! Handles the files that earlier runs have left in the data directory and in `--wal-dir`.
 //!
-//! Only two things are deleted: a first state that was read and holds nothing that the flags do not say, and
-//! a link to a log that is known not to exist. An I/O error never counts as "not found". Anything else stops
-//! the start, or is moved aside if `--replace-lost-disk` says so.
+//! Only two things are deleted: a state of the first group that was read and holds only the initial members
+//! from the flags, and a link to a log that is known not to exist. An I/O error never counts as "not found".
+//! Anything else stops the start, or is moved aside if `--replace-lost-disk` is set.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -35,11 +35,11 @@ pub fn groups(config: &Config) -> Result<Vec<GroupId>, StartError> {
     Ok(groups)
 }
 
-/// Makes room for a first start, in a data directory without a log. The only state allowed there is one that
-/// an interrupted first start has left.
+/// Prepares a data directory without a log for a first start. The only state allowed there is one that an
+/// interrupted first start has left; it is removed.
 ///
 /// # Errors
-/// The directory holds more than that.
+/// The directory holds any other state, or `--wal-dir` holds a log.
 pub fn clear(config: &Config) -> Result<(), StartError> {
     if let Some(log) = &config.wal_dir
         && exists(log)?
@@ -55,11 +55,11 @@ pub fn clear(config: &Config) -> Result<(), StartError> {
     if !exists(&files.directory)? {
         return Ok(());
     }
-    // The link is made after its target, so the target was there.
+    // A dangling link means that a log existed and is lost, since the link is created after its target.
     if link.is_symlink() && !exists(&link)? {
         return Err(lost());
     }
-    // A restored state is at index 1, too.
+    // Check the revision as well: a state restored from a snapshot is also at index 1.
     let is_new = |meta: &Meta| meta.applied_index <= 1 && meta.revision == Meta::default().revision;
     match Store::open(&files.directory, &files.options).map(|store| is_new(&store.meta())) {
         Ok(true) => remove_state(&files),
@@ -90,7 +90,7 @@ pub fn link_log(config: &Config) -> Result<(), StartError> {
         .map_err(io(format!("cannot put the log into {} (--wal-dir)", target.display())))
 }
 
-/// Moves what is left of a lost disk aside.
+/// Renames what remains of the data directory and the log, for `--replace-lost-disk`.
 pub fn move_aside(config: &Config) -> Result<(), StartError> {
     let directory = &config.data_dir;
     let has_rest = exists(directory)?

@@ -1,4 +1,4 @@
-//! A cluster that moves while all of it is stopped: its members have other peer URLs when they start again.
+//! Changes the peer URLs of a cluster whose members get new addresses while all of them are stopped.
 //!
 //! No quorum could confirm a change of the members table, because the members cannot reach each other. So
 //! each member writes the new URLs into its own table. All must be given the same URLs.

@@ -15,12 +15,12 @@ pub struct Ports {
     /// The ports of each listener of each service.
     pub clients: Vec<Vec<Vec<Port>>>,
     pub peers: Vec<TcpListener>,
-    /// It is kept for ports that are opened later.
+    /// Kept to bind the ports that are opened later.
     pub binder: Binder,
 }
 
 impl Ports {
-    /// `listeners` has those of each service.
+    /// Binds all ports. `listeners` has the listeners of each service.
     ///
     /// # Errors
     /// A port is in use, or needs permissions that the process lacks; or a certificate cannot be used.

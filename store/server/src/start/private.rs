@@ -1,8 +1,8 @@
 //! Only the member's own user may read the data that clients store.
 //!
-//! Files and directories are created with such permissions, whatever the umask. Earlier releases left that to
-//! the umask, and an operator may have created a directory, so each start restricts those that are accessible
-//! to others. A shared directory is left alone.
+//! Files and directories are created with such permissions, whatever the umask. Earlier releases relied on
+//! the umask, and an operator may have created a directory, so each start also restricts the directories that
+//! other users can access. A directory that is shared with other programs is left alone.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;

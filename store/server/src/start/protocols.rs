@@ -1,8 +1,8 @@
 //! The one place that turns a protocol's name into its core.
 //!
-//! Everything else is generic over the core. The names are the cores' own; they also appear in the log and in
-//! the peers' handshakes, so that one protocol never reads what another wrote, and two never meet in one
-//! cluster.
+//! Everything else is generic over the core. The names are the cores' own. They also appear in the log and
+//! in the peers' handshakes, so that one protocol never reads what another wrote, and a cluster never mixes
+//! two protocols.
 
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;

@@ -4,8 +4,8 @@
 //! A replica's state is deleted only when the replicated directory says that its group is deleted, or that
 //! its move has settled.
 //!
-//! The state of an idle group stays open: that takes 0.2 MB of memory, and opening it would make the first
-//! request slow.
+//! The state file of an idle group stays open. That takes 0.2 MB of memory, but reopening it would make the
+//! first request slow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,11 +49,11 @@ pub struct ReplicaManager {
     /// Groups that were found in the data directory and are not started yet.
     found: BTreeMap<GroupId, OpenedGroup>,
     waiting: Waiting,
-    /// The promises of replicas that have left this member.
+    /// The promises (votes) of replicas that have moved away from this member.
     promises: BTreeMap<GroupId, Recovered>,
-    /// The last change of the directory that was proposed here.
+    /// The task that proposes this member's latest change of the directory.
     proposal: Option<JoinHandle<()>>,
-    /// The thread that generates ticks for all these groups has been started.
+    /// Whether the thread that generates ticks for all groups but the first has been started.
     has_clock: bool,
 }
 
@@ -114,7 +114,8 @@ impl ReplicaManager {
                 }
             }
             if has_caught_up {
-                // Become ready only now, or clients would be told that their keyspace does not exist.
+                // Become ready only after the replicas have been started, or clients would be told that their
+                // keyspace does not exist.
                 self.cluster.node.readiness.set();
             }
             if has_changed || Instant::now() >= next_balance {
@@ -126,8 +127,8 @@ impl ReplicaManager {
     /// Brings the replicas and the services in line with the directory. Returns false if the disk has failed,
     /// which stops the member.
     ///
-    /// The first call resumes the replicas on the disk. It comes before the member listens to its peers,
-    /// since they pass calls on as soon as they are connected.
+    /// The first call resumes the replicas on the disk. It must come before the member listens to its peers,
+    /// since they relay calls for those replicas as soon as they are connected.
     pub fn follow_or_fail(&mut self) -> bool {
         self.follow().map_err(|error| self.cluster.node.stop_signal.fail(error.to_string())).is_ok()
     }
@@ -173,7 +174,7 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Starts as many replicas as there is room for.
+    /// Starts as many of the waiting replicas as the free threads and descriptors allow.
     fn start_waiting(
         &mut self,
         names: &BTreeMap<GroupId, (&str, &DirectoryEntry)>,
@@ -322,8 +323,8 @@ impl ReplicaManager {
             tracing::info!(keyspaces = moves.replicas.len(), "replicas of keyspaces are moved");
             self.propose(DirectoryChange::Place(moves.replicas));
         }
-        // A group takes no writes during a transfer, and one to a member that hangs lasts an election
-        // timeout.
+        // Skip members that do not answer pings: a group takes no writes during a transfer, and a transfer to
+        // a member that hangs lasts an election timeout.
         for (id, to) in
             moves.leaderships.into_iter().filter(|(_, to)| !self.cluster.node.peers.is_silent(*to))
         {
@@ -351,8 +352,8 @@ impl ReplicaManager {
     }
 }
 
-/// Returns true if a new state could not be created although the budget had room: the system as a whole has a
-/// limit, too.
+/// Returns true if the error is a lack of file descriptors. That can happen although the budget had room,
+/// because the system as a whole has a limit, too.
 fn is_out_of_descriptors(error: &StartError) -> bool {
     let (StartError::State(StorageError::Io { source: error, .. }) | StartError::Io { error, .. }) = error
     else {

@@ -18,8 +18,8 @@ use quorate_node::identity::InitialCluster;
 /// Creates `config.data_dir`. The member can then be started with the same configuration.
 ///
 /// # Errors
-/// The directory is there already, the configuration is not one of an initial member, or the snapshot cannot
-/// be read. There is no directory then.
+/// The directory exists and is not empty, the configuration is not that of an initial member, or the snapshot
+/// cannot be read. No directory has been created then.
 pub fn restore(config: &Config, snapshot: &Snapshot) -> Result<(), StartError> {
     config.validate()?;
     let initial = InitialCluster::of(config).expect("a valid configuration lists this member");
@@ -33,7 +33,7 @@ pub fn restore(config: &Config, snapshot: &Snapshot) -> Result<(), StartError> {
     let staging = Config { data_dir: directory.with_file_name(name), ..config.clone() };
     remove(&staging.data_dir)?;
     let made = data_dir::restore(&staging, config.protocol.name(), &initial, snapshot).and_then(|()| {
-        // An empty directory may be replaced; a mount point may not.
+        // The rename replaces an empty directory, but fails on a mount point.
         let moved = std::fs::rename(&staging.data_dir, directory);
         moved.map_err(io(format!("cannot create {}", directory.display())))?;
         let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty());

@@ -32,8 +32,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the errors of requests that could not be finished may take to reach their clients.
 const ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The number of heartbeats for which a former leader still tells the others which of their proposals it has
-/// not taken.
+/// The number of heartbeat intervals for which a member keeps running after it has transferred its
+/// leadership, to return the forwarded proposals that it has not accepted.
 const FAREWELL_HEARTBEATS: u32 = 3;
 
 pub struct Node {
@@ -106,7 +106,7 @@ impl Node {
     }
 
     /// Returns the channel that gets the reason if the member cannot continue or has been removed. The caller
-    /// must then stop it.
+    /// must then stop the member.
     pub fn stop_reasons(&self) -> &Receiver<StopReason> {
         &self.stop_reasons
     }
@@ -115,8 +115,8 @@ impl Node {
         self.groups.lock().iter().map(|running| Arc::clone(&running.replica)).collect()
     }
 
-    /// Transfers the leadership of all groups: they would otherwise have no leader for an election timeout.
-    /// Returns when that was done, if this member led any.
+    /// Transfers the leadership of all groups that this member leads, which would otherwise have no leader
+    /// for an election timeout. Returns the time at which the transfers ended, or `None` if there were none.
     ///
     /// A transfer is done when another member leads, not when this one has stepped down: the election may
     /// need its vote, and the others have yet to learn which of their proposals it has accepted. As in etcd,
@@ -130,9 +130,9 @@ impl Node {
             for (group, (has_led, asked)) in groups.iter().zip(&mut transfers) {
                 let is_leader = group.leadership.is_leader();
                 *has_led |= is_leader;
-                // There is no successor for a moment after each CheckQuorum, until the followers are heard
-                // again. The last target is then asked again: it may be campaigning, so writes taken now
-                // would be lost.
+                // After each CheckQuorum no follower counts as active, so `successor` is `None` until they
+                // answer again. Keep asking the last target meanwhile: it may be campaigning, so writes
+                // accepted now would be lost.
                 if let Some(target) = group.view.successor().or(*asked).filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {
                         tracing::info!("transferring the leadership to member {:x}", target.0);

@@ -41,7 +41,7 @@ impl Services {
         self.0.iter().map(|(_, service)| service.listeners(config)).collect()
     }
 
-    /// Adds the services to the cluster, in the order of their listeners.
+    /// Builds the services and adds them to the cluster, in the order in which `listeners` returns them.
     pub fn build(self, cluster: &Arc<Cluster>) {
         self.0.into_iter().for_each(|(kind, service)| cluster.add_service(kind, service.build(cluster)));
     }

@@ -10,8 +10,8 @@ use quorate_node::peers::stream::PeerTls;
 /// Application protocols for clients. Go clients refuse a server that does not name `h2`.
 const CLIENT_PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 
-/// The TLS servers for the [listeners](Listener) that ask clients for certificates, and for the others. Both
-/// present the same certificate.
+/// The TLS servers for the [listeners](Listener) that ask clients for certificates, and for those that do
+/// not. Both present the same certificate.
 #[derive(Default)]
 pub struct ClientTls {
     pub with_certificates: Option<Server>,

@@ -1,7 +1,7 @@
 //! The replicas that wait to start until the member has a descriptor and threads for each.
 //!
-//! To its group, a replica that waits is a member that is down. None of its data is removed, and it starts as
-//! soon as there is room.
+//! To its group, a waiting replica looks like a member that is down. None of its data is removed, and it
+//! starts as soon as descriptors and threads are free.
 
 use std::collections::BTreeMap;
 

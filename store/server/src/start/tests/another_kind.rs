@@ -2,8 +2,8 @@
 //! they are appended.
 //!
 //! This file is the whole kind, with a port, a call between members, a worker and a metric. Real members
-//! order, store, place and move it. In their table it has the row of buckets, which saves it a variant of
-//! [`GroupKind`].
+//! order, store, place and move it. In their table of kinds it takes the place of buckets, so that it needs
+//! no variant of [`GroupKind`].
 
 use std::io::{BufRead, Write};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -58,7 +58,7 @@ fn table(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuild
 
 struct Records;
 
-/// Appends a record. Without one it is a no-op.
+/// Appends a record. Without a record, it is a no-op.
 struct Append {
     member: u64,
     request: u64,
@@ -275,7 +275,8 @@ fn wait_until(what: &str, mut is_met: impl FnMut() -> bool) {
     }
 }
 
-/// Appends a record at the port of a member, again while it is certainly not appended. Returns the answer.
+/// Appends a record through a member's port, retrying while the append has certainly failed.
+/// Returns the answer.
 fn append(member: usize) -> String {
     let mut answer = String::new();
     wait_until("the record is refused", || {

@@ -119,7 +119,8 @@ fn authentication_is_turned_on_under_load() {
     single.node.shutdown();
 }
 
-/// A token survives unrelated changes, and is invalidated by those that concern it.
+/// A token survives unrelated changes. It is invalidated when its user's password changes or authentication
+/// is turned off.
 #[test]
 fn a_token_ends_with_its_password() {
     let single = Single::start(|_| {});
@@ -152,7 +153,8 @@ fn a_token_ends_with_its_password() {
     single.node.shutdown();
 }
 
-/// Signed tokens carry the auth revision, so any change of users and roles outdates them for keys.
+/// Signed tokens carry the auth revision, so after any change of users or roles they are refused for
+/// access to keys.
 #[test]
 fn signed_tokens_are_as_good_as_simple_ones() {
     let directory = tempfile::tempdir().expect("a directory");

@@ -1,4 +1,4 @@
-//! Tests of the edge's batch, without a socket.
+//! Tests of the `Batch` in which a connection's thread collects KV calls, without a socket.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -106,7 +106,8 @@ fn txn(success: Vec<pb::request_op::Request>) -> pb::TxnRequest {
     pb::TxnRequest { success, ..Default::default() }
 }
 
-/// Returns requests of every kind, valid and not. None changes what another answers, apart from revisions.
+/// Returns requests of every kind, valid and invalid. None changes the answer to another, apart
+/// from revisions.
 fn requests() -> Vec<(Method, Bytes)> {
     use pb::request_op::Request::{RequestPut, RequestRange};
     let ranges = [
@@ -158,7 +159,7 @@ fn text(method: Method, answer: &CallResult) -> String {
     })
 }
 
-/// Returns the services' answer to the same request.
+/// Returns the answer of the regular gRPC handlers to a request, for comparison with the batch's.
 async fn served(group: &Arc<KeyspaceReplica>, method: Method, message: &Bytes) -> CallResult {
     let mut body = vec![0];
     body.extend((message.len() as u32).to_be_bytes());
@@ -267,7 +268,7 @@ fn deadlines_and_cancellation_end_waiting() {
     client.cancelled.store(true, Ordering::SeqCst);
     client.batch.sweep(tokio::time::Instant::now());
     assert!(!client.batch.is_waiting() && client.answers.try_recv().is_err());
-    // The member's own announcement waits, too.
+    // The only proposal that may still be pending is the member's announcement of its name and URLs.
     assert!(group.node.metrics.pending.get() <= 1);
     drop(client);
     node.shutdown();
@@ -297,7 +298,7 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     node.shutdown();
 }
 
-/// The replica of a keyspace can leave while calls wait.
+/// A keyspace's replica can be removed from the member while calls wait, which drops their batch.
 #[test]
 fn a_batch_that_ends_answers_its_calls() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -327,7 +328,7 @@ fn a_batch_that_ends_answers_its_calls() {
     }
     numbers.sort_unstable();
     assert_eq!(numbers, [0, 1, 2, 3]);
-    // The member's own announcement waits, too.
+    // The only proposal that may still be pending is the member's announcement of its name and URLs.
     assert!(group.node.metrics.pending.get() <= 1);
     node.shutdown();
 }

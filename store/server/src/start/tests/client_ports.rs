@@ -17,7 +17,8 @@ use quorate_config::Config;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Starts a single-member cluster with this setting. Returns the member and its client port.
+/// Starts a single-member cluster with this limit of concurrent streams. Returns the member and
+/// its client port.
 fn node(directory: &std::path::Path, max_concurrent_streams: u32) -> (Node, u16) {
     let ports = free_ports(2);
     let config = Config { max_concurrent_streams, ..config(0, &ports, directory) };
@@ -34,7 +35,7 @@ async fn connect(port: u16) -> (SendRequest<Bytes>, Ended) {
     (client.ready().await.expect("a connection"), tokio::spawn(connection))
 }
 
-/// Begins a put. Also returns the bytes of it that are still to be sent.
+/// Sends the first bytes of a put. Returns its future response, its stream, and the bytes still to be sent.
 fn begin_put(client: &mut SendRequest<Bytes>) -> (ResponseFuture, h2::SendStream<Bytes>, Bytes) {
     let message = pb::PutRequest { key: "k".into(), value: "v".into(), ..Default::default() }.encode_to_vec();
     let frame = Bytes::from([&[0, 0, 0, 0, message.len() as u8][..], &message].concat());
@@ -62,7 +63,7 @@ fn running_calls_finish_before_the_ports_are_closed() {
         let (mut client, ended) = connect(port).await;
         let (idle, idle_ended) = connect(port).await;
         let (response, mut stream, rest) = begin_put(&mut client);
-        // Calls are sent in turn.
+        // Calls are sent in order, so once this one is answered, the member has seen the start of the put.
         assert_eq!(get_version(&mut client).await.expect("an answer"), StatusCode::OK);
         let closed = tokio::spawn(async move { ports.close(TIMEOUT).await });
         idle_ended.await.expect("no panic").expect("a graceful end");
@@ -137,7 +138,7 @@ fn a_connection_has_as_many_calls_as_allowed() {
     let (node, port) = node(directory.path(), 2);
     node.node.runtime.clone().block_on(async {
         let (mut client, _ended) = connect(port).await;
-        // The member's settings come with its first answer.
+        // The member's HTTP/2 settings have arrived by the time of its first answer.
         let (response, mut stream, rest) = begin_put(&mut client);
         stream.send_data(rest, true).expect("an open stream");
         assert!(is_answered(response).await);

@@ -1,4 +1,4 @@
-//! A member whose replicas and routes are behind its directory, as they are while its disk is slow.
+//! A member whose replicas and request routing lag behind its directory, as they do while its disk is slow.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Members of different releases: a lower highest level makes a member an earlier release.
+//! Members of different releases. An earlier release is simulated by a lower `max_level`.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use quorate_config::Config;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A time long enough for a leader to ask several times.
+/// A time long enough for a leader to ask the members for their levels several times.
 const SEVERAL_ROUNDS: Duration = Duration::from_secs(1);
 
 fn start(own: usize, ports: &[u16], directory: &Path, max_level: u32) -> Node {
@@ -50,7 +50,7 @@ fn the_level_rises_with_the_last_member_and_never_falls() {
     nodes.push(start(2, &ports, directory.path(), 4));
     reaches(&nodes, 4);
 
-    // From now on members greet each other with their levels.
+    // From level 4 on, members send their levels in the handshake.
     nodes.pop().expect("three nodes").shutdown();
     let old = Node::start(Config { max_level: 3, ..config(2, &ports, directory.path()) });
     let refused = old.err().expect("it is refused");
@@ -65,7 +65,7 @@ fn the_level_rises_with_the_last_member_and_never_falls() {
     nodes.into_iter().for_each(Node::shutdown);
 }
 
-/// An operator who has begun a downgrade wants to go back.
+/// An operator who has begun a downgrade wants to return to the previous release, so the level must not rise.
 #[test]
 fn a_downgrade_in_progress_holds_the_level() {
     let directory = tempfile::tempdir().expect("a directory");

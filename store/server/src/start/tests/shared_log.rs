@@ -1,7 +1,7 @@
 //! Two keyspaces on each of three members, over one log and one connection for each pair of members.
 //!
 //! Each member is a process of its own, so that it can be killed: this test binary, started again with
-//! [`NODE`] set. It takes commands on its standard input and ends with it.
+//! [`NODE`] set. It takes commands on its standard input, and exits when that is closed.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -252,7 +252,8 @@ fn an_idle_keyspace_does_not_pin_the_log() {
     let mut largest = 0;
     for n in 0..80 {
         put(&node.first(), format!("k{}", n % 4), vec![b'v'; 1 << 20]);
-        // On a fast disk, the busy keyspace would otherwise keep the log itself, until its next checkpoint.
+        // Force a checkpoint. Otherwise, on a fast disk, the busy keyspace itself would pin the log's
+        // segments until its next checkpoint.
         checkpoint(&node.first().replica).expect("a checkpoint");
         largest = largest.max(size(&wal));
     }

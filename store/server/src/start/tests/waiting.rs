@@ -40,7 +40,8 @@ fn a_physical_compaction_is_awaited() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = single(&directory);
     let (group, runtime) = (&node.first(), &node.node.runtime);
-    // Write enough for a checkpoint, which waits for the state's files; compactions advance after it.
+    // Block the checkpoint thread, which also advances compactions: hold the lock on the state's files, and
+    // write enough to make a checkpoint due.
     let files = group.replica.files_lock.lock();
     for _ in 0..10 {
         let put = Put { key: "k".into(), value: vec![0; 1 << 20].into(), ..Put::default() };
@@ -59,7 +60,7 @@ fn a_physical_compaction_is_awaited() {
     runtime.block_on(compaction).expect("a task").expect("compacted");
     assert!(begun.elapsed() < Duration::from_secs(10), "it has waited for another entry");
     assert_eq!(group.state.read().meta().finished_compaction, 5);
-    // Nothing else is written, and the removed records take no space any more.
+    // The space of the removed records must be freed without any further write.
     while group.state.read().storage().size().in_use > 8 << 20 {
         assert!(begun.elapsed() < Duration::from_secs(10), "its space is not given back");
         std::thread::sleep(Duration::from_millis(10));
@@ -81,7 +82,7 @@ fn a_login_waits_for_its_turn() {
     change(AuthChange::UserAdd { name: "root".into(), password: Some(hash) });
     change(AuthChange::UserGrantRole { user: "root".into(), role: "root".into() });
     change(AuthChange::Enable);
-    // Other callers hold all turns.
+    // Take all permits for hashing passwords, as other callers would.
     let other = || async {
         tokio::time::timeout(Duration::from_millis(50), group.authenticator.passwords.turns.wait("other"))
             .await

@@ -33,7 +33,8 @@ const FOR_USERS: [(&str, &str); 4] = [
     ("Alarm", "asked what alarms there are"),
 ];
 
-/// Returns the message that asks for the key `secret`, or for the lease 7 that holds it.
+/// Returns an encoded request for `method` that touches the key `secret`, or the lease 7 to which that
+/// key is attached.
 fn message(method: &str) -> Vec<u8> {
     let key = || "secret".into();
     let put = || pb::PutRequest { key: key(), ..Default::default() };
@@ -149,7 +150,8 @@ fn every_rpc_refuses_who_may_not_call_it() {
     for (service, method) in all.iter().filter(|(_, method)| !is_listed(&FOR_ALL, method)) {
         assert_eq!(single.call(service, method, &user), INVALID, "{service}/{method} with an expired token");
     }
-    // Root is not refused the same calls, so the cause was the caller, not the message.
+    // The same calls are not refused for root, so the refusals above were caused by the caller,
+    // not the message.
     let root = single.token("root");
     for (service, method) in all.iter().filter(|(_, method)| method != "AuthDisable") {
         let answer = single.call(service, method, &root);

@@ -55,7 +55,8 @@ const NEWER: [(&str, &str, &str); 23] = [
     ("authstatus after", "18 off 15", ""),
 ];
 
-/// The put that etcd 3.5.1 refused. From here on the store is one revision ahead of the recorded one.
+/// The put that etcd 3.5.1 refused and Quorate accepts. From there on the store is one revision ahead of the
+/// recorded one.
 const ONE_MORE: &str = "u1 put bearer authorization";
 
 struct Replay<'a> {
