@@ -89,7 +89,7 @@ pub(crate) fn main() -> ExitCode {
             print!("{}", version());
             return ExitCode::SUCCESS;
         }
-        // Not parsed by clap, which treats dashes differently.
+        // `serve` is not parsed by clap, which treats dashes differently from Go.
         Some("serve") => return serve(line.into_iter().skip(2)).into(),
         _ => {}
     }
@@ -100,7 +100,7 @@ pub(crate) fn main() -> ExitCode {
             if let Some(instead) = instead(&error) {
                 eprintln!("\n{instead}");
             }
-            // A request for help is not an error.
+            // clap reports a request for help as an error, with exit code 0.
             ExitCode::from(error.exit_code() as u8)
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! SIGINT and SIGTERM request a graceful stop, with exit code 0. A second signal ends the process at once. A
 //! member that cannot continue, for example after a disk failure, has already stopped acknowledging. The
-//! process then ends without a graceful stop, because its memory must not reach that disk.
+//! process then ends without a graceful stop, which would write its in-memory state to that disk.
 
 use std::io;
 use std::sync::mpsc::{self, Receiver, Sender};

@@ -7,10 +7,10 @@
 //! counts as unset.
 //!
 //! [`Effect`] separates flags that are harmless to ignore from those that are not. Manifests written for etcd
-//! carry many flags that tune something that does not exist here; they are accepted with a warning. A flag
-//! that promises something (encryption, a place, another cluster) is refused, because a member that starts
-//! without keeping the promise is worse than one that does not start. A flag set to its default promises
-//! nothing and is always accepted.
+//! carry many flags that tune something that does not exist here; they are accepted with a warning. An
+//! unsupported flag on which the operator would rely (for encryption, a location, or finding a cluster) is
+//! refused, because starting without its effect is worse than not starting. A flag set to its default is
+//! always accepted.
 //!
 //! A command line that cannot be parsed ends with exit code 2 and the usage, as in etcd; a refused one with
 //! exit code 1.
@@ -136,7 +136,7 @@ pub(crate) fn parse(
 /// Splits an argument into name and inline value.
 fn split(word: &str) -> Result<(&str, Option<&str>), FlagError> {
     let body = word.strip_prefix("--").or_else(|| word.strip_prefix('-'));
-    // As in Go, a single dash is not a flag, and a lone `--` ends the flags.
+    // As in Go, `-` and `--` are not flags. Both are refused as positional arguments.
     let body = body.filter(|body| !body.is_empty()).ok_or_else(|| FlagError::Positional(word.into()))?;
     if body.starts_with(['-', '=']) {
         return Err(FlagError::Syntax(word.into()));

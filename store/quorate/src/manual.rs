@@ -1,9 +1,9 @@
 //! `quorate manual`: the man pages, and `docs/operate/flags.md`, generated from the definitions that parse
 //! the command line.
 //!
-//! The command is hidden: `cargo xtask package` and `cargo xtask flags` call it. It is in the binary, which
-//! it makes less than 1 % larger, because nothing else knows all commands. So a package describes the binary
-//! that it contains.
+//! The command is hidden: `cargo xtask package` and `cargo xtask flags` call it. It is part of the binary
+//! because nothing else knows all commands, and so a package always describes the binary that it contains.
+//! That makes the binary less than 1 % larger.
 
 use std::fs;
 use std::io::{self, Write};

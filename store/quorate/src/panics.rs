@@ -12,7 +12,8 @@ use crate::logging;
 pub(crate) fn end_process() {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
-        // An expected panic is reported as a damaged file, with the remedy.
+        // The storage engine may panic on a damaged file. The store catches that panic and reports the
+        // damage, with the remedy.
         if quorate_server::is_panic_expected() {
             return;
         }

@@ -82,7 +82,7 @@ fn run(serve: Serve) -> u8 {
             logging::flush();
             0
         }
-        // As in etcd, this is a success, so that no supervisor restarts the member.
+        // As in etcd, exit with 0, so that no supervisor restarts the removed member.
         End::Removed { why, .. } => {
             tracing::warn!("{why}");
             notify("STOPPING=1");
@@ -93,7 +93,7 @@ fn run(serve: Serve) -> u8 {
         End::Fatal(why) => {
             tracing::error!("{why}");
             logging::last_words(&format!("quorate serve: {why}"));
-            // Not `shutdown`: nothing more may be written.
+            // Exit without `shutdown`: nothing more may be written.
             std::process::exit(1);
         }
     }

@@ -2,8 +2,8 @@
 //!
 //! | in etcdctl | here |
 //! |---|---|
-//! | `--flag=true`, `--flag=0` | a flag without a value, or none |
-//! | `--cacert=`, `ETCDCTL_CACERT=` | as if it were not there: scripts and compose files set what they have nothing for |
+//! | `--flag=true`, `--flag=0` | `--flag`, or no flag |
+//! | `--cacert=`, `ETCDCTL_CACERT=` | not set: scripts and compose files leave unused settings empty |
 //! | `--rev 1 --rev 2` | the last one counts |
 
 use std::collections::BTreeSet;

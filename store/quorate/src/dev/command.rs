@@ -57,7 +57,8 @@ pub(super) fn run(words: &[OsString], variables: Variables, cluster: &mut Cluste
     }
 }
 
-/// Asks a command to exit, and kills it if it does not. Ctrl-C has reached it already.
+/// Sends a command SIGTERM, and kills it if it does not exit in time. Returns its exit code. After Ctrl-C, it
+/// has also received SIGINT from the terminal.
 fn stop(child: &mut Child) -> u8 {
     let _ = kill_process(Pid::from_child(child), Signal::TERM);
     let begun = Instant::now();

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// The suffix of the name of a member that was removed from its cluster.
+/// The suffix that is appended to the data directory of a member that was removed from its cluster.
 const REMOVED: &str = ".removed";
 
 pub(super) enum Home {

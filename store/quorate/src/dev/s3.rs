@@ -1,7 +1,7 @@
 //! S3 in `quorate dev`: its ports, its key, and how clients reach it.
 //!
-//! The key is a setting of the members and is stored nowhere, so a cluster whose S3 is not used is the same
-//! as one without S3.
+//! The access key is a setting of the members and is stored nowhere, so a cluster whose S3 is not used has
+//! the same data as one without S3.
 //!
 //! A command gets AWS's variables only with `--aws-env`. It may have credentials that nothing here can see,
 //! such as the role of its machine, and the variables would replace them and redirect its requests.
@@ -48,7 +48,7 @@ pub(super) fn variables(endpoint: &Url, authority: Option<&Path>) -> Variables {
         ("AWS_REGION", "us-east-1"),
     ];
     let mut variables: Vec<_> = values.into_iter().map(|(name, value)| (name, Some(value.into()))).collect();
-    // These variables belong to other credentials.
+    // Remove these variables, which belong to the user's own credentials.
     variables.extend([("AWS_SESSION_TOKEN", None), ("AWS_PROFILE", None)]);
     variables.extend(authority.map(|file| ("AWS_CA_BUNDLE", Some(file.into()))));
     variables

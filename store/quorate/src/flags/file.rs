@@ -1,8 +1,8 @@
 //! `--config-file`: the same settings in YAML or JSON, which is a subset of YAML.
 //!
-//! As in etcd, the file stands alone: flags and variables beside it are ignored. Keys are the flags' names;
-//! only the TLS files and the socket's options have sections of their own. Durations are numbers of
-//! nanoseconds, and lists may be written as YAML lists.
+//! As in etcd, the file is the only source of settings: flags and environment variables are then ignored.
+//! Keys are the flags' names; only the TLS files and the socket's options have sections of their own.
+//! Durations are numbers of nanoseconds, and lists may be written as YAML lists.
 //!
 //! Source: `server/embed/config.go`, the tags of `Config`, `configYAML` and `securityConfig`.
 

@@ -1,4 +1,4 @@
-//! The address under which others find this machine.
+//! Finds the address at which other machines reach this one.
 
 use std::net::IpAddr;
 

@@ -46,8 +46,7 @@ impl Kind {
         Err(taken)
     }
 
-    /// Returns the value in the form that the rest of the program reads, because Go has other spellings of
-    /// numbers.
+    /// Normalizes a value: a number in any of Go's spellings, such as `0x10`, becomes decimal.
     pub(super) fn normal(self, value: String) -> String {
         match self {
             Kind::Number | Kind::Signed => whole(&value).map_or(value, |number| number.to_string()),
@@ -363,7 +362,7 @@ pub(super) const FLAGS: &[Flag] = &[
     none("pre-vote", Bool, "true"),
     none("disable-log-sampling", Bool, "false"),
     none("enable-pprof", Bool, "false"),
-    // For etcd's connections to itself, of which there are none here.
+    // The next two are for etcd's connections to itself, of which there are none here.
     none("client-cert-file", Text, ""),
     none("client-key-file", Text, ""),
     none("enable-distributed-tracing", Bool, "false"),
@@ -371,7 +370,7 @@ pub(super) const FLAGS: &[Flag] = &[
     none("distributed-tracing-service-name", Text, "etcd"),
     none("distributed-tracing-instance-id", Text, ""),
     none("distributed-tracing-sampling-rate", Number, "0"),
-    // Flags of older releases whose effect is always on now.
+    // Flags of older releases: features that are always on now, or that no longer exist.
     none("experimental-compact-hash-check-enabled", Bool, "false"),
     none("experimental-stop-grpc-service-on-defrag", Bool, "false"),
     none("experimental-txn-mode-write-with-shared-buffer", Bool, "true"),
@@ -391,7 +390,7 @@ pub(super) const FLAGS: &[Flag] = &[
     none("proxy-read-timeout", Number, "0"),
     none("discovery-proxy", Text, ""),
     none("discovery-fallback", Text, "proxy"),
-    // Flags that promise something this server does not provide.
+    // Flags that are unsafe to ignore: this server has no discovery.
     refused("discovery", Text, "", DISCOVERY),
     refused("discovery-srv", Text, "", DISCOVERY),
     refused("discovery-srv-name", Text, "", DISCOVERY),

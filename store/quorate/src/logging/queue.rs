@@ -45,7 +45,7 @@ impl Queue {
     }
 
     pub(super) fn push(&mut self, line: Vec<u8>) {
-        // The line is counted before it can be written.
+        // Count the line before queueing it, so that `written` never exceeds `accepted`.
         self.counts.accepted.fetch_add(1, Ordering::SeqCst);
         if self.lines.try_send(line).is_err() {
             self.counts.accepted.fetch_sub(1, Ordering::SeqCst);
