@@ -127,7 +127,7 @@ errors! {
     AuthRevisionOld: InvalidArgument, "etcdserver: revision of auth store is old";
     /// The token is unknown, expired or forged.
     InvalidAuthToken: Unauthenticated, "etcdserver: invalid auth token";
-    /// `Unknown` on etcd's wire, like the next two errors.
+    /// A password was given for a user that has none. `Unknown` on etcd's wire, like the next two errors.
     PasswordForNoPasswordUser: Unknown,
         "auth: authentication failed, password was given for no password user";
     PasswordTooLong: Unknown, "bcrypt: password length exceeds 72 bytes";

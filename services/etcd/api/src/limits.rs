@@ -11,8 +11,8 @@
 //! | unknown method | `Unimplemented`, `unknown method X for service Y` |
 //! | unknown service | `Unimplemented`, `unknown service Y` |
 //!
-//! A [`Call`](crate::rpc::Call) rewords an error that comes before the first response. A handler that reads a
-//! request stream calls [`in_etcds_words`] itself.
+//! A [`Call`](crate::rpc::Call) translates a transport error into etcd's code and text if it occurs before
+//! the first response. A handler that reads a request stream must call [`in_etcds_words`] itself.
 
 use tonic::{Code, Status};
 

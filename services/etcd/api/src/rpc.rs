@@ -45,7 +45,7 @@ macro_rules! rpc {
 }
 pub(crate) use rpc;
 
-// A stream with a single renewal is a unary call.
+// A keep-alive stream with a single renewal can be made as a unary call.
 rpc!(Unary, "/etcdserverpb.Lease/LeaseKeepAlive", pb::LeaseKeepAliveRequest => pb::LeaseKeepAliveResponse);
 
 pub type RpcResult<T> = Result<Response<T>, Status>;
@@ -142,13 +142,13 @@ fn once<Q, A, F: Future<Output = RpcResult<A>>>(
     service_fn(move |request| handler.take().expect("a call is handled once")(request))
 }
 
-/// Gives etcd's code and text to the refusal of a large message. The refusal is in the headers, where a
-/// successful response has no status.
+/// Replaces tonic's error for an oversized message with etcd's code and text. That error is in the response's
+/// headers, where a successful response has no status.
 fn reword(mut response: http::Response<Body>) -> http::Response<Body> {
     if let Some(status) = Status::from_header_map(response.headers())
         && status.code() == Code::OutOfRange
     {
-        // This fails only for a text that cannot be in a header, and texts are encoded.
+        // This fails only for a text that is invalid in a header, and tonic percent-encodes the text.
         let _ = in_etcds_words(status).add_header(response.headers_mut());
     }
     response

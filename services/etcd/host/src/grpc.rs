@@ -1,8 +1,9 @@
 //! etcd's gRPC services.
 //!
-//! The services are thin: `quorate-api` defines what a message means, `quorate-kv` what it does. Every call
-//! passes [`admission`] first, in etcd's order: learner, leader, size, caller. Then it is validated, and goes
-//! to the log or to a read.
+//! The services are thin: `quorate-api` defines what a message means, `quorate-kv` what it does.
+//! Every call passes [`admission`] first, which checks in etcd's order: whether this member is a
+//! learner, whether it has a leader, the request's size, and the caller's rights. Then it is
+//! validated, and goes to the log or to a read.
 
 pub mod admission;
 mod auth;

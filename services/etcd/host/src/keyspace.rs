@@ -63,14 +63,14 @@ pub struct KeyspaceReplica {
     pub node: Arc<NodeContext>,
     pub cluster: Arc<Cluster>,
     pub shared: Arc<Shared>,
-    /// The replicated state. It is written when entries are applied, and in steps by compaction and
-    /// checkpoints.
+    /// The replicated state. The write lock is taken to apply entries, and for each step of a
+    /// compaction or checkpoint.
     pub state: RwLock<StateMachine>,
     pub machine: SharedMachine<KeyspaceReplica>,
     revision: AtomicI64,
     /// Identifies callers.
     pub authenticator: Authenticator,
-    /// Signals that the lessor may have leases.
+    /// Wakes the task that expires leases, which sleeps while there are none.
     leases_due: Notify,
     /// Clients that wait for their commands to be applied.
     pub proposer: Proposer<Applied>,

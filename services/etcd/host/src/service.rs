@@ -41,7 +41,8 @@ pub struct EtcdBuilder {
 }
 
 impl EtcdBuilder {
-    /// `admin` are the gRPC services of other kinds, which share the client ports and their users.
+    /// Creates the builder. `admin` lists the gRPC services of other kinds of groups, which share etcd's
+    /// client ports and users.
     ///
     /// # Errors
     /// The keys for signed tokens cannot be used.

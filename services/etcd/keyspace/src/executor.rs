@@ -117,8 +117,9 @@ impl<S: Storage> Executor<S> {
         context.outputs.push(Output::Executed(executed, auth));
     }
 
-    /// Proposes to revoke expired leases. The revocations are leader commands, because a leader that was
-    /// suspended sees leases as expired that its successor has since renewed.
+    /// Proposes to revoke expired leases. The revocations are leader commands, which are dropped if this
+    /// replica no longer leads: a leader that was suspended may see leases as expired that its successor has
+    /// since renewed.
     fn expire_leases(&mut self, state: &Keyspace<S>, max: usize, context: &mut Context<Output>) {
         if has_alarm(state.meta(), AlarmKind::Corrupt) {
             return;

@@ -30,7 +30,7 @@ pub struct Quota {
     is_full: bool,
     /// Some member has raised `CORRUPT`.
     is_corrupt: bool,
-    /// The largest request that was refused since the last alarm has ended.
+    /// The size of the largest request that was refused since the alarm was last cleared.
     refused: u64,
 }
 

@@ -83,7 +83,8 @@ pub fn encode_request_by(
     command: &Command,
 ) -> Result<Bytes, EncodeError> {
     let needs = match command {
-        // This command is proposed only once all members can decode it.
+        // The command that raises the level is proposed only once all members can decode it, so the previous
+        // level suffices.
         Command::Level(next) => next.saturating_sub(1),
         command => level_of(command),
     };

@@ -12,8 +12,8 @@ use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use crate::request::{decode_request, encode_request};
 use crate::spans::txn_work;
 
-/// The first byte of a result. The states of earlier releases have protobuf messages there, which never begin
-/// with it.
+/// The first byte of an encoded result. It distinguishes results from the protobuf messages that earlier
+/// releases stored instead, which never begin with this byte.
 const RESULT_TAG: u8 = 0;
 
 pub struct Data<S> {

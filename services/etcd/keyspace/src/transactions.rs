@@ -6,9 +6,9 @@
 //!                 ◀──────── Outcome ─────────┘   its log: records    └─ their logs: records
 //! ```
 //!
-//! The leader of a group drives its part, once it has applied an entry of its own. Messages between leaders
-//! may be lost: the protocol resends them, and the member that the client has asked repeats the request,
-//! under the same id, to the current leader.
+//! The leader of each group drives that group's part of a transaction, once it has applied an entry of its
+//! own term. Messages between leaders may be lost: the protocol resends them, and the member that the client
+//! has asked repeats the request, under the same id, to the current leader.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -60,7 +60,8 @@ pub struct Begin {
     pub works: Vec<(SiteId, Work)>,
     /// The member that waits for the outcome.
     pub client: NodeId,
-    /// The client needs only the outcome, not the results.
+    /// The client needs only to know whether the transaction committed and which branch it took, not the
+    /// results of its operations.
     pub is_outcome_enough: bool,
 }
 
@@ -86,7 +87,7 @@ pub enum Outgoing {
     Outcome(NodeId, TxnId, TxnResult),
 }
 
-/// A keyspace's driver, with the clients of the transactions that it coordinates.
+/// A keyspace's driver of atomic commit, with the waiting clients of the transactions that it coordinates.
 pub(crate) struct Transactions {
     pub commits: Commits,
     clients: BTreeMap<TxnId, Client>,
@@ -158,7 +159,7 @@ impl Transactions {
                 let events = [Event::Floor(floor), Event::Begin { txn, age, protocol, works }];
                 events.into_iter().flat_map(|event| self.commits.step(site, event, context)).collect()
             }
-            // The host handles outcomes, because the client waits there.
+            // Outcomes go to the waiting client, which the host knows, so the host handles them.
             TxnMessage::Outcome(..) => return,
         };
         self.carry_out(effects, context);
@@ -186,7 +187,7 @@ impl Transactions {
             Outcome::Committed { first, .. } if client.is_outcome_enough => {
                 TxnResult::Committed { first, results: Vec::new() }
             }
-            // The results come a moment later.
+            // Keep the client waiting: the results arrive later, with `Effect::Settled`.
             Outcome::Committed { first, .. } => {
                 client.committed.get_or_insert((first, self.ticks));
                 self.clients.insert(txn, client);

@@ -244,7 +244,8 @@ proptest! {
         prop_assert_eq!(decode_request(data), Ok(Request { origin, request, principal, command }));
     }
 
-    /// Every prefix is refused, and so is every extension: one value, one layout.
+    /// Every truncated request is refused, and so is one with a trailing byte: each value has
+    /// exactly one encoding.
     #[test]
     fn a_cut_or_extended_request_is_refused(
         principal in principal(), command in command(), cut: prop::sample::Index, extra: u8,
@@ -265,7 +266,7 @@ proptest! {
         let at = at.index(data.len());
         data[at] = byte;
         if let Ok(read) = decode_request(data.clone().into()) {
-            // A level that no release has cannot be proposed.
+            // Damage may yield a level that no release has, so encode at the highest possible level.
             let any = u32::MAX;
             let again = encode_request_by(any, &read.principal, read.origin, read.request, &read.command).unwrap();
             prop_assert_eq!(&again[..], &data[..]);
@@ -296,7 +297,8 @@ fn nesting_is_bounded_when_written() {
     assert_eq!(encode_request(LEVEL, 1, 1, &nested(MAX_DEPTH + 1)), Err(EncodeError::Depth));
 }
 
-/// A megabyte that claims a hundred thousand levels; written by hand, since the encoder refuses to.
+/// Decodes a megabyte of input with a hundred thousand nested transactions. It is built by hand, since the
+/// encoder refuses such nesting.
 #[test]
 fn nesting_is_bounded_when_read() {
     let hostile = |levels: usize| {

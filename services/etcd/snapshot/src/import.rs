@@ -68,7 +68,8 @@ pub(crate) fn read_meta(database: &mut Database, last: i64) -> Result<Meta, Snap
     let compact_revision = scheduled.max(finished);
     let auth = Arc::new(access::read(database)?);
     let meta = Meta { compact_revision, finished_compaction: finished, auth, ..Meta::default() };
-    // The last change may have been a deletion whose record is compacted.
+    // The last change may have been a deletion whose record was compacted away, so the revision is at least
+    // that of the compaction.
     Ok(Meta { revision: last.max(compact_revision).max(meta.revision), ..meta })
 }
 

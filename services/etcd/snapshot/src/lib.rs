@@ -12,11 +12,12 @@
 //! | [`database`] | reads them |
 //! | [`export`], [`import`] | etcd's buckets, and the state that they stand for |
 //! | [`load`] | the same as commands, for a running store |
-//! | [`access`] | users and roles among them |
+//! | [`access`] | the buckets of users and roles |
 //!
-//! Writing needs memory for a few pages only, and no file: pages come in the order of their numbers. The
-//! first pages name the last one, so the state is read twice, first to count. The crates for bbolt's format
-//! update a file in place through a memory map, which suits neither a stream nor a crate without `unsafe`.
+//! Writing needs memory for a few pages only, and no file: pages are streamed in the order of their numbers.
+//! The meta pages come first but refer to the root page, which comes last, so the state is read twice: first
+//! only to count the pages. The existing crates for bbolt's format update a file in place through a memory
+//! map, which suits neither a stream nor a crate without `unsafe`.
 //!
 //! Source: bbolt's `page.go`, `node.go` and `db.go`; etcd's `server/mvcc/buckets`, `server/mvcc/kvstore.go`
 //! and `etcdutl/snapshot/v3_snapshot.go`.
@@ -59,7 +60,7 @@ pub enum SnapshotError {
     NoHash { path: PathBuf },
     #[error("{path} does not have the SHA-256 at its end: it is incomplete or damaged; save it again")]
     WrongHash { path: PathBuf },
-    /// The receiver of the content accepts no more of it.
+    /// The callback that receives the snapshot's content has failed.
     #[error("the content is not taken")]
     Refused,
 }

@@ -8,8 +8,9 @@
 //! branch    header · elements: offset (4), key length (4), child page (8) · first keys of the children
 //! ```
 //!
-//! An offset counts from the element to its key. The root page belongs to a tree of *buckets*: their values
-//! are the root page (8) and a sequence (8) of another tree, or, with root page 0, end with its only page.
+//! An element's offset is the distance from the element to its key. The root page belongs to a tree of
+//! *buckets*. A bucket's value is the root page (8) and the sequence (8) of another tree. If that root page
+//! is 0, the tree's only page follows inline.
 
 /// The page size of written files. Files with another page size can be read.
 pub const PAGE_BYTES: usize = 4096;

@@ -1,4 +1,4 @@
-//! Alarms in etcd's messages.
+//! Converts alarms to and from etcd's messages.
 
 use quorate_kv::{Alarm, AlarmKind};
 

@@ -1,4 +1,4 @@
-//! Permissions in etcd's messages.
+//! Converts permissions to and from etcd's messages.
 
 use quorate_kv::{Error, KeyRange, Permission, PermissionKind};
 
@@ -8,7 +8,8 @@ use authpb::permission::Type;
 impl TryFrom<authpb::Permission> for Permission {
     type Error = Error;
 
-    /// Converts a permission. etcd stores one of an unknown type, which then permits nothing.
+    /// Converts a permission, and refuses an unknown type. etcd stores such a permission, which
+    /// then permits nothing.
     fn try_from(permission: authpb::Permission) -> Result<Permission, Error> {
         let kind = match Type::try_from(permission.perm_type) {
             Ok(Type::Read) => PermissionKind::Read,

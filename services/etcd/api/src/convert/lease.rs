@@ -10,7 +10,8 @@ use crate::proto::etcdserverpb as pb;
 /// Returns the minimum time to live in seconds: one and a half election timeouts, rounded up, so that a new
 /// leader can receive a renewal before the lease expires.
 pub const fn min_ttl_seconds(election_timeout_millis: u64) -> i64 {
-    // 3/2 of a timeout, in whole seconds; the configuration limits the timeout to less than a minute.
+    // One and a half timeouts, in whole seconds. The cast is safe: the configuration limits the timeout to
+    // less than a minute.
     election_timeout_millis.saturating_mul(3).div_ceil(2000) as i64
 }
 

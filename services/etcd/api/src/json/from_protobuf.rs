@@ -42,7 +42,7 @@ pub fn from_protobuf(message: TypeId, data: &[u8], out: &mut String) -> Result<(
 fn object(message: &Message, mut data: &[u8], out: &mut String, depth: usize) -> Result<(), Malformed> {
     let depth = depth.checked_sub(1).ok_or_else(|| Malformed("messages are nested too deeply".into()))?;
     out.push('{');
-    // Values of a repeated field follow each other.
+    // The number of the repeated field whose JSON array is open. Its values are consecutive on the wire.
     let mut list: Option<u32> = None;
     let mut is_first = true;
     while data.has_remaining() {

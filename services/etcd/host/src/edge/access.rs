@@ -1,13 +1,13 @@
 //! Decides which web pages may use plain HTTP: `--cors` and `--host-whitelist`.
 //!
-//! A page of another origin may send requests, but reads the answers only if the answers allow it. A page
-//! whose host name is made to lead to this member (DNS rebinding) is of the same origin; without TLS, only
-//! the name in its requests reveals it.
+//! A page of another origin may send requests, but can read the responses only if their CORS headers allow
+//! it. With DNS rebinding, an attacker's host name resolves to this member, so the attacker's page counts as
+//! the same origin. Without TLS, only the host name in its requests reveals that.
 //!
-//! That is etcd's rule, and it holds for etcd's API. The services that etcd does not have hand out access
-//! keys and delete keyspaces, and a request does that harm whether or not its answer is read. So they refuse
-//! every page but the member's own and those that `--cors` names; `*` names none. That includes their paths
-//! for gRPC, to which a page can post a message, too.
+//! For etcd's API, these rules are etcd's. Quorate's own services hand out access keys and delete keyspaces,
+//! so a request can do harm even if its response is never read. They therefore refuse all pages except the
+//! member's own and those that `--cors` lists by name (`*` does not count). This also applies to their gRPC
+//! paths, to which a page can post a message.
 //!
 //! Source: etcd's `accessController` in `server/embed/serve.go`.
 

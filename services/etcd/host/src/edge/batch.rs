@@ -61,7 +61,7 @@ const SLICE: usize = 64;
 /// Keys that a read may return without a task of its own.
 const MAX_INLINE_KEYS: u64 = 64;
 
-/// How long a read waits before it checks again whether its client has read earlier answers.
+/// How often a delayed read checks whether its client has caught up with reading earlier answers.
 const CONGESTION_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The calls that are batched.
@@ -90,7 +90,7 @@ impl Method {
     }
 }
 
-/// The metadata of a call.
+/// The headers and extensions of a call.
 #[derive(Clone, Copy)]
 pub struct CallContext<'a> {
     pub headers: &'a HeaderMap,
@@ -120,11 +120,11 @@ pub struct Batch<R: Reply> {
     confirming: HashMap<u64, Vec<(Call<R>, Read)>>,
     /// The total number of reads in the batch.
     reads: usize,
-    /// Held by every read that has a task of its own.
+    /// Each read that runs in a task of its own holds a clone, so the reference count gives their number.
     apart: Arc<()>,
     proposed: Arc<Inbox<Proposed>>,
     confirmed: Arc<Inbox<bool>>,
-    /// Buffers for arrivals, reused to avoid allocations.
+    /// Buffers for the outcomes taken from the two inboxes, reused to avoid allocations.
     proposed_now: Vec<Arrival<Proposed>>,
     confirmed_now: Vec<Arrival<bool>>,
 }
@@ -153,9 +153,9 @@ impl<R: Reply> Batch<R> {
         }
     }
 
-    /// Adds a call to the next run. Returns the reply if the services must handle the call instead: its
-    /// message is malformed (the gRPC library produces that error), it has to wait until its token is valid
-    /// here, or it requests a consistency level.
+    /// Adds a call to the next run. Gives the reply back if the gRPC services must handle the call instead:
+    /// its message is malformed (the gRPC library produces that error), this member has yet to apply the
+    /// entry that issued its token, or it requests a consistency level.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
         if early_entry(&self.group, context.headers).is_some() || context.headers.contains_key(&CONSISTENCY) {
             return Some(reply);

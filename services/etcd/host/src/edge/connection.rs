@@ -6,9 +6,9 @@
 //!
 //! # Limits
 //!
-//! A client's misbehaviour costs its own connection or stream at most, and the traffic of other clients on
-//! the same connection is not misbehaviour. So the limits here are those that a client reaches only on
-//! purpose:
+//! A misbehaving client loses at most its own connection or stream. A connection may carry the traffic of
+//! many clients, which must not be mistaken for abuse. So the limits are high enough that only deliberate
+//! abuse reaches them:
 //!
 //! | what | bound |
 //! |---|---|
@@ -50,7 +50,8 @@ const SMALL_FRAMES_BUDGET: usize = 64 << 20;
 /// The maximum size of a request's headers. etcd's clients send tokens and traces of many kilobytes.
 const MAX_HEADERS_BYTES: u32 = 256 << 10;
 
-/// Calls that may be cancelled before they are taken. A call is at least two frames of 9 bytes.
+/// The maximum number of calls that a client may cancel before they are accepted. It covers one turn of
+/// reading, in which each such call takes at least two frames of 9 bytes.
 const MAX_CANCELLED: usize = TURN_BYTES / 18 + 1000;
 
 /// Time between two pings, and how long their answer may take.
@@ -211,7 +212,7 @@ fn batched_method(request: &Request<RecvStream>) -> Option<Method> {
     (is_plain && request.method() == http::Method::POST).then_some(method)
 }
 
-/// The received part of a call's message.
+/// How much of a call's message has been received.
 #[derive(Debug, PartialEq, Eq)]
 enum Message {
     Part,

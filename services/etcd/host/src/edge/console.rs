@@ -129,7 +129,7 @@ fn members(group: &KeyspaceReplica, asked: Option<&AskedHost>) -> Vec<String> {
     members_for_clients(group, asked).into_iter().flat_map(|member| member.client_ur_ls).collect()
 }
 
-/// Returns the permissions of the page (Content Security Policy, level 3).
+/// Returns the page's Content Security Policy (level 3), which allows connections to these member URLs.
 fn policy(members: &[String]) -> String {
     // Any other character could end the directive. The brackets are for IPv6 addresses.
     let is_source = |url: &&String| {

@@ -36,7 +36,7 @@ pub async fn count(State(group): State<Arc<KeyspaceReplica>>, request: Request, 
     }
 }
 
-/// Counts the end of a call when it is dropped: a client that goes away has cancelled it.
+/// Records the outcome of a call when dropped. The code stays `Cancelled` if the client leaves early.
 struct Ending {
     rpc: Arc<Rpc>,
     code: Code,
@@ -141,7 +141,7 @@ impl http_body::Body for Counted {
 struct Prefixes {
     /// The part of a prefix that has arrived.
     prefix: Vec<u8>,
-    /// The missing bytes of the present message.
+    /// The number of bytes of the current message that have yet to arrive.
     missing: usize,
 }
 

@@ -1,4 +1,5 @@
-//! Calls with one request are answered as soon as it has arrived, even if the client leaves its stream open.
+//! Lets a call with a single request be answered as soon as that request has arrived, even if the client
+//! leaves its stream open.
 //!
 //! The gRPC library reads such a request's stream to its end before it calls the service, and clients need
 //! not end it before they have their answer. So here the stream ends with its first message.
@@ -68,7 +69,7 @@ impl Message {
     /// Returns the part of the next piece that belongs to the message.
     fn take(&mut self, mut data: Bytes) -> Bytes {
         let prefix = PREFIX_BYTES.saturating_sub(self.received).min(data.len());
-        // The flags are shifted out.
+        // The prefix has five bytes, so its first byte (the flags) is shifted out of the `u32`.
         self.length = data[..prefix].iter().fold(self.length, |length, byte| length << 8 | u32::from(*byte));
         if self.received + prefix >= PREFIX_BYTES {
             let missing = PREFIX_BYTES + self.length as usize - self.received;

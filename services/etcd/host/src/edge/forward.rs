@@ -16,8 +16,8 @@ use tower::Service;
 use super::http::App;
 use super::reply::{Outgoing, StreamReply, Unread};
 
-/// Small pieces of a body are joined up to this size: a stream of keep-alives has one piece for each
-/// keep-alive.
+/// Small chunks of a body are joined up to this size. Otherwise each keep-alive of a stream would
+/// be a chunk of its own.
 const JOINED_BYTES: usize = 16 << 10;
 
 /// A request's body.

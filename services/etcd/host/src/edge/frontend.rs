@@ -1,4 +1,4 @@
-//! Takes the connections of the client ports, and finds out what they speak.
+//! Accepts the connections of the client ports, and dispatches them by protocol.
 //!
 //! | a connection begins with | served by |
 //! |---|---|
@@ -31,8 +31,8 @@ pub struct EtcdFrontend {
 }
 
 impl EtcdFrontend {
-    /// Returns the frontend of the client ports, and the work of its edge thread. That ends once all
-    /// frontends that stem from this one are gone.
+    /// Returns the frontend of the client ports, and the job that its edge thread runs. The job ends once
+    /// this frontend and all its copies are dropped.
     pub fn new(router: KeyspaceRouter) -> (Self, Job) {
         let node = Arc::clone(&router.default.node);
         let connections = Connections::new("clients", 0, usize::MAX, Timeouts::default());
@@ -84,7 +84,7 @@ impl Frontend for EtcdFrontend {
         let router = self.router.clone();
         Box::pin(async move {
             match begun == PREFACE {
-                // An error means that the thread has ended, and the member with it.
+                // Sending fails only if the edge thread has ended, in which case the member is stopping.
                 true => _ = self.edge.send(worker::Accepted { socket, info, open, router }),
                 false => http1::serve(router, self.kind, socket, info, begun, open).await,
             }

@@ -1,4 +1,4 @@
-//! `/health`, `/livez` and `/readyz`: whether this member can serve, as load balancers and kubelets ask it.
+//! `/health`, `/livez` and `/readyz`: whether this member can serve, for load balancers and kubelets.
 //!
 //! | path | checks |
 //! |---|---|

@@ -10,7 +10,7 @@
 //! | gRPC | etcd's services, health checks and reflection | `Clients` |
 //! | anything else | 404, or gRPC's `Unimplemented` | all |
 //!
-//! With `--listen-client-http-urls`, `Clients` have only gRPC.
+//! With `--listen-client-http-urls`, ports of the kind `Clients` serve only gRPC.
 
 use std::sync::Arc;
 
@@ -30,10 +30,10 @@ use super::{console, counting, first_message, gateway, health, metrics, websocke
 use crate::grpc;
 use crate::keyspace::KeyspaceReplica;
 
-/// Everything that is served; cheap to clone.
+/// The routes of a port; cheap to clone.
 pub type App = Router;
 
-/// Returns the routes of a port with this content.
+/// Returns the routes of a port of this kind.
 pub fn app(group: &Arc<KeyspaceReplica>, content: PortKind) -> App {
     let has_http_ports = !group.node.config.listen_client_http_urls.is_empty();
     let calls =
@@ -54,7 +54,7 @@ fn services(group: &Arc<KeyspaceReplica>) -> Router {
         .layer(from_fn_with_state(Arc::clone(group), counting::count))
 }
 
-/// Holds calls back until the group may answer them.
+/// Delays calls until the replica has caught up. This is a middleware for the services' routes.
 async fn catch_up(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
     match group.catch_up().await {
         Ok(()) => next.run(request).await,

@@ -1,8 +1,8 @@
 //! An HTTP/1 connection, on the main runtime.
 //!
-//! While the HTTP library answers a request, it checks whether the client is still there, but not once it has
-//! buffered the beginning of another request. A watch has no end, so its connection would outlive its client
-//! for ever. Hence the socket is read here, and the library reads from a buffer.
+//! While it answers a request, the HTTP library notices if the client disconnects, unless it has already
+//! buffered the beginning of another request. A watch never ends, so its connection would then stay open for
+//! ever. Hence this module reads the socket itself, and the library reads from a buffer.
 
 use std::convert::Infallible;
 use std::io;
@@ -83,7 +83,7 @@ pub async fn serve(
     let served = async {
         let result =
             open.run(connection.with_upgrades(), http1::UpgradeableConnection::graceful_shutdown).await;
-        // The connection may have become a WebSocket.
+        // If the connection has become a WebSocket, wait until that drops its guard.
         drop(held);
         let _ = holders.recv().await;
         result
@@ -96,7 +96,8 @@ pub async fn serve(
     }
 }
 
-/// Reads from the client, until some time after it has closed its side.
+/// Copies the client's bytes into `buffer`. Returns `LEFT_TIMEOUT` after the client has closed its side, or
+/// when the buffer no longer accepts bytes.
 async fn receive(mut socket: impl AsyncRead + Unpin, mut buffer: impl AsyncWrite + Unpin) {
     let mut received = vec![0; BUFFER_BYTES];
     // An error also ends the connection.

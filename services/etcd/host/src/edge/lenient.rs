@@ -63,7 +63,7 @@ pub const TURN_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Default)]
 struct Filter {
-    /// Bytes to be passed on before the next frame.
+    /// The number of bytes of the current frame that are still to be passed on unexamined.
     skip: usize,
     /// The beginning of a frame that is still incomplete.
     held: Vec<u8>,
@@ -183,13 +183,13 @@ fn replace(frame: &[u8], from: usize, to: usize, out: &mut Vec<u8>) {
     out.extend_from_slice(&frame[to..]);
 }
 
-/// A client's HTTP/2 connection. Writes are passed through, but never as a vector: the library then gathers
-/// small frames.
+/// A client's HTTP/2 connection, whose incoming bytes are filtered. Writes are passed through. Vectored
+/// writes are not offered, so that the library coalesces small frames.
 #[derive(Debug)]
 pub struct Lenient<S> {
     inner: S,
     filter: Filter,
-    /// Bytes to be passed on, from `taken`.
+    /// Filtered bytes. Those from the offset `taken` on have yet to be passed on.
     ready: Vec<u8>,
     taken: usize,
     /// Bytes read in this turn.

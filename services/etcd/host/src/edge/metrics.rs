@@ -1,7 +1,7 @@
 //! `/metrics`: the member's counters, and values that are read when they are asked for.
 //!
-//! Prometheus has two text formats, and a scraper names those it takes. They differ in what a counter is
-//! called: its samples end in `_total` in both, its description in the older one only.
+//! Prometheus has two text formats, and a scraper lists those it accepts. They differ in the names of
+//! counters: samples end in `_total` in both, the `HELP` and `TYPE` lines only in the older format.
 
 mod calls;
 
@@ -100,7 +100,8 @@ fn to_text(open_metrics: &str) -> String {
         {
             let (suffix, kind) = match kind {
                 "counter" => ("_total", "counter"),
-                // A counter whose name has no suffix: OpenMetrics has no such thing.
+                // OpenMetrics does not allow a counter without the suffix `_total`, so such counters are
+                // registered as `unknown`.
                 "unknown" => ("", "counter"),
                 kind => ("", kind),
             };

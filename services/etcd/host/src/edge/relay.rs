@@ -46,7 +46,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 pub struct Relays {
     /// The handler for HTTP/2.
     pub calls: App,
-    /// The handler for HTTP/1, which browsers can be made to speak.
+    /// The handler for HTTP/1. It checks origins and hosts, since web pages can send such requests.
     pub http: App,
 }
 
@@ -87,8 +87,8 @@ impl Relay {
         channels.entry(to).or_insert_with(connect).clone()
     }
 
-    /// Returns the first of these members that is connected. They may be restarting, so a call waits as long
-    /// as it would for a leader. Returns `None` after that, or when this member stops.
+    /// Returns the first of these members that is connected. They may be restarting, so this waits up to the
+    /// request timeout. Returns `None` after that, or when this member stops.
     async fn first_connected(&self, members: &[NodeId]) -> Option<NodeId> {
         let deadline = Instant::now() + self.node.request_timeout();
         loop {
@@ -140,7 +140,7 @@ fn name_client(request: &mut Request) {
     let host = extensions.get::<AskedHost>().map(|AskedHost(host)| host.clone());
     for (name, value) in [(CERTIFICATE_NAME, certificate), (ASKED_HOST, host)] {
         request.headers_mut().remove(&name);
-        // A name with other characters cannot be a user's.
+        // A name that is invalid in a header cannot be a user's name, so it is left out.
         if let Some(value) = value.and_then(|value| HeaderValue::from_str(&value).ok()) {
             request.headers_mut().insert(name, value);
         }

@@ -21,7 +21,8 @@ pub trait Reply: Send + 'static {
     fn send(self, answer: Result<Bytes, Status>);
 }
 
-/// A connection's reads wait while its client has more than this many bytes of answers unread.
+/// Read requests on a connection are delayed while its client has more than this many bytes of
+/// answers unread.
 const MAX_UNREAD_BYTES: usize = 64 << 20;
 
 /// Bytes that have been answered on a connection and not yet written to its socket.

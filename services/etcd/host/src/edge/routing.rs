@@ -33,7 +33,7 @@ pub struct KeyspaceRouter {
     pub default: Arc<KeyspaceReplica>,
     /// The keyspace that owns the port; `None` if the port serves all keyspaces.
     own: Option<(Arc<str>, GroupId)>,
-    /// The calls come from other members, which have no replica.
+    /// True if the calls are relayed by other members, which have no replica of the keyspace.
     is_tunnel: bool,
     apps: Arc<Apps>,
 }
@@ -69,7 +69,7 @@ impl KeyspaceRouter {
         KeyspaceRouter { is_tunnel: true, ..self.clone() }
     }
 
-    /// Returns the group that most requests are for.
+    /// Returns the keyspace that most requests on this port are for: the port's own, or else the default one.
     pub fn usual(&self) -> Arc<KeyspaceReplica> {
         let own = self.own.as_ref().and_then(|(name, _)| self.default.shared.keyspaces.get(name));
         own.unwrap_or_else(|| Arc::clone(&self.default))
@@ -144,7 +144,7 @@ impl KeyspaceRouter {
     }
 }
 
-/// Returns the label before the domain.
+/// Returns `NAME` if `host` is `NAME.DOMAIN`.
 fn keyspace_of_host<'h>(host: &'h str, domain: &str) -> Option<&'h str> {
     host.strip_suffix(domain)?.strip_suffix('.')
 }

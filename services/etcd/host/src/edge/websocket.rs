@@ -1,5 +1,5 @@
-//! The JSON gateway's streams as WebSockets, as browsers can read them: `/v3/watch` and `/v3/lease/keepalive`
-//! above all.
+//! Serves the JSON gateway's streams, mainly `/v3/watch` and `/v3/lease/keepalive`, as WebSockets
+//! for browsers.
 //!
 //! Each message of the client is a part of the body of a `POST`, and each line of its answer is a message.
 //! The request passes the same checks as other requests; [`access`](super::access) has checked its origin.
@@ -43,7 +43,7 @@ const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 const BUFFER_BYTES: usize = 8 << 10;
 
-/// How long a client may take for the last message.
+/// How long closing the WebSocket may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A guard in the extensions of an HTTP/1 request. The connection stays open until it is dropped.

@@ -128,7 +128,8 @@ impl Worker {
         }
     }
 
-    /// See [`KeyspaceReplica::has_caught_up`]. Until then the services take all calls, and wait.
+    /// See [`KeyspaceReplica::has_caught_up`]. While this is false, calls bypass the batch and go to the gRPC
+    /// services, which delay them.
     pub fn has_caught_up(&self) -> bool {
         self.group.replica.has_caught_up()
     }

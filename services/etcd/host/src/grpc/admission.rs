@@ -54,7 +54,7 @@ pub struct Admission {
     /// The client's deadline for the whole call, if it has set one. Only calls that wait for other clients,
     /// or for much work, take longer than `deadline`.
     pub call_ends: Option<Instant>,
-    /// The client wants an error when there is no leader, also later on a stream.
+    /// True if the client wants an error whenever the leader is missing, even in the middle of a stream.
     pub requires_leader: bool,
     /// The caller's identity. As in etcd, an invalid token is an error only where the identity matters, and
     /// only after the request was validated.
@@ -147,7 +147,7 @@ impl Service {
         Ok((caller, request.into_inner()))
     }
 
-    /// Like `admit`, for a request that has not come through the gRPC library.
+    /// Like `admit`, for a request that has bypassed the gRPC library, such as a batched one.
     ///
     /// # Errors
     /// See [`admit`](Self::admit).
@@ -214,8 +214,8 @@ impl Service {
 }
 
 impl<'s> Caller<'s> {
-    /// Runs work that ends in bounded time on another runtime. It continues if the client has gone, so that
-    /// no change is left half made.
+    /// Runs `work` on another runtime and returns its result. The work continues if the client has gone, so
+    /// that no change is left half made; it must therefore end in bounded time.
     ///
     /// # Errors
     /// The client's deadline has passed, or the member stops. The change may have been made.
@@ -302,7 +302,7 @@ impl<'s> Caller<'s> {
         Deadline { at, is_clients: true }
     }
 
-    /// Waits for work that may take as long as the client waits.
+    /// Awaits `work` until the client's own deadline, ignoring the server's request timeout.
     ///
     /// # Errors
     /// [`ApiError::DeadlineExceeded`].
@@ -318,8 +318,8 @@ impl<'s> Caller<'s> {
         &self.admission
     }
 
-    /// Gives the next request to the group its full time. Used after the call has waited for other clients,
-    /// or for their password checks.
+    /// Restarts the request timeout, within the client's deadline. Used after the call has waited for other
+    /// clients, or for their password checks.
     pub fn renew_deadline(&mut self) {
         let left = self.admission.call_ends.map(|end| end.saturating_duration_since(Instant::now()));
         self.admission.deadline = self.group.replica.deadline(left);

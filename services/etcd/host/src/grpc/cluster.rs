@@ -1,10 +1,9 @@
 //! Cluster: the members, and changing them.
 //!
 //! A change goes through the log like any command and is answered once it is in force (see
-//! [`members`](crate::keyspace::members)). As in etcd, and in its order, the cluster's health is checked
-//! first: here the conditions on which members are connected, and in the members table those on which members
-//! have started. Before a member is removed, the volumes make sure that they can do without that member's
-//! blocks.
+//! [`members`](crate::keyspace::members)). The cluster's health is checked first, in etcd's order: this
+//! module checks that enough members are connected, and the members table that enough have started. Before a
+//! member is removed, the volumes make sure that they can do without that member's blocks.
 //!
 //! The members of a keyspace are those of the cluster, and only the default keyspace changes them.
 
@@ -105,8 +104,8 @@ impl Caller<'_> {
         let is_learner = request.is_learner;
         self.as_node().wait_for_new_connections().await;
         self.as_node().check_add(is_learner)?;
-        // As in etcd, the id is derived from the URLs and the time: the token counts only for initial
-        // members.
+        // As in etcd, the id is derived from the URLs and the time: the cluster token is used only for the
+        // initial members.
         let id = member_id(&urls, "", Some(unix_seconds()));
         let (max_learners, strict) = (self.config().max_learners, self.config().strict_reconfig_check);
         let peer_urls = texts(&urls);

@@ -65,8 +65,8 @@ impl StreamCredentials {
     }
 }
 
-/// Returns the index of the entry that issued the call's token, if this member has yet to apply it: then the
-/// call has to wait, as those to [`routes`](super::routes) do.
+/// Returns the index of the log entry that issued the call's token, if this member has yet to apply it. The
+/// call must then wait for that entry; [`routes`](super::routes) does so.
 pub fn early_entry(group: &KeyspaceReplica, headers: &HeaderMap) -> Option<u64> {
     if !group.authenticator.is_enabled() {
         return None;
@@ -75,15 +75,15 @@ pub fn early_entry(group: &KeyspaceReplica, headers: &HeaderMap) -> Option<u64> 
     group.replica.is_ahead(entry).then_some(entry)
 }
 
-/// Delays a call until this member has applied the entry that issued its token. A token is valid only from
-/// then on, and a client may be faster.
+/// Delays a call until this member has applied the entry that issued its token. The token is valid here only
+/// from then on, and the client may have got it from a member that applied the entry earlier.
 pub async fn wait_for_entry(
     State(group): State<Arc<KeyspaceReplica>>,
     request: Request,
     next: Next,
 ) -> Response {
     if let Some(entry) = early_entry(&group, request.headers()) {
-        // In any case, the services decide whether the token is valid.
+        // A timeout is ignored here: the services then refuse the token if it is still invalid.
         let _ = group
             .wait_until(group.replica.deadline(Some(EARLY_TIMEOUT)), || !group.replica.is_ahead(entry))
             .await;

@@ -18,7 +18,7 @@ use super::admission::{Caller, Service};
 use super::queue::{created_at, delete_if, first_of, single, waiters, without_code};
 use crate::keyspace::watch_stream::WatchStream;
 
-// The texts of etcd's client library, which its service passes on.
+// The error texts of etcd's client library, which etcd's Election service returns unchanged.
 const NOT_LEADER: &str = "election: not leader";
 const NO_LEADER: &str = "election: no leader";
 const NO_LEADER_KEY: &str = "\"leader\" field must be provided";

@@ -95,8 +95,8 @@ impl Caller<'_> {
         Ok(self.describe(name, keyspace).await)
     }
 
-    /// Returns the status of a keyspace. It finds a replica through the directory, because this member's
-    /// routes lag behind that while the disk is slow.
+    /// Returns the status of a keyspace. It looks up the replicas in the directory, because this member's
+    /// routing table lags behind the directory while the disk is slow.
     async fn condition(&self, name: &str, keyspace: &DirectoryEntry) -> Option<Condition> {
         let serving: Vec<NodeId> = keyspace.serving().map(NodeId).collect();
         let is_here = serving.contains(&NodeId(self.as_node().replica.member()));

@@ -33,7 +33,8 @@ impl Caller<'_> {
         }
     }
 
-    /// Answers a read. A read that `may_be_old` waits for no transaction.
+    /// Answers a read. Unless `may_be_old` is set, it first waits for the transactions across
+    /// keyspaces that block it.
     async fn answer_read(&self, read: &Read, may_be_old: bool) -> Result<KvResponse, Status> {
         let (principal, group) = (self.principal()?, self.as_node());
         Ok(match may_be_old {

@@ -156,7 +156,8 @@ impl pb::lease_server::Lease for Service {
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         let (caller, _) = self.admit(request)?;
         let state = caller.state();
-        // A caller that sees all leases could tell which keys exist.
+        // Listing leases needs read permission for all their keys: otherwise the caller could
+        // tell which keys exist.
         for (id, _) in state.leases() {
             state.check_lease_read(caller.principal()?, id).map_err(ApiError::from)?;
         }

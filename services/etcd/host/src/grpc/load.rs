@@ -1,9 +1,9 @@
 //! `Keyspaces.KeyspaceLoad`: a snapshot of etcd or Quorate becomes the content of a keyspace that has never
 //! been written.
 //!
-//! The snapshot is a file whose parts refer to each other, so it is kept until all of it is there. Then a
-//! thread reads it and proposes it one piece at a time: other keyspaces share the log, and must not wait for
-//! it.
+//! The parts of a snapshot file refer to each other, so the whole file is received first. Then a
+//! thread reads it and proposes it one piece at a time, because other keyspaces share the log and
+//! must not wait for the load.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -146,7 +146,8 @@ impl Loading {
         let more = if let Load::Records { records, .. } = &load { records.len() as u64 } else { 0 };
         let begun = Instant::now();
         self.propose(load)?;
-        // Leave the log and the disk to others half of the time.
+        // Pause for as long as the proposal took, to leave the log and the disk to other
+        // keyspaces half of the time.
         std::thread::sleep(begun.elapsed().min(MAX_PAUSE));
         self.records += more;
         let _ = self.answers.try_send(Ok(pb::KeyspaceLoadResponse { records: self.records, revision: 0 }));

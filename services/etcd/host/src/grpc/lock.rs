@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status, async_trait};
 use super::admission::Service;
 use super::queue::{single, waiters, without_code};
 
-/// The text of etcd's client library, which its service passes on.
+/// The error text of etcd's client library, which etcd's Lock service returns unchanged.
 const SESSION_EXPIRED: &str = "mutex: session is expired";
 
 #[async_trait]

@@ -87,7 +87,8 @@ fn alarm_text(alarm: &Alarm) -> String {
 
 impl Caller<'_> {
     async fn list_alarms(&self, kind: Option<AlarmKind>) -> Result<Vec<pb::AlarmMember>, ApiError> {
-        // A client that was refused for space must find the reason.
+        // A client whose write was refused for lack of space must see the NOSPACE alarm, so raise
+        // it first if it is due.
         if self.as_node().capacity.get().needs_alarm() {
             self.as_node().update_alarm(self.deadline()).await;
         }
@@ -108,7 +109,7 @@ impl Caller<'_> {
     }
 
     /// # Errors
-    /// `version` is not the minor release before this one, or there is a downgrade already.
+    /// `version` is not the minor release before this one, or a downgrade is already in progress.
     async fn check_downgrade(&self, version: &str) -> Result<String, ApiError> {
         let target = downgrade_target(version)?;
         self.confirm_read().await?;

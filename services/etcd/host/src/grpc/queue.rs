@@ -5,8 +5,8 @@
 //! deleted, so that a release wakes one waiter and not all. etcd's client libraries make the same queues out
 //! of `Txn`, `Range` and `Watch`, and interoperate with these.
 //!
-//! All requests are made for the caller of the RPC, through the same functions as its own. A caller that goes
-//! away while it waits loses its place.
+//! Every request is made with the rights of the RPC's caller, through the same functions as that caller's own
+//! requests. A caller that disconnects while it waits loses its place.
 //!
 //! Source: etcd's `client/v3/concurrency` (`mutex.go`, `election.go`, `key.go`) and
 //! `server/etcdserver/api/v3lock`, `v3election`.
@@ -32,8 +32,8 @@ use crate::keyspace::watch_stream::WatchStream;
 /// The time to live of the lease granted to a caller that has none. It is never renewed.
 const LEASE_TTL_SECONDS: i64 = 60;
 
-/// Converts the error of a lock or an election. etcd's services pass on errors of its client library, which
-/// have no code.
+/// Converts an error of a lock or election call to a status, usually `Unknown`: etcd's services return the
+/// errors of etcd's client library, which have no gRPC code.
 pub fn without_code(error: ApiError) -> Status {
     match error.code() {
         Code::DeadlineExceeded | Code::Cancelled => error.status(),
@@ -45,11 +45,11 @@ pub fn without_code(error: ApiError) -> Status {
 
 /// Returns the keys of all waiters for `name`.
 pub fn waiters(name: &[u8]) -> KeyRange {
-    // `0` follows `/`: together they are the range of a prefix.
+    // `0` is the byte after `/`, so the range covers exactly the prefix `name/`.
     KeyRange { key: [name, b"/"].concat().into(), end: [name, b"0"].concat().into() }
 }
 
-/// Returns the key of a waiter, as Go prints the lease's number.
+/// Returns the key of a waiter, with the lease id in hexadecimal as Go prints it (signed).
 fn waiter_key(waiters: &KeyRange, lease: LeaseId) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     let number = format!("{sign}{:x}", lease.unsigned_abs());
@@ -71,7 +71,7 @@ pub fn single(key: &Bytes) -> KeyRange {
     KeyRange { key: key.clone(), end: Bytes::new() }
 }
 
-/// Returns the condition that a key exists since `revision`; with 0, that it does not exist.
+/// Returns the condition that a key was created at `revision`; with 0, that it does not exist.
 pub fn created_at(key: &Bytes, revision: i64) -> Compare {
     let target = CompareTarget::Create(revision);
     Compare { range: single(key), result: CompareResult::Equal, target }
@@ -181,7 +181,7 @@ impl Caller<'_> {
             revision,
             is_first: found(&outcome, 1).is_none_or(|first| first.create_revision == create_revision),
             found_value: before.map(|kv| kv.value.clone()),
-            // A position from before this call is given up only if the call waits.
+            // A key that existed before this call is deleted only if the call goes on to wait for its turn.
             ends_with_call: outcome.succeeded,
             key,
         })
@@ -224,8 +224,8 @@ impl Caller<'_> {
         if result.is_err()
             && let Some(left) = place.leave()
         {
-            // The caller may repeat its call elsewhere. It must not find a position there that is about to be
-            // deleted.
+            // Wait for the deletion: the caller may retry on another member, and must not find its old key
+            // there just before it is deleted.
             let _ = left.await;
         }
         result
@@ -247,7 +247,7 @@ impl Caller<'_> {
     }
 
     /// Waits for an event, or for the end of the watch: its history is compacted, or the state was replaced.
-    /// The range must be one that the caller has just read.
+    /// Permissions are not checked, so the range must be one that the caller has just read.
     ///
     /// # Errors
     /// The client's deadline has passed, or this member stops.

@@ -28,7 +28,8 @@ const BLOB_BYTES: usize = 32 << 10;
 /// The maximum number of unread messages.
 const MAX_UNREAD: usize = 16;
 
-/// A client that reads nothing for this long counts as gone. The state's file grows while it is being read.
+/// A client that reads nothing for this long counts as gone. The limit matters because the state's file grows
+/// for as long as a checkpoint is being read.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Limits the number of snapshots sent at the same time; others wait.

@@ -55,7 +55,8 @@ fn protocol(number: i32) -> Protocol {
 }
 
 impl Caller<'_> {
-    /// Returns the id of a keyspace that has room for a transaction, and whether this member leads it.
+    /// Returns the id of the named keyspace, and whether this member leads it. Fails if its quota has no room
+    /// for `command`.
     async fn group_for(&self, name: &str, command: &Command) -> Result<(GroupId, bool), ApiError> {
         let check = |group: &KeyspaceReplica| {
             group.capacity.check(command, group.proposer.bytes())?;
@@ -105,8 +106,9 @@ impl Caller<'_> {
         Ok(parts)
     }
 
-    /// Retries until the transaction does not conflict with others. It keeps its age, so that it eventually
-    /// wins.
+    /// Runs a transaction, and retries after each abort until the deadline. All attempts have the same age,
+    /// so the transaction eventually wins its conflicts. Returns whether all comparisons held, and each
+    /// keyspace's result.
     async fn commit(
         &self,
         parts: &[Part],
@@ -115,7 +117,7 @@ impl Caller<'_> {
     ) -> Result<(bool, Vec<(SiteId, Bytes)>), Status> {
         let works: Vec<_> = parts.iter().map(|part| (part.site, part.work.clone())).collect();
         let (age, deadline) = (Age(wall_us()), self.deadline().at);
-        // A coordinator that this member leads saves two messages.
+        // Prefer a keyspace that this member leads as the coordinator, which saves two messages.
         let coordinator = parts.iter().find(|part| part.is_led).unwrap_or(&parts[0]).site;
         let mut interval = RETRY_INTERVAL;
         loop {

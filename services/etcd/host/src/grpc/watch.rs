@@ -97,7 +97,7 @@ impl Client {
     }
 }
 
-/// Process a stream's requests until it ends, or must be ended.
+/// Processes a stream's requests until the stream ends or must be ended.
 async fn serve_requests(
     group: Arc<KeyspaceReplica>,
     client: Client,

@@ -20,7 +20,8 @@ pub fn shown_bytes(state: &State<Store>) -> i64 {
 #[derive(Debug, Default)]
 pub struct Capacity {
     quota: Mutex<Quota>,
-    /// The size of the store, including applied writes that still count as proposed.
+    /// The size of the store after the last applied entry. It becomes the quota's `in_use` only when those
+    /// writes stop counting as proposed, so that they are not counted twice.
     staged: AtomicU64,
     /// Signals that an alarm is due, or has been raised or cleared.
     pub changed: Notify,

@@ -1,8 +1,8 @@
 //! Automatic compaction.
 //!
 //! Both modes and their rules are etcd's (`docs/etcd/reference.md`, Compaction). *Periodic* keeps a span of
-//! time: the revision is sampled, and history older than the sample from that long ago is compacted.
-//! *Revision* keeps a number of revisions. Only the leader proposes, and a compaction that has already
+//! time: the revision is sampled, and history is compacted up to the newest sample that is older than that
+//! span. *Revision* keeps a number of revisions. Only the leader proposes, and a compaction that has already
 //! happened counts as done.
 
 use std::collections::VecDeque;

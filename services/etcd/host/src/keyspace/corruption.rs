@@ -61,8 +61,8 @@ impl Census {
     }
 }
 
-/// Returns whether two members have the same data, or `None` if one of them has compacted meanwhile. `theirs`
-/// must not be behind `ours`.
+/// Returns whether two members have the same data, or `None` if different compactions make their hashes
+/// incomparable. `theirs` must not be behind `ours`.
 fn is_equal(ours: &StateHash, theirs: &StateHash) -> Option<bool> {
     if theirs.applied == ours.applied {
         return Some(theirs == ours);
@@ -72,8 +72,8 @@ fn is_equal(ours: &StateHash, theirs: &StateHash) -> Option<bool> {
 }
 
 impl KeyspaceReplica {
-    /// Hashes the records up to a revision, or all if there are fewer. Returns `None` if a compaction has
-    /// intervened.
+    /// Hashes the records up to `revision`, or up to the current revision if that is lower. Returns `None` if
+    /// a compaction has intervened.
     pub fn hash_state(&self, revision: i64) -> Option<StateHash> {
         let state = self.state.read();
         let (applied, last) = (state.meta().applied_index, state.revision());
@@ -117,8 +117,8 @@ impl KeyspaceReplica {
             else {
                 continue;
             };
-            // Data at different revisions can have the same hash, so list a member that differs under another
-            // hash than ours.
+            // A member can differ although its hash is equal, for example in its revision. Flip a bit then,
+            // so that it is not listed under our hash.
             let hash = if is_equal { ours.hash } else { theirs.hash ^ u32::from(theirs.hash == ours.hash) };
             census.by_hash.entry(hash).or_default().push(node.0);
         }
@@ -132,7 +132,7 @@ impl KeyspaceReplica {
             match self.node.peers.ask(self.replica.id, node, &ask, timeout).await? {
                 PeerResponse::HashKv(hash) => return Some(hash),
                 PeerResponse::NotFound => tokio::time::sleep(RETRY_INTERVAL).await,
-                // The member runs a release that does not know the question.
+                // The member runs a release that does not support this request.
                 _ => return None,
             }
         }

@@ -1,7 +1,7 @@
 //! Leases: the leader tracks their deadlines, and revokes them when they expire.
 //!
 //! Only the leader has the deadlines (see [`Lessor`](quorate_keyspace::Lessor)). The other members forward
-//! keep-alives and questions to it. The leader revokes expired leases by commands through the log.
+//! keep-alives and time-to-live queries to it. The leader revokes expired leases by commands through the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,8 +76,9 @@ impl KeyspaceReplica {
     }
 
     /// Asks the leader about a lease, and confirms that it was still the leader when it answered: a deposed
-    /// leader would renew a lease that its successor lets expire. A lease that the leader does not have may
-    /// be one whose grant it has not applied yet; that answer counts only once the lease is gone here too.
+    /// leader would renew a lease that its successor lets expire. The leader also answers `NotFound` if it
+    /// has not applied the grant yet, so that answer is accepted only once the lease is absent from this
+    /// member's state too.
     async fn ask_lessor(
         &self,
         id: LeaseId,

@@ -58,8 +58,8 @@ impl KeyspaceReplica {
         self.replica.view.table().voters().filter(is_healthy).count()
     }
 
-    /// Checks, as etcd does before a member is added, that all voters are healthy. (The table itself checks
-    /// whether enough have started; that is repeated here only to refuse in etcd's order.)
+    /// Checks, as etcd does before a member is added, that all voters are healthy. The members table checks
+    /// that enough voters have started; that check is repeated here so that errors come in etcd's order.
     ///
     /// # Errors
     /// A voter is not healthy, or too few have started.

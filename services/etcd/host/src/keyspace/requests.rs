@@ -64,8 +64,8 @@ impl KeyspaceReplica {
     }
 
     /// Prepares a command for [`AnyOrderer::propose`](quorate_node::replica::handles::AnyOrderer::propose).
-    /// Returns the request's number and its bytes. Its outcome goes to `inbox`, and then to
-    /// [`proposal_result`](Self::proposal_result).
+    /// Returns the request's number and its encoded entry. The outcome arrives in `inbox`; the caller passes
+    /// it to [`proposal_result`](Self::proposal_result).
     ///
     /// # Errors
     /// The command must not be proposed.
@@ -140,8 +140,8 @@ impl KeyspaceReplica {
         Ok(found.expect("the condition was met"))
     }
 
-    /// Refuses a write that would only queue up, or that a limit, the quota or an alarm forbids. Returns the
-    /// bytes of the quota that it takes.
+    /// Refuses a write if the queue of proposals is full, or if the rate limit, the quota or an alarm forbids
+    /// it. Returns the bytes of the quota that the write takes.
     fn check_capacity(&self, command: &Command) -> Result<u64, ApiError> {
         self.proposer.check().map_err(api_error)?;
         if !self.write_limit.allows(command, self.node.started.elapsed()) {

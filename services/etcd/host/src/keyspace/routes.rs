@@ -100,7 +100,8 @@ impl Keyspaces {
         self.changed.send_replace(());
     }
 
-    /// Forgets all keyspaces, so that they can be freed: each holds this table.
+    /// Forgets all keyspaces, so that they can be freed: each refers back to this table, which forms a
+    /// reference cycle.
     pub fn clear(&self) {
         let removed = std::mem::take(&mut *self.known.write());
         drop(removed);

@@ -17,6 +17,6 @@ pub struct Shared {
     pub admin: &'static [AdminService],
 }
 
-/// The name of a gRPC service by which operators manage another kind of group, and the function that finds
-/// its handlers. That gets the keyspace to which the call is addressed.
+/// A gRPC service by which operators manage another kind of group: its name, and its dispatch function. The
+/// function receives the keyspace to which the call is addressed.
 pub type AdminService = (&'static str, fn(Arc<KeyspaceReplica>, Call) -> ResponseFuture);

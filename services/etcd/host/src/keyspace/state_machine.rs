@@ -109,8 +109,8 @@ impl KindHost for KeyspaceReplica {
         if !batches.is_empty() && self.watch_streams.load(Ordering::SeqCst) > 0 {
             self.watches.send(WatchInput::Events(batches));
         }
-        // Count the new size exactly here. Earlier, the proposed bytes would count twice; later, writes that
-        // clients know to be complete would not count.
+        // The new size must take effect at the moment these writes stop counting as proposed. Any earlier,
+        // they would count twice; any later, acknowledged writes would not count at all.
         self.proposer.complete_after(answers, || self.capacity.count_staged());
         outgoing.into_iter().for_each(|message| self.send_txn(message));
     }

@@ -1,8 +1,8 @@
 //! Delivers the messages of [transactions across keyspaces](quorate_keyspace::transactions), and repeats the
 //! requests of this member's clients.
 //!
-//! A result leaves the member as the protobuf that its client gets, which every release can pass on. That
-//! form is never stored in a state.
+//! A result is sent to other members as the protobuf message that its client gets, so that a member of any
+//! release can pass it on. That form is never stored in a state.
 
 use std::time::Duration;
 
@@ -59,7 +59,8 @@ impl KeyspaceReplica {
     pub(super) fn send_txn(&self, outgoing: Outgoing) {
         let default = self.default_keyspace().map_or(self, |default| default);
         match outgoing {
-            // The client's member may have no replica of the coordinator, but it has one of the first group.
+            // Send the outcome through the first group: the client's member always has a replica of that, but
+            // perhaps none of the coordinating keyspace.
             Outgoing::Outcome(member, txn, result) => {
                 default.send_to(member, TxnMessage::Outcome(txn, result))
             }
@@ -120,8 +121,8 @@ pub fn response_of(result: &Bytes) -> Option<pb::TxnResponse> {
     of_state(result).or_else(|| pb::TxnResponse::decode(result.clone()).ok())
 }
 
-/// Converts a result in the state's encoding. It must be the same on all members, so its header has only the
-/// revision.
+/// Converts a result from the state's encoding to a response. The response must be the same on all members,
+/// so its header has only the revision.
 fn of_state(result: &Bytes) -> Option<pb::TxnResponse> {
     let (revision, outcome) = decode_result(result)?;
     Some(response::txn(pb::ResponseHeader { revision, ..Default::default() }, outcome))

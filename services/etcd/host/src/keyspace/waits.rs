@@ -1,5 +1,5 @@
-//! The waits of a keyspace's [`Replica`](quorate_node::replica::Replica), with etcd's errors. Each is
-//! described at the replica's method of the same name.
+//! Wrappers for the waiting methods of a keyspace's [`Replica`](quorate_node::replica::Replica), which return
+//! etcd's errors. Each is documented at the replica's method of the same name.
 
 use std::time::Duration;
 

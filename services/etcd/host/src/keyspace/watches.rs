@@ -72,7 +72,7 @@ impl Watches {
             }
             WatchInput::Jump(revision) => self.hub.jump(revision),
             WatchInput::Open(stream, sender) => {
-                // While no stream was open, no events came.
+                // The hub got no events while no stream was open, so move it to the current revision.
                 if self.streams.is_empty() {
                     self.hub.jump(self.group.state.read().revision());
                 }
@@ -87,7 +87,8 @@ impl Watches {
             WatchInput::Refuse(stream, why) => self.hub.refuse(stream, CancelReason::Host(why)),
             WatchInput::Cancel(stream, id) => self.hub.cancel(stream, id),
             WatchInput::Progress(stream) => {
-                // A watcher that is only a moment behind must not make the client ask again.
+                // The hub ignores a progress request while a watcher lags. Catch up first, so that a brief
+                // lag does not make the client ask again.
                 self.catch_up();
                 self.hub.progress(stream);
             }

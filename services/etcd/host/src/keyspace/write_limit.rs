@@ -15,7 +15,7 @@ const BURST: Duration = Duration::from_secs(1);
 pub struct WriteLimit {
     /// Nanoseconds between two writes; 0 for no limit.
     interval: AtomicU64,
-    /// When the next write is due.
+    /// When the next write is due, in nanoseconds.
     next: AtomicU64,
 }
 

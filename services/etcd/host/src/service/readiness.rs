@@ -1,4 +1,4 @@
-//! Says in the log, in etcd's words, that the member serves clients.
+//! Logs that the member is ready to serve clients, with the same messages as etcd.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ pub async fn log_when_ready(node: Arc<NodeContext>) {
     node.readiness.wait().await;
     let member = node.identity.member;
     let urls: Vec<String> = node.config.advertise_client_urls.iter().map(ToString::to_string).collect();
-    // Programs that start etcd wait for these texts: those for release 3.4 for the first and the last.
+    // Programs that start etcd wait for these messages. Those written for etcd 3.4 wait for the
+    // first and the last.
     let (name, cluster) = (&node.config.name, node.identity.cluster);
     tracing::info!("published {{Name:{name} ClientURLs:[{}]}} to cluster {cluster:x}", urls.join(" "));
     tracing::info!(member, ?urls, "ready to serve client requests");

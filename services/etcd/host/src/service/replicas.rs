@@ -12,7 +12,8 @@ use crate::keyspace::shared::Shared;
 use crate::keyspace::watches::Watches;
 use crate::keyspace::{KeyspaceReplica, Scope, compaction, leases, quota};
 
-/// `default` is the default keyspace, and is given for all others.
+/// Starts the replica of a keyspace. `default` is the default keyspace, or `None` when that one
+/// is being started.
 ///
 /// # Errors
 /// The state is not that of a keyspace.

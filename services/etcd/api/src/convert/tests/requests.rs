@@ -215,8 +215,8 @@ fn a_bad_sort_inside_a_transaction_is_refused() {
     assert_eq!(Txn::try_from(around), Err(Error::InvalidSort));
 }
 
-/// Rows 60, 62 and 63: the minimum time to live is two seconds, the maximum is nine billion, and ids may be
-/// negative.
+/// Rows 60, 62 and 63 of etcd's recorded answers: the minimum time to live is two seconds, the maximum is
+/// nine billion, and ids may be negative.
 #[test]
 fn lease_grants() {
     let min_ttl = lease::min_ttl_seconds(1000);
@@ -233,7 +233,8 @@ fn lease_grants() {
     assert_eq!(minima, [1, 1, 2, 3, 3, 75]);
 }
 
-/// Row 77: an empty key starts at the smallest one; nothing else of the span is touched.
+/// Row 77 of etcd's recorded answers: an empty key becomes the smallest key, and the range is
+/// otherwise unchanged.
 #[test]
 fn watch_spans() {
     for (key, end, wanted) in
@@ -251,7 +252,7 @@ fn watch_spans() {
     }
 }
 
-/// Row 81, and the cases that it leaves open.
+/// Row 81 of etcd's recorded answers, and the combinations of filters that it does not cover.
 #[test]
 fn watch_filters() {
     let filters = |numbers: &[i32]| {

@@ -38,8 +38,8 @@ fn answers_of_single_operations() {
     assert_eq!(delete, pb::DeleteRangeResponse { header: Some(header), deleted: 2, prev_kvs: kvs });
 }
 
-/// Rows 34 and 35: an operation's header has its revision and nothing else; a nested transaction's is present
-/// but empty; the outermost one's is full.
+/// Rows 34 and 35 of etcd's recorded answers: an operation's header has its revision and nothing else; a
+/// nested transaction's is present but empty; the outermost one's is full.
 #[test]
 fn headers_inside_a_transaction() {
     let at = |revision, outcome| OpOutcome { revision, outcome };
@@ -98,7 +98,8 @@ fn members() {
     assert_eq!(listed, [pb_of(1, false), pb_of(2, true)]);
 }
 
-/// Row 71: a deletion's record has only its key and its revision; the previous record is in a separate field.
+/// Row 71 of etcd's recorded answers: a deletion's record has only its key and its revision; the previous
+/// record is in a separate field.
 #[test]
 fn events() {
     let revision = Revision { main: 31, sub: 1 };

@@ -24,7 +24,7 @@ fn surprising_field_numbers() {
     assert_eq!(watch.encode_to_vec(), [0x5a, 2, 0x08, 1]);
     let status = pb::StatusResponse { db_size_quota: 1, ..Default::default() };
     assert_eq!(status.encode_to_vec(), [12 << 3, 1]);
-    // A negative number is ten bytes, not zigzag: TimeToLive of no lease.
+    // A negative number takes ten bytes (no zigzag encoding). TimeToLive answers -1 for an unknown lease.
     let ttl = pb::LeaseTimeToLiveResponse { ttl: -1, ..Default::default() };
     assert_eq!(ttl.encode_to_vec(), [0x18, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1]);
 }

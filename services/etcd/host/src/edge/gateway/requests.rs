@@ -30,8 +30,8 @@ pub fn too_large(limit: usize) -> Status {
     Status::resource_exhausted(format!("the request is larger than {limit} bytes"))
 }
 
-/// The body of a call with a stream of requests. It ends with the client's body, or at the first value that
-/// is not a valid request.
+/// The gRPC body of a call with a stream of requests, converted from JSON. It ends with the client's body, or
+/// at the first value that is not a valid request.
 pub struct Requests {
     message: TypeId,
     body: Body,
@@ -42,7 +42,8 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// Waits for the first request, so that an error in it can be answered as such.
+    /// Waits for the first request and returns the body, so that an invalid first request gets an
+    /// error response.
     ///
     /// # Errors
     /// The first request is not JSON, or does not match the message type.
@@ -98,7 +99,7 @@ impl http_body::Body for Requests {
         }
         match ready!(self.poll_request(context)) {
             Some(Ok(request)) => Poll::Ready(Some(Ok(Frame::data(request)))),
-            // As in etcd, the requests that were already passed on continue.
+            // As in etcd, an invalid request only ends the input: the earlier requests are still served.
             Some(Err(status)) => {
                 tracing::debug!("a stream of JSON requests ends: {}", status.message());
                 self.has_ended = true;

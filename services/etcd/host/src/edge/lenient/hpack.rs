@@ -17,7 +17,7 @@
 
 use std::ops::Range;
 
-/// The replacement of an authority, as a string: a length and a letter.
+/// The value that replaces an invalid authority, as an HPACK string: the length 1 and one letter.
 pub const STAND_IN: &[u8] = b"\x01q";
 
 /// The static table's entry for `:authority` without a value.
@@ -57,7 +57,8 @@ pub fn authority(block: &[u8]) -> Option<Range<usize>> {
     None
 }
 
-/// Returns the text of a string, if it has only letters, digits and `-._:`, as host names and ports do.
+/// Decodes an HPACK string. Returns `None` unless it has only letters, digits and `-._:`, as host
+/// names and ports do.
 pub fn host(string: &[u8]) -> Option<Vec<u8>> {
     let mut walk = Walk { block: string, at: 0 };
     walk.integer(7)?;
@@ -72,8 +73,8 @@ fn is_of_host(letter: u8) -> bool {
     letter.is_ascii_alphanumeric() || b"-._:".contains(&letter)
 }
 
-/// Huffman's code as far as host names need it (RFC 7541, appendix B): codes of the same length are
-/// consecutive. For each length the first code, and the letters.
+/// The part of HPACK's Huffman code that host names need (RFC 7541, appendix B). Codes of the same length are
+/// consecutive, so each row has a length in bits, its first code, and its characters in order.
 const CODES: [(usize, usize, &[u8]); 4] = [
     (5, 0x0, b"012aceiost"),
     (6, 0x14, b" %-./3456789=A_bdfghlmnpru"),
@@ -120,7 +121,7 @@ impl<'a> Walk<'a> {
         Some(byte)
     }
 
-    /// Reads an integer whose first `bits` share a byte with something else (section 5.1).
+    /// Reads an integer that starts in the low `bits` bits of the next byte (RFC 7541 section 5.1).
     fn integer(&mut self, bits: u32) -> Option<usize> {
         let full = (1 << bits) - 1;
         let mut value = usize::from(self.byte()?) & full;

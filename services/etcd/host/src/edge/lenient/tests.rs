@@ -59,7 +59,7 @@ fn literal(kind: u8, name: u8, value: &[u8]) -> Vec<u8> {
     field
 }
 
-/// Returns the authority that the server sees.
+/// Encodes the replacement authority, which the server sees instead of an invalid one.
 fn stand_in(kind: u8) -> Vec<u8> {
     literal(kind, 1, b"q")
 }
@@ -174,7 +174,7 @@ fn nothing_but_the_beginning_of_a_frame_that_matters_is_held_back() {
     }
 }
 
-/// The library below accepts everything that the filter lets pass.
+/// The HTTP/2 library accepts a filtered stream that it would refuse unfiltered.
 #[tokio::test]
 async fn the_library_accepts_what_it_refuses_otherwise() {
     let mut sent = RECORDED.map(bytes).to_vec();

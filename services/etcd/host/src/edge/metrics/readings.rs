@@ -1,4 +1,5 @@
-//! Values that are read when they are asked for, under etcd's names (`docs/etcd/reference.md`, Metrics).
+//! Metrics that are read from the state at each scrape, under etcd's names
+//! (`docs/etcd/reference.md`, Metrics).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -55,13 +56,13 @@ fn store(group: &KeyspaceReplica) -> Vec<Family> {
     let compact = state.compact_revision();
     let (keys, auth_revision) = (state.key_count(), state.auth().revision());
     drop(state);
-    // Alerts divide by the quota: without one it is very large, not 0.
+    // Alerting rules divide by the quota, so "no quota" is reported as a very large number, not as 0.
     let quota = group.capacity.get().limit.map_or(i64::MAX, |quota| quota as i64);
     let watch_streams = group.watch_streams.load(Ordering::Relaxed) as i64;
     vec![
         one(Gauge, "etcd_server_quota_backend_bytes", "Quota of the store", quota),
-        // Alerts treat the difference of the two sizes as the space that a defragmentation frees, and the
-        // total as the size that the quota limits.
+        // Alerting rules treat the total size as what the quota limits, and its difference from the size in
+        // use as what a defragmentation would free. So both report the size in use.
         one(Gauge, "etcd_mvcc_db_total_size_in_bytes", "Size of the data, as the quota counts it", in_use),
         one(Gauge, "etcd_mvcc_db_total_size_in_use_in_bytes", "The same", in_use),
         one(Gauge, "quorate_state_file_bytes", "Size of the state's file", file_bytes),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// The maximum number of callers that wait for one user.
+/// The maximum number of waiting callers per user name.
 const MAX_WAITING: usize = 1_000;
 
 pub struct FairSemaphore {
@@ -97,8 +97,8 @@ impl Drop for Turn {
     fn drop(&mut self) {
         let Some(queue) = self.queue.take() else { return };
         loop {
-            // Do not hold the lock while passing the turn on: if the caller has gone, the turn is released
-            // again.
+            // Do not hold the lock while passing the turn on: if the receiver has gone, dropping the turn
+            // takes the lock again.
             let next = queue.lock().next();
             let Some(next) = next else { return };
             match next.send(Turn { queue: Some(Arc::clone(&queue)) }) {

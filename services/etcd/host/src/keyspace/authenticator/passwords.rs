@@ -25,7 +25,7 @@ impl Passwords {
     /// Creates the hasher. As in etcd, an invalid cost is replaced by the default.
     pub fn new(cost: u32) -> Self {
         let cost = if COSTS.contains(&cost) { cost } else { DEFAULT_COST };
-        // The other half of the processors serves requests.
+        // Use half of the processors at most, and leave the others for requests.
         let processors = std::thread::available_parallelism().map_or(1, |count| count.get());
         Passwords { cost, turns: FairSemaphore::new((processors / 2).max(1)) }
     }

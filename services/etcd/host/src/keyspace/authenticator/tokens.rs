@@ -1,8 +1,9 @@
 //! The tokens of callers.
 //!
 //! A *simple* token is random, with the index of the log entry that issued it: `GrTaVmPuiQzMyLuv.64`. Every
-//! member remembers it once it has applied that entry, for a while after its last use there. A *signed* token
-//! ([`Jwt`]) names its user; it is cached so that its signature is verified once, not for every request.
+//! member knows it once it has applied that entry, and forgets it when it has not been used on that member
+//! for its time to live. A *signed* token ([`Jwt`]) names its user; it is cached so that its signature is
+//! verified once, not for every request.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,13 +24,13 @@ const LETTERS: usize = 16;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
-/// The smallest number of tokens at which expired ones are removed.
+/// Expired tokens are not removed until the table has at least this many entries.
 const MIN_SWEEP: usize = 1024;
 
 /// The maximum number of cached signed tokens.
 const MAX_SIGNED: usize = 100_000;
 
-/// How long a signed token without an expiry is cached.
+/// The longest time for which a signed token is cached.
 const MAX_SIGNED_MS: u64 = 300_000;
 
 pub struct Tokens {
@@ -48,7 +49,7 @@ enum Kind {
 #[derive(Default)]
 struct IssuedToken {
     tokens: HashMap<Bytes, Token>,
-    /// The number of tokens at which expired ones are removed.
+    /// The size of the table at which expired tokens are next removed.
     sweep_at: usize,
 }
 
@@ -127,7 +128,8 @@ impl Tokens {
         Some(Principal::User { name: user, revision })
     }
 
-    /// Returns the index of the log entry that a simple token claims to be issued by.
+    /// Returns the index of the log entry that issued a simple token, as written in the token. It
+    /// is not verified.
     pub fn issued_by(&self, token: &[u8]) -> Option<u64> {
         let Kind::Simple { .. } = self.kind else { return None };
         let digits = token.get(LETTERS..)?.strip_prefix(b".")?;
