@@ -26,7 +26,8 @@ struct Adapter {
 }
 
 impl ObjectStore {
-    /// Returns an object store that has the volumes to itself. The host runs its [`tasks`](Self::tasks).
+    /// Returns an object store that is the only user of its volumes. The host must run its
+    /// [`tasks`](Self::tasks).
     pub fn new(host: Arc<dyn Host>, options: Options) -> Self {
         let adapter = Arc::new(Adapter { host, options });
         ObjectStore::on(Volumes::new(adapter.clone(), options.into()), adapter, options)

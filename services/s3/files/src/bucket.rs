@@ -5,7 +5,7 @@
 //! and a listing that is read at a revision shows each command whole or not at all.
 //!
 //! A record is removed or replaced only by a command whose conditions hold when it is applied. History is
-//! compacted only when it is two sweeps old.
+//! compacted only when it is two sweeps old (a sweep is the periodic command that begins the next epoch).
 
 mod change;
 mod expiry;

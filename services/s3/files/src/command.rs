@@ -108,8 +108,8 @@ pub struct Candidate {
     pub key: String,
     /// The version's [`sequence`](crate::Summary::sequence).
     pub sequence: u64,
-    /// The sequence of the newer version whose time made this one noncurrent; `None` if this one is the
-    /// latest.
+    /// The sequence of the next newer version, from whose time this one's noncurrent age counts; `None` if
+    /// this one is the latest.
     pub successor: Option<u64>,
 }
 
@@ -123,7 +123,7 @@ pub enum Command {
         key: String,
         attributes: Attributes,
     },
-    /// The part's time is that of the proposal.
+    /// Stores a part of a multipart upload, with the time of the proposal as its modification time.
     PutPart {
         key: String,
         upload: u64,

@@ -1,4 +1,4 @@
-//! Why a request to the object store has failed.
+//! The errors of requests to the object store.
 
 use core::fmt;
 
@@ -119,7 +119,8 @@ impl From<quorate_volumes::Error> for Error {
     }
 }
 
-/// An error that concerns objects is not a valid answer to anything that the volumes ask.
+/// Converts an error for the volumes. They never ask about objects, so errors about objects become
+/// `UnexpectedResponse`.
 impl From<Error> for quorate_volumes::Error {
     fn from(error: Error) -> Self {
         match error {

@@ -18,7 +18,8 @@ use crate::query::{Answer, Query};
 /// A request in flight: see [`Host::call`].
 pub type Call = Task<'static, Result<Response, Error>>;
 
-/// A member's replicas of buckets, and its way to those of other members. Every task ends in bounded time.
+/// A member's replicas of buckets, and its calls to the replicas on other members. Every task
+/// ends in bounded time.
 pub trait BucketHost: Send + Sync {
     /// Runs a linearizable [`query`](crate::bucket::query) on this member's replica. Fails with
     /// [`Error::NotHere`] if there is none.
@@ -73,14 +74,15 @@ pub trait Host: Send + Sync {
 
     fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>>;
 
-    /// A host that ignores the time dates records by a clock that nobody has checked.
+    /// The default ignores the given time and calls `execute`, so records get a time that was not checked
+    /// against the other members' clocks.
     fn execute_at(&self, bucket: u32, command: Command, _time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
         self.execute(bucket, command)
     }
 
     fn is_connected(&self, member: u64) -> bool;
 
-    /// Carries every kind of request, also those for blocks.
+    /// Sends a request to another member. This covers all kinds of requests, including those for blocks.
     fn call(&self, member: u64, request: Request) -> Call;
 
     fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>>;

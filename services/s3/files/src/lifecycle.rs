@@ -1,6 +1,7 @@
 //! When versions and uploads expire: S3's lifecycle rules, without transitions. A day is 24 hours.
 //!
-//! Replicas decide this when they apply a command, so what is due may change only with a new level.
+//! Replicas evaluate these rules when they apply a command and must all agree, so the logic may change only
+//! with a new cluster level.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -15,7 +15,8 @@ use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct List {
     pub prefix: String,
-    /// Keys that have the delimiter after the prefix are rolled up into folders. Empty for none.
+    /// Keys that have the delimiter after the prefix are rolled up into folders. An empty
+    /// delimiter disables that.
     pub delimiter: String,
     /// The page begins after this key or folder.
     pub after: String,
@@ -24,8 +25,8 @@ pub struct List {
     pub after_version: Option<VersionId>,
     /// The maximum number of entries and folders together, capped at [`MAX_PAGE`](crate::MAX_PAGE).
     pub limit: u32,
-    /// The revision of the first page, so that all pages show one moment; 0 for the current revision. A
-    /// compacted revision also means the current one: S3's clients cannot handle a token that expires.
+    /// The revision of the first page, so that all pages show one moment; 0 for the current revision. If the
+    /// revision has been compacted, the current one is used: S3's clients cannot handle a token that expires.
     pub revision: i64,
 }
 
@@ -67,7 +68,8 @@ pub enum Query {
     },
     Lifecycle,
     Document(String),
-    /// A page of the blobs that records name in these volumes, which are in ascending order.
+    /// Lists a page of the blobs that records refer to in these volumes. `volumes` must be in
+    /// ascending order.
     Blobs {
         volumes: Vec<u32>,
         after: Option<BlobId>,

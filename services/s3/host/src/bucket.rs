@@ -1,5 +1,5 @@
-//! A bucket as the host of its machine: it proposes commands and waits for them, and answers queries from its
-//! state.
+//! The replica of a bucket on a member. It hosts the bucket's machine, proposes commands and waits for them,
+//! and answers queries from its state.
 
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ impl BucketReplica {
             return Err(Error::NotHere);
         }
         self.proposer.check().map_err(unavailable)?;
-        // A bucket has no quota.
+        // A bucket has no quota, so a growing command reserves 0 bytes.
         let growth = command.is_growth().then_some(0);
         let ticket = self.proposer.reserve(growth, self.replica.deadline(None)).await.map_err(unavailable)?;
         let entry = encode(ticket.origin(), time_ms, command);

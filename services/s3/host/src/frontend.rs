@@ -66,7 +66,8 @@ impl Frontend for S3Frontend {
     }
 }
 
-/// Serves a connection until it ends. Its client is known once a request has a valid signature.
+/// Serves a connection until it ends. For the connection limits, its client counts as known once a request
+/// has a valid signature.
 async fn serve(s3: quorate_s3::Service, Accepted { socket, mut open, .. }: Accepted) {
     let client = open.client();
     let Ok(socket) = socket.adopt() else { return };

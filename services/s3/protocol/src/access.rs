@@ -6,7 +6,8 @@
 //! 3. What the bucket's policy denies is denied.
 //! 4. What a grant or the policy allows is allowed.
 //!
-//! A grant allows an action under all its names, so a denial must hold for all of them, too:
+//! The same effect can often be requested under several action names, and a grant allows all of them. So a
+//! denial must cover the other names, too:
 //!
 //! | a denial of | also refuses |
 //! |---|---|
@@ -82,7 +83,8 @@ impl Gate {
     }
 
     pub async fn rights<'a>(&'a self, caller: Caller<'_>, bucket: &'a str) -> S3Result<Rights<'a>> {
-        // This keeps the store's own buckets, whose names begin with a dot, out of reach.
+        // This also blocks access to the store's own buckets, whose names begin with a dot and so
+        // are invalid.
         if !is_bucket_name(bucket) {
             return Err(s3_error!(InvalidBucketName, "{bucket:?} is not the name of a bucket"));
         }
@@ -167,8 +169,8 @@ impl Rights<'_> {
         if self.can(action, on) { Ok(()) } else { Err(self.refusal(action, on)) }
     }
 
-    /// Fails if the policy denies an action. The action is another name for what the request does, so it need
-    /// not be allowed.
+    /// Fails if the policy explicitly denies an action. Used for an action that the request only implies,
+    /// which needs no permission of its own.
     pub fn check_not_denied(&self, action: Action, on: Resource) -> S3Result<()> {
         match self.effect(action, on) {
             Some(Effect::Deny) => Err(self.refusal(action, on)),
@@ -176,9 +178,9 @@ impl Rights<'_> {
         }
     }
 
-    /// Checks an action on an object or on one of its versions. Returns what must be true of the key for the
-    /// permission to hold: if it is only for a noncurrent version, that this version has not become current
-    /// again.
+    /// Checks an action on an object or on one of its versions. Returns the condition that the command must
+    /// check for the permission to hold: if the caller may act only on noncurrent versions, the version must
+    /// still be noncurrent.
     pub async fn check_version(
         &self,
         action: Action,
@@ -211,8 +213,9 @@ impl Rights<'_> {
         })
     }
 
-    /// Checks a delete that names no version. Unless versioning is enabled, it removes the null version for
-    /// good. Returns what the command must check for the permission to hold.
+    /// Checks a delete that names no version. Unless versioning is enabled, such a delete removes
+    /// the null version permanently. Returns the check that the command must include for the
+    /// permission to hold, if any.
     pub async fn check_delete(&self, on: Resource<'_>) -> S3Result<Option<Operation>> {
         self.check(Action::DeleteObject, on)?;
         let Err(denial) = self.check_not_denied(Action::DeleteObjectVersion, on) else { return Ok(None) };
@@ -243,8 +246,9 @@ impl Rights<'_> {
         }
     }
 
-    /// Refuses a caller who may perform no action in this bucket that needs the grant `least` or a higher
-    /// one. This is for requests whose body says which rights they need.
+    /// Fails unless the caller has at least the grant `least` on this bucket, or the policy
+    /// allows it some action that needs such a grant. This is a preliminary check, for requests
+    /// whose body says which rights they need.
     pub fn check_any(&self, least: Access) -> S3Result<()> {
         let id = self.key.as_ref().map(|key| key.id.as_str());
         if self.access() >= Some(least) || self.policy.as_ref().is_some_and(|it| it.has_allowance(id, least))
@@ -279,7 +283,8 @@ impl Rights<'_> {
             }
         }
         self.check(Action::CreateBucket, Resource::Bucket)?;
-        // The policy may belong to a bucket that has just been deleted.
+        // A policy's permission is not enough here: the cached policy may belong to a bucket that
+        // has just been deleted.
         if self.access() != Some(Access::Admin) {
             return Err(s3_error!(AccessDenied, "only a key with the grant admin creates a bucket"));
         }

@@ -1,15 +1,15 @@
 //! Admission control: bounds the memory that a request may hold.
 //!
 //! A request is admitted once `s3s` has verified its signature, and before its body is read. It takes leases
-//! for the most that it will hold, and keeps them until its answer is written to the connection. Small
-//! requests need none: the bound on connections covers them.
+//! (reservations in a memory budget) for the most memory that it will hold, and keeps them until its answer
+//! is written to the connection. Small requests need none: the bound on connections covers them.
 //!
-//! | request | of the budget for | takes |
+//! | request | budget | size of the lease |
 //! |---|---|---|
 //! | with XML or JSON | bodies | its length, several times: it is parsed, made a command, and answered |
-//! | a form | bodies, blocks | its length, and as an upload |
+//! | a form | bodies, blocks | its length, plus what an upload takes |
 //! | a listing | bodies | an estimate, and then the length of its answer |
-//! | an upload, a copy | blocks | the blocks that are on their way |
+//! | an upload, a copy | blocks | the blocks in flight |
 //! | a download | blocks | the blocks that it reads ahead, or one small piece if memory is short |
 
 use std::sync::Arc;
@@ -55,7 +55,8 @@ struct Held {
 #[derive(Default)]
 struct Leases {
     bodies: Vec<Lease>,
-    /// The bytes for which `bodies` were taken. The leases cover less if the whole budget is smaller.
+    /// The bytes that were requested for `bodies`. The leases cover less if the request exceeds
+    /// the whole budget.
     body_bytes: usize,
     blocks: Vec<Lease>,
 }
@@ -105,8 +106,9 @@ pub async fn admit(
     }
     let body_bytes = if demand.body_bytes > SMALL_BYTES { demand.body_bytes } else { 0 };
     if body_bytes > 0 && !demand.bucket.is_empty() {
-        // The operation makes the exact check. A transaction may only read, and `DeleteObjects` refuses a
-        // known caller key by key.
+        // Only a coarse check here; the operation makes the exact one. Read access suffices for a
+        // transaction, which may only read, and for a signed request, because `DeleteObjects` must refuse its
+        // keys one by one.
         let least =
             if caller.is_some() || demand.kind == Kind::Transaction { Access::Read } else { Access::Write };
         gate.rights(caller, &demand.bucket).await?.check_any(least)?;
@@ -178,14 +180,14 @@ impl Ticket {
         Ok(())
     }
 
-    /// Exchanges the leases for one that lasts until a large answer is written. If no lease is available, a
-    /// read is refused. The answer to a change is always sent: the change has been made, and its answer is
-    /// about as long as the request that was admitted.
+    /// Reduces the request's leases to the size of a large answer, and holds them until it is written. If the
+    /// answer needs more and no memory is available, a read is refused. The answer to a change is always
+    /// sent: the change has been made, and its answer is about as long as the request that was admitted.
     pub fn cover_answer(&self, response: &mut Response<Body>, is_read: bool) -> S3Result {
         let answer = match response.body().bytes() {
             Some(answer) if answer.len() > SMALL_BYTES => answer,
             Some(_) => return Ok(()),
-            // The work continues while the answer is sent, and keeps its leases.
+            // A streamed answer: the work continues while it is sent, so the body keeps all leases.
             None => {
                 let (body, ticket) = (std::mem::take(response.body_mut()), self.clone());
                 let guard = move |frame: Frame<Bytes>| frame.map_data(|data| guarded(data, ticket.clone()));

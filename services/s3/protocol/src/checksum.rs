@@ -70,8 +70,8 @@ impl Algorithm {
         }
     }
 
-    /// Returns [`FULL_OBJECT`] or [`COMPOSITE`], for a multipart upload that asks for one of them or for
-    /// neither.
+    /// Returns the checksum type of a multipart upload, [`FULL_OBJECT`] or [`COMPOSITE`]: `wanted` if the
+    /// algorithm supports it, or the algorithm's default for `None`.
     pub fn kind(self, wanted: Option<&str>) -> S3Result<&'static str> {
         match (wanted, self) {
             (None, Algorithm::Crc64Nvme) => Ok(FULL_OBJECT),
@@ -279,7 +279,8 @@ pub fn fill(fields: Fields, checksum: Option<&Checksum>) {
     }
 }
 
-/// Returns true if a field differs from the checksum. The number of parts may be left out.
+/// Returns true if a checksum that the client claims in `fields` differs from `checksum`. A claim may omit
+/// the suffix `-N` with the number of parts.
 pub fn is_contradicted(checksum: Option<&Checksum>, fields: Fields) -> bool {
     fields.into_iter().zip(Algorithm::ALL).any(|(field, algorithm)| {
         let own = checksum.filter(|it| it.algorithm == algorithm.name()).map(|it| it.value.as_str());

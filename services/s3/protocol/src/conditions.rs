@@ -38,8 +38,8 @@ pub fn of_write_headers(headers: &HeaderMap) -> S3Result<Condition> {
     of_write(header(headers, "if-match"), header(headers, "if-none-match"))
 }
 
-/// The headers with the conditions of a read: for an ETag and a date that must match, then for those that
-/// must not.
+/// The names of a read's conditional headers, in the order of `If-Match`, `If-Unmodified-Since`,
+/// `If-None-Match`, `If-Modified-Since`.
 pub type Names = [&'static str; 4];
 
 pub const OF_READ: Names = ["if-match", "if-unmodified-since", "if-none-match", "if-modified-since"];
@@ -54,7 +54,7 @@ pub const OF_COPY: Names = [
 /// date is ignored.
 ///
 /// # Errors
-/// The client asks for another version.
+/// `If-Match` or `If-Unmodified-Since` does not hold.
 pub fn is_modified(headers: &HeaderMap, names: Names, version: &Summary) -> S3Result<bool> {
     let [matches, unmodified_since, none_matches, modified_since] = names.map(|name| header(headers, name));
     let is_after = |date: Option<&str>| Some((version.modified_ms / 1000) as i64 > parse_http_date(date?)?);

@@ -42,7 +42,7 @@ pub struct Question {
 }
 
 impl Question {
-    /// Extracts the question from a request. Returns `None` if the request does not come from a web page.
+    /// Extracts the cross-origin request. Returns `None` if the request does not come from a web page.
     pub fn of(method: &http::Method, headers: &HeaderMap) -> Option<Question> {
         let origin = header(headers, "origin")?.into();
         if method != http::Method::OPTIONS {

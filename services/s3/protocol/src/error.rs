@@ -42,7 +42,7 @@ pub fn custom(code: &'static str, status: StatusCode, message: impl Into<String>
 }
 
 pub fn with_headers(mut error: S3Error, mut headers: HeaderMap) -> S3Error {
-    // These headers replace all others of the answer.
+    // `s3s` replaces all headers of the answer with these, so the content type must be among them.
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
     error.set_headers(headers);
     error

@@ -119,7 +119,8 @@ impl Operations {
             }
             Some((Kind::Rename, target)) => Box::pin(call.rename(&target)).await,
             Some((Kind::Transaction, target)) => Box::pin(call.transaction(&target, body)).await,
-            // This request has only the form's fields, and serves to get the form admitted.
+            // A form is first sent here without its file, only to have its signature verified and
+            // be admitted.
             Some((Kind::Form, _)) => Ok(S3Response::new(Body::empty())),
             Some((Kind::Other, _)) | None => Err(s3_error!(InternalError, "the request has no route")),
         }

@@ -147,8 +147,8 @@ impl Statement {
         })
     }
 
-    /// Checks that the actions apply to the resources: a denial of an action that none of them has would
-    /// protect nothing.
+    /// Checks that each action applies to some resource of the statement. Otherwise a denial, for example of
+    /// an object action on the bucket alone, would silently protect nothing.
     fn check_applicable(&self, bucket: &str) -> Result<(), String> {
         let folder = format!("{bucket}/");
         let has_bucket = self.resources.iter().any(|pattern| is_match(pattern, bucket));

@@ -173,8 +173,8 @@ impl Inner {
                 let mut form = Vec::new();
                 receive(&mut body, &mut form, MAX_FIELD_BYTES).await?;
                 request.extensions.insert(validate_form(&form)?);
-                // The signature is among the fields, so `s3s` gets those alone first, and the file is kept
-                // only once the request is admitted.
+                // The signature is in the form's fields, so `s3s` first gets the fields alone. The file is
+                // buffered only after the request has been admitted.
                 let mut fields = request.clone();
                 fields.extensions.insert((kind, target));
                 request.extensions.remove::<Demand>();

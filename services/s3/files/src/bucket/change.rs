@@ -104,7 +104,8 @@ pub struct Change<'a> {
     writes: BTreeMap<Vec<u8>, Option<Bytes>>,
     /// For each blob, the change in the number of records that refer to it.
     references: BTreeMap<Blob, i64>,
-    /// The noncurrent null versions that the command has found or written, by object name.
+    /// The sequence of each object's noncurrent null version, as far as the command has looked it up or
+    /// written it, by object name.
     pub nulls: BTreeMap<Vec<u8>, Option<u64>>,
     stored_settings: Settings,
     pub settings: Settings,
@@ -193,7 +194,8 @@ impl<'a> Change<'a> {
     /// Checks that a blob may still be committed.
     ///
     /// # Errors
-    /// The blob is fenced and not listed, so members may have removed its blocks.
+    /// The blob's epoch is too old (it is *fenced*) and the bucket does not list it, so members may have
+    /// removed its blocks.
     pub fn check_fence(&self, id: BlobId) -> Result<(), Error> {
         match id.is_fenced(self.settings.epoch) && !self.before.is_listed(id) {
             true => Err(Error::UploadExpired),

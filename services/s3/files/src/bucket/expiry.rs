@@ -79,8 +79,8 @@ impl View<'_> {
         Ok(None)
     }
 
-    /// Returns the rank of the candidate, which is stored at `key`, or `None` if it has gained or lost its
-    /// successor.
+    /// Returns the rank of the candidate, which is stored at `key`. Returns `None` if that has changed since
+    /// it was listed: it has ceased to be the latest version, or the newer version that replaced it is gone.
     fn rank(&self, candidate: &Candidate, key: &[u8]) -> Result<Option<Rank>, Error> {
         let name = candidate.key.as_bytes();
         let (latest, prefix) = (keys::latest(name), keys::of_name(keys::NONCURRENT, name));
@@ -94,7 +94,8 @@ impl View<'_> {
         };
         let successor = self.with_sequence(name, successor)?;
         Ok(successor.filter(|(_, newer)| newer.sequence > candidate.sequence).map(|(_, newer)| {
-            // A delete marker that is the latest version is stored among the noncurrent ones.
+            // If the latest version is a delete marker, it is stored among the noncurrent versions, and must
+            // not be counted.
             let count = self.count_present(&prefix, key).saturating_sub(u64::from(!has_object));
             let newer_noncurrent = u32::try_from(count).unwrap_or(u32::MAX);
             Rank::Noncurrent { since_ms: newer.modified_ms, newer_noncurrent }

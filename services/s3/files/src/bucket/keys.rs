@@ -6,11 +6,11 @@
 //! | `o`, name | the latest version of an object, unless that is a delete marker |
 //! | `v`, name with end, inverted sequence | any other version, newest first |
 //! | `n`, name | the sequence of the null version, if that is under `v` |
-//! | `i` | how far `n` is complete. Without it there is no `n` |
+//! | `i` | how far the index `n` has been built; absent until the index is begun |
 //! | `u`, name with end, id | a multipart upload |
 //! | `p`, upload's id, number | a part |
 //! | `b`, blob's id, number of blocks | how many records name the blob |
-//! | `r`, blob's id | the epoch in which a slow upload was last heard of |
+//! | `r`, blob's id | the epoch in which a slow upload last renewed its reservation |
 //! | `l` | the lifecycle rules |
 //! | `d`, name | a document |
 //!

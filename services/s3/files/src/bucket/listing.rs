@@ -26,8 +26,9 @@ impl View<'_> {
     }
 
     pub fn versions(&self, list: &List) -> Result<Page<Entry>, Error> {
-        // The next name of each table is kept until the page reaches it. At an earlier revision a seek passes
-        // every deleted version on its way, which must not be repeated for each name of the other table.
+        // Cache the next name of each table (latest and noncurrent versions) until the page reaches it. At an
+        // earlier revision a seek is slow, because it passes every deleted version on its way; so it must not
+        // be repeated for each name of the other table.
         let (mut latest, mut other) = (Some(Vec::new()), Some(Vec::new()));
         let next = |from: &[u8]| {
             let is_reached = |name: &Option<Vec<u8>>| name.as_deref().is_some_and(|name| name <= from);
@@ -153,7 +154,7 @@ impl View<'_> {
 }
 
 impl<T> Page<T> {
-    /// Sets where the next page begins. A page that has no room for any entry is the last, as in S3.
+    /// Sets where the next page begins. An empty page (a limit of 0) has no next page, as in S3.
     fn continued(mut self, marker: Option<VersionId>) -> Self {
         let last = self.entries.last().map(|(name, _)| name).max(self.folders.last());
         self.next = last.map(|name| (name.clone(), marker));
@@ -179,7 +180,7 @@ mod tests {
     use crate::command::{Command, Condition, NewObject, Operation};
     use crate::object::{Attributes, Content};
 
-    /// Counts the seeks that can pass the noncurrent versions of any name.
+    /// A store that counts the seeks that are not confined to one name's noncurrent versions.
     struct Counting(State<MemoryStorage>, Cell<usize>);
 
     impl Store for Counting {

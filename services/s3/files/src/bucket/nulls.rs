@@ -1,10 +1,10 @@
-//! Finds a key's null version among its noncurrent ones. Its id does not give its position, so it needs an
-//! index.
+//! Finds a key's null version (the one written while versioning was off or suspended) among its noncurrent
+//! versions. Unlike other version ids, `null` does not tell the version's position, so an index is needed.
 //!
-//! Release 0.3 keeps no such index, and all replicas must have the same state. So the log says when a bucket
-//! begins one: with its first [`Command::IndexNullVersions`](crate::Command::IndexNullVersions). From then on
-//! every command maintains the index, and each of these commands adds a section of the older versions. Only
-//! the versions that no section has reached yet are searched.
+//! Release 0.3 keeps no such index, and all replicas must have the same state. So a bucket starts its index
+//! at a point in the log: its first [`Command::IndexNullVersions`](crate::Command::IndexNullVersions). From
+//! then on every command maintains the index, and each `IndexNullVersions` adds a section of the older
+//! versions. A lookup scans only the versions that no section has covered yet.
 
 use bytes::Bytes;
 use quorate_protocol::layout;

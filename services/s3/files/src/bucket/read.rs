@@ -41,7 +41,7 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
             blobs: blobs.iter().copied().filter(|blob| !view.is_listed(*blob)).collect(),
             epoch: settings.epoch,
         },
-        // Each sweep is one revision, and one epoch.
+        // Each sweep adds one revision and one epoch, so the difference counts all other changes.
         Query::Changes => Answer::Changes {
             changes: view.revision.unsigned_abs().saturating_sub(settings.epoch.into()),
             epoch: settings.epoch,

@@ -6,8 +6,8 @@
 //! | enabled | has a number; a delete writes a marker | stays |
 //! | suspended | is the null version; a delete writes a marker | stays, but an earlier null version is removed |
 //!
-//! Nothing else is removed but a version that a delete names, and only if the condition holds for it when the
-//! command is applied.
+//! Apart from these cases, a version is removed only by a delete that names it, and only if the delete's
+//! condition holds for it when the command is applied.
 
 use alloc::string::String;
 use alloc::vec::Vec;

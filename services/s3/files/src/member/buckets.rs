@@ -1,8 +1,9 @@
 //! Finds buckets by name, and routes requests to their replicas.
 //!
-//! A bucket exists from when the directory lists it until it is closed. The directory is told afterwards, by
-//! any member that finds the bucket closed. So a request needs no read of the directory: if this member's
-//! copy is stale, the name is missing or leads to a closed bucket, and only then is the directory read.
+//! A bucket exists from the moment the directory lists it until a command closes it. It is then removed from
+//! the directory by any member that finds it closed. So a request normally needs no linearizable read of the
+//! directory. If this member's copy is stale, the name is missing or leads to a closed bucket, and only then
+//! is the directory read.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -32,7 +33,8 @@ pub struct Bucket {
     pub(super) name: String,
     pub(super) id: u32,
     has_answered: bool,
-    /// The hints for the upload that the next command commits.
+    /// What to tell other members once the next command has committed an upload, such as which of
+    /// them lack its blocks.
     pub(super) hints: Hints,
 }
 
@@ -82,8 +84,9 @@ impl ObjectStore {
         Ok(())
     }
 
-    /// Returns true unless a group's majority would need a replica whose disk is nearly full. If the majority
-    /// does not need it, that replica uses up its reserve, and at worst its member stops.
+    /// Returns true if no replica's disk is nearly full, or if the running replicas that have
+    /// space form a majority. In the second case a nearly full replica keeps writing into its
+    /// reserve, and at worst its member stops.
     fn has_space_in(&self, group: &DirectoryEntry) -> bool {
         let has_space = |member: &&u64| self.volumes.free_space_of(**member).for_records;
         let usable =
@@ -172,8 +175,8 @@ impl Bucket {
         }
     }
 
-    /// Returns the operation that makes a command fail unless an object is still as it was read. Below level
-    /// 6 its tags may differ.
+    /// Returns an operation that makes its command fail unless the object is still as it was read. Below
+    /// level 6 a change of its tags is not detected.
     pub fn check_unchanged(&self, key: &str, object: &Object) -> Operation {
         let (key, sequence) = (key.into(), object.summary.sequence);
         match self.store.host().level() {
@@ -233,8 +236,8 @@ impl Bucket {
         self.store.host().directory().get(&self.name).filter(|group| group.id == self.id).cloned()
     }
 
-    /// Sends a request to one of the bucket's replicas. With `is_read`, it may be repeated even if it has
-    /// arrived.
+    /// Sends a request to one of the bucket's replicas. With `is_read`, it is retried even if it may already
+    /// have been executed.
     async fn request(
         &mut self,
         request: &(dyn Fn(u32) -> Request + Sync),

@@ -1,9 +1,9 @@
 //! Lists buckets.
 //!
-//! The directory says which buckets exist: from level 6 on, no deletion is reported before the directory has
-//! it. A bucket's date never changes, so any replica can report it, without a majority and without waking its
-//! group. Only a bucket whose date no replica reports is queried directly. Below level 6 all buckets are
-//! queried, because one may be closed and still in the directory.
+//! The directory says which buckets exist: from level 6 on, a deletion is acknowledged only after the bucket
+//! has left the directory. A bucket's creation time never changes, so any replica can report it, without a
+//! majority and without waking its group. A bucket is queried through its group only if no replica reports
+//! that time. Below level 6 all buckets are queried, because a closed one may still be in the directory.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

@@ -1,4 +1,5 @@
-//! Uploads and downloads the bytes of an object. A few bytes stay in its record, and more go to the volumes.
+//! Uploads and downloads the bytes of an object. A small object is stored inline in its record, a larger one
+//! in the volumes.
 
 use core::ops::Range;
 
@@ -58,8 +59,8 @@ impl Writer {
         Ok(self.blob.write(data).await?)
     }
 
-    /// Finishes the upload, and returns the object's content. That must be committed through the returned
-    /// handle, since its blob belongs to that very bucket.
+    /// Finishes the upload, and returns the object's content. Commit it through the returned handle: the blob
+    /// belongs to that bucket, not to a later one of the same name.
     ///
     /// # Errors
     /// Too few replicas have taken a block.

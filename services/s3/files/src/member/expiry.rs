@@ -1,8 +1,9 @@
-//! Looks for what a bucket's lifecycle rules have expired, and proposes it for deletion.
+//! Finds the versions and uploads that have expired under a bucket's lifecycle rules, and
+//! proposes their deletion.
 //!
-//! Before anything is deleted two things must be known. This module checks that a majority of the members'
-//! clocks has reached the time. The bucket checks, when it applies the command, that the version or upload is
-//! still due. Neither can be known below level 6, so nothing expires there.
+//! Two checks precede every deletion. This module checks that a majority of the members' clocks has reached
+//! the expiry time. The bucket checks, when it applies the command, that the version or upload is still due.
+//! Both need cluster level 6, so nothing expires below that level.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,13 +21,14 @@ use crate::query::{Entry, List};
 /// The cluster level that the expiry commands need.
 const LEVEL: u32 = 6;
 
-/// Returns the query for the page that begins at this position. It reads the current revision, because the
-/// commands check what has changed between pages.
+/// Returns the query for the page that begins at this position. Each page is read at the current revision:
+/// changes between pages are harmless, because the expiry commands check their candidates again.
 fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
     List { after, after_version, limit: MAX_PAGE, ..List::default() }
 }
 
-/// The last version in the listing that does not expire.
+/// The most recently listed version that stays, or else the latest version of the key. The noncurrent age of
+/// the next older version counts from its time.
 struct Successor {
     key: String,
     sequence: u64,
@@ -89,7 +91,8 @@ impl Bucket {
                     Some(newer) => {
                         Rank::Noncurrent { since_ms: newer.modified_ms, newer_noncurrent: newer.noncurrent }
                     }
-                    // At the end of a page this may be the only version of its key. The bucket checks that.
+                    // At the end of a page it is unknown whether older versions follow, so assume that none
+                    // does. The bucket checks that when it applies the command.
                     None => Rank::Latest { is_only: page.entries.get(at + 1).is_none_or(|it| it.0 != *key) },
                 };
                 let is_due = self.is_due(rules, key, summary, rank, now_ms).await?;

@@ -1,12 +1,12 @@
-//! Listing buckets asks as few of them as it can, and waits for none for long.
+//! Listing buckets queries as few of them as possible, and does not wait long for any.
 
 use quorate_files::{Command, Error};
 
 use crate::cluster::Cluster;
 use crate::common::START_MS;
 
-/// Creates five members, and the buckets `b`, and `n0` to `n9` at three members each. Returns them with their
-/// dates.
+/// Creates five members, the bucket `b` on all of them, and the buckets `n0` to `n9` on three each. Returns
+/// the cluster, and each bucket's name and creation time.
 fn cluster() -> (Cluster, Vec<(String, u64)>) {
     let (cluster, mut dated) = (Cluster::new(&[0; 5]), vec![("b".to_owned(), START_MS)]);
     cluster.execute(1, Command::Open).unwrap();
@@ -55,7 +55,8 @@ fn a_closed_bucket_leaves_its_place_to_the_next() {
     }
 }
 
-/// A lagging replica would keep reporting the bucket's date.
+/// Listings follow the directory, and a lagging replica would keep reporting the deleted bucket's
+/// creation time.
 #[test]
 fn a_deletion_is_not_reported_before_the_directory_has_it() {
     let (cluster, _) = cluster();

@@ -158,8 +158,8 @@ impl Host for Process {
         let mut world = self.cluster.world();
         world.queries += 1;
         let replicas = world.replicas(bucket);
-        // A bucket at all members always answers, so that tests can take away the majority of the voters
-        // alone.
+        // A bucket with replicas on all members always answers, so that a test can deny the clock check its
+        // majority and still read the bucket.
         let is_stuck = replicas.len() < world.ahead_ms.len()
             && 2 * replicas.iter().filter(|member| world.down.contains(member)).count() > replicas.len();
         if is_stuck { Box::pin(pending()) } else { at_once(world.buckets[&bucket].query(query)) }

@@ -1,5 +1,5 @@
-//! What a command or a read costs does not depend on the number of versions of its key. Records are counted,
-//! not time.
+//! The cost of a command or a read does not depend on the number of versions of its key. Cost is measured in
+//! records read, not in time.
 
 use std::cell::Cell;
 
@@ -65,8 +65,8 @@ fn delete(key: &str, version: Option<VersionId>) -> Delete {
     Delete { key: key.into(), version, condition: Condition::Always }
 }
 
-/// Returns a history of commands that release 0.3 has, too. Each key gets `versions` versions; the oldest of
-/// `null` is a null version, and `none` has none.
+/// Returns a history that uses only commands of release 0.3. Each key gets `versions` versions. The oldest
+/// version of the key `null` is a null version; the key `none` has no null version.
 fn history(versions: usize) -> Vec<Command> {
     let rule =
         Rule { is_enabled: true, noncurrent_days: Some(1), keeps_noncurrent: 1 << 20, ..Rule::default() };

@@ -11,7 +11,7 @@ use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
 
 use crate::common::{Bucket, blob, put};
 
-/// Compares the samples with the stored encodings. Each sample is a kind of its own.
+/// Compares the samples with the stored encodings. Each sample is recorded as a separate case.
 fn check<T: Encode + Decode + Debug>(name: &str, samples: impl IntoIterator<Item = T>) {
     let form = Form::of(|sample| format!("{sample:?}"));
     encodings::check(&format!("tests/encodings/{name}-level-5.txt"), &form, samples);
@@ -164,7 +164,7 @@ fn the_key_of_a_block_has_the_order_of_its_id() {
     assert_eq!(BlockId::from_key(block.to_key()), block);
 }
 
-/// A response that is described with the names that its fields had when it was recorded.
+/// A response whose `Debug` output has the field names that it had when its encoding was recorded.
 struct AsRecorded(Response);
 
 quorate_protocol::layout!(struct AsRecorded { 0 });
@@ -219,7 +219,8 @@ fn heartbeats_removals_and_the_scrub() {
     check("positions", [ScrubPosition { turn: 1, next: BlockId::first_of(2) }]);
 }
 
-/// Returns the tags of the messages in `encodings` that the volumes decode. Each must mean the same here.
+/// Returns the tags of those messages in `encodings` that decode as the volumes' type `Theirs`. Checks that
+/// each decodes to the same value as this crate's type `Ours`.
 fn tags_of_volumes<Theirs, Ours>(encodings: impl Iterator<Item = Bytes>) -> BTreeSet<u8>
 where
     Theirs: Encode + Decode,

@@ -70,9 +70,9 @@ impl Cluster {
     }
 }
 
-/// Writes a history with versioning, and sweeps two days later: once undisturbed, and once overtaken by the
-/// commands that `between` makes of the versions. Returns which of these versions each has left, by their
-/// places from the newest on.
+/// Writes `history` with versioning enabled, and sweeps two days later. Runs twice: undisturbed, and with the
+/// commands from `between` applied between the expiry's listing and its command. Returns the versions that
+/// survive each run, as positions from the newest.
 fn race(rule: Rule, history: &[Command], between: fn(&[VersionId]) -> Vec<Command>) -> [Vec<usize>; 2] {
     [false, true].map(|is_overtaken| {
         let cluster = Cluster::with_rule(&[0], rule.clone());
@@ -244,7 +244,8 @@ fn a_jump_counts_only_if_a_majority_makes_it() {
         cluster.world().ahead_ms.insert(1, by_ms);
         assert_eq!(cluster.date_error_ms(1), 0);
         assert!(cluster.world().log.iter().any(|line| line.contains("has jumped")));
-        // That is also how it looks to a member whose machine was suspended.
+        // A member whose machine was suspended sees the same kind of jump, but then the other
+        // clocks agree with it.
         cluster.world().ahead_ms.values_mut().for_each(|ahead_ms| *ahead_ms = 2 * by_ms);
         assert_eq!(cluster.date_error_ms(1), 2 * by_ms);
     }

@@ -1,4 +1,5 @@
-//! What a member that hangs, is full or has a failing disk costs the others, and what the members say of it.
+//! Tests how a member that hangs, is full or has a failing disk affects the others, and what the members
+//! report about it.
 
 use quorate_files::{Error, Health};
 use quorate_kv::{Command, DirectoryChange, GroupKind, Placement};

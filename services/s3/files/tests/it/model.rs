@@ -198,7 +198,7 @@ fn write(random: &mut Random, bucket: &mut Bucket, model: &mut Model) {
         model.versioning = if random.percent(50) { Versioning::Enabled } else { Versioning::Suspended };
         assert_eq!(bucket.apply(Command::SetVersioning(model.versioning)), Ok(Outcome::Done));
     }
-    // So some seeds have the index from the start, some get it late, and some never.
+    // This is random, so that some seeds have the index from the start, some get it late, and some never.
     if random.percent(3) {
         assert_eq!(bucket.apply(Command::IndexNullVersions), Ok(Outcome::Done));
     }

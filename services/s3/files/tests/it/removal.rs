@@ -1,4 +1,4 @@
-//! The removal of a member takes no last copy away.
+//! Removing a member never loses the last copy of a block.
 
 use quorate_files::{Error, Removal};
 use quorate_kv::{Command, DirectoryChange, GroupKind, MemberChange, Placement};

@@ -74,7 +74,7 @@ fn completing_keeps_the_named_parts_and_can_be_repeated() {
     }
     assert_eq!(bucket.apply(part("b", 1, 40)), Err(Error::NoSuchUpload));
     assert_eq!(bucket.blobs(), [11, 20, 30]);
-    // The parts are listed, so their age does not matter.
+    // The bucket lists the parts' blobs, so sweeps do not expire them.
     (0..3).for_each(|_| sweep(&mut bucket));
     let mut complete = |first: &str, condition| {
         let (key, parts) = ("a".into(), vec![(1, first.into()), (300, "30".into())]);
@@ -125,7 +125,8 @@ fn what_is_past_a_limit_changes_nothing() {
     assert_eq!(bucket.change(rename("b/")), Ok(()));
 }
 
-/// A copy in place writes back the tags that it has read.
+/// A copy of an object onto itself writes back the tags that it has read, so it must fail if they
+/// have changed.
 #[test]
 fn a_change_of_tags_fails_the_command_that_relies_on_them() {
     let mut bucket = Bucket::new();
@@ -150,7 +151,7 @@ fn suspended_versioning_fails_the_command_that_relies_on_it() {
     assert_eq!(bucket.change(Operation::CheckVersioning), Err(Error::PreconditionFailed));
 }
 
-/// A right to the tags of older versions ends when such a version becomes the object again.
+/// A permission to tag only noncurrent versions must not apply to a version that has become current again.
 #[test]
 fn tags_are_set_only_if_their_condition_holds() {
     let cluster = Cluster::start(1, OPTIONS);

@@ -1,8 +1,8 @@
 //! Members with their background tasks and their disks, in one thread and in virtual time. Consensus is one
 //! shared state, and disks are maps.
 //!
-//! The simulator checks that nothing is lost under random faults. Scripts check what a given fault costs, and
-//! what is said of it.
+//! The simulator checks that nothing is lost under random faults. These scripted tests check what one given
+//! fault costs, and how it is reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, poll_fn, ready};
@@ -257,7 +257,7 @@ impl Host for Process {
     fn write_quorum(&self) -> u32 {
         0
     }
-    /// No member leads a bucket, so only scripts sweep.
+    /// No member leads a bucket, so buckets are swept only when a test does it.
     fn leads(&self, group: u32) -> bool {
         group == FIRST_GROUP && self.id == 1
     }

@@ -1,4 +1,4 @@
-//! What repair, sweep, scrub and moves cost, and that nothing holds them up.
+//! Tests the cost of repair, sweep, scrub and moves, and that nothing blocks them.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Everything has one access control list: its owner has full control. Tools read it, and write it back after
-//! a copy.
+//! ACLs. Every bucket and object has the same fixed one: its owner has full control. The operations exist
+//! because tools read the ACL, and write it back after a copy.
 
 use s3s::dto::*;
 use s3s::{S3Result, s3_error};

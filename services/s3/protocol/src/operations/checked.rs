@@ -1,5 +1,5 @@
-//! An operation with the checks of what was read while it was prepared. They are one command, so nothing
-//! comes between.
+//! An operation together with checks that the state read while preparing it is unchanged. They run as one
+//! command, so no other change can come between them.
 
 use quorate_files::{Bucket, Changed, Command, Error, Operation, Outcome};
 use s3s::{S3Result, s3_error};
@@ -17,7 +17,7 @@ impl Checked {
     /// it is.
     pub async fn execute(mut self, bucket: &mut Bucket, has_condition: bool) -> S3Result<Changed> {
         let may_repeat = !self.checks.is_empty() && !has_condition;
-        // A delete needs no object, so only a check can miss one.
+        // Deleting a missing object succeeds, so for a delete `NoSuchKey` must come from one of the checks.
         let is_delete = matches!(self.operation, Operation::Delete(_));
         self.checks.push(self.operation);
         let changed = || s3_error!(SlowDown, "the object or its bucket has changed: try again");

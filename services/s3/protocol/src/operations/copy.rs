@@ -1,8 +1,8 @@
 //! CopyObject and UploadPartCopy.
 //!
 //! A copy within a bucket shares the blobs of its source, and is one command whatever its size. Blobs belong
-//! to their bucket, so any other copy reads and writes the bytes. So does one that needs a hash of them: a
-//! part, or an object with another kind of checksum.
+//! to their bucket, so any other copy reads and writes the bytes. So does a copy that must hash the bytes:
+//! one into a part, or one with another checksum algorithm.
 //!
 //! A copy replaces its destination only after all bytes of the source have been stored. A copy of an object
 //! to itself must also know that the object is still the one that was read, with the same tags: the command
@@ -33,8 +33,9 @@ use crate::error::{OrS3, from_files};
 use crate::request::Target;
 use crate::text::{header, parse_version, timestamp, version_text};
 
-/// How long a copy runs before its answer begins. With versioning it is longer, since only an answer that has
-/// not begun can name the new version. Most SDKs wait for 30 s or more.
+/// How long a copy may run before a keep-alive answer begins. The delay is longer with
+/// versioning, because the new version's id goes in a header, which is lost once the answer has
+/// begun. Most SDKs wait for 30 s or more.
 const SILENCE: Duration = Duration::from_secs(2);
 const SILENCE_WITH_VERSIONING: Duration = Duration::from_secs(20);
 
@@ -190,7 +191,8 @@ impl Call<'_> {
             rights.check_not_denied(Action::PutObjectTagging, Resource::Object(&target.key))?;
             rights.check_not_denied(Action::DeleteObjectTagging, Resource::Object(&target.key))?;
         }
-        // New metadata must not bring back bytes that have been overwritten meanwhile.
+        // A copy in place must fail if the object was overwritten after it was read, or it would
+        // restore the old bytes.
         let mut tags_check = None;
         if is_same_key && is_in_place(&mut source, &at).await? {
             condition.check(Some(&source.object.summary)).or_s3()?;

@@ -18,7 +18,8 @@ use crate::conditions::{if_match, of_write_headers};
 use crate::error::{OrS3, from_files};
 use crate::text::{parse_version, version_text};
 
-/// The number of single-delete commands in flight at a time, so that they share their writes to the log.
+/// The maximum number of deletes with a command of their own that run concurrently. Concurrent commands share
+/// their writes to the log.
 const GUARDED_WINDOW: usize = 64;
 
 fn action(delete: &Delete) -> Action {

@@ -1,7 +1,7 @@
 //! Listings of objects, versions and uploads: one query for each page.
 //!
-//! Only the token of ListObjectsV2 has room for a revision. The other listings continue at a key, and each of
-//! their pages shows a moment of its own.
+//! Only the continuation token of ListObjectsV2 can carry a revision, so only its pages are all read at one
+//! revision. The other listings continue from a key, and read each page at the current revision.
 
 use std::io::Write;
 
@@ -83,9 +83,9 @@ impl Encoding {
     }
 }
 
-/// Versions and delete markers are one sequence, by key and then from the newest. Clients take it for the
-/// history of each key, and delete by it. The type of `s3s` has a list for each, so it only writes the other
-/// fields.
+/// A page of ListObjectVersions. Versions and delete markers must form one sequence, by key and then newest
+/// first: clients treat that as the history of each key, and delete accordingly. The type in `s3s` has a
+/// separate list for each, so it is used only for the other fields (`head`).
 struct VersionsPage {
     head: ListObjectVersionsOutput,
     entries: Vec<(String, Entry)>,

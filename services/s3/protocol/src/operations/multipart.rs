@@ -1,7 +1,7 @@
 //! Uploads in parts.
 //!
-//! While an upload is in progress, the checksum among its attributes has the algorithm that it was begun
-//! with, and its type in the place of a value.
+//! While an upload is in progress, `attributes.checksum` holds the algorithm that the upload was begun with.
+//! Its field `value` holds the checksum type instead of a checksum.
 
 use quorate_files::{Attributes, Bucket, Checksum, Command, Completion, Content, Error, MAX_PAGE, Outcome};
 use quorate_files::{Part, Upload, VersionId, Writer};
@@ -152,8 +152,8 @@ impl Call<'_> {
                 e_tag: Some(ETag::Strong(part.etag.clone())),
                 ..Default::default()
             };
-            // Clients copy the checksum into their completion, and an upload without an algorithm has no use
-            // for it.
+            // Show a part's checksum only if the upload has an algorithm: clients copy it into their
+            // completion request, where it would otherwise be of no use.
             fill(
                 checksum_fields!(described),
                 upload.attributes.checksum.as_ref().and(part.checksum.as_ref()),
@@ -197,8 +197,8 @@ impl Call<'_> {
         Ok(input)
     }
 
-    /// Completes an upload. The command compares the ETags of the parts again, and so their sizes and
-    /// checksums.
+    /// Completes an upload. The command checks again that the parts have the same ETags, which implies the
+    /// same sizes and checksums.
     pub async fn complete_multipart_upload(
         &self,
         target: &Target,

@@ -1,7 +1,7 @@
 //! RenameObject, which S3 has for directory buckets. Here every bucket has it, and it also renames folders.
 //!
-//! The command decides all conditions. If the source is the literal reading of a name with `+`, it also
-//! checks that no object exists under the other reading.
+//! The command decides all conditions. A `+` in the source's name can mean a space or a literal plus. If an
+//! object's name was taken literally, the command also checks that no other object has the name with spaces.
 
 use quorate_files::{Bucket, Condition, Error, Operation};
 use s3s::{Body, S3Response, S3Result, s3_error};
@@ -38,7 +38,8 @@ pub async fn prepare(
     let mut bucket = rights.open(Action::PutObject, new).await?;
     let tags = rights.check_not_denied(Action::GetObjectTagging, old);
     if let Err(denial) = tags.and_then(|()| rights.check_not_denied(Action::PutObjectTagging, new)) {
-        // Only an object that is known to have no tags may move, and no other that takes its place.
+        // The caller may not move tags, so only a single object without tags may be renamed. The command
+        // checks that it has not been replaced or tagged meanwhile.
         let object = match bucket.object(from, None).await {
             Err(Error::NoSuchKey) => None,
             object => Some(object.or_s3()?),
@@ -71,8 +72,9 @@ fn source_key<'a>(source: &'a str, bucket: &str) -> &'a str {
     key.filter(|key| !key.is_empty()).unwrap_or(source)
 }
 
-/// Decides which of the two readings of a name with `+` is the source. If both exist, a choice could delete
-/// the wrong object, and a repeated request would move the second over the first. So that is refused.
+/// Decides whether `+` in the source's name means a space (`spaced`) or a plus (`literal`). If both names
+/// exist, either choice could delete the wrong object, and a repeated request would move the second over the
+/// first. So that is refused.
 async fn choose<'a>(
     rights: &Rights<'_>,
     spaced: &'a str,

@@ -1,9 +1,9 @@
 //! Which object a header names as the source of a copy or a rename.
 //!
-//! S3 reads `+` there as a space, and clients such as s5cmd rely on it. Other clients leave a plus in a key
-//! as it is. So the name with spaces is meant, and the literal one only if that alone exists; a rename is
-//! refused if both do. The caller's rights have no part in the choice: they are checked afterwards, for the
-//! name that was chosen.
+//! S3 reads `+` in that header as a space, and clients such as s5cmd rely on it. Other clients send a key's
+//! plus unescaped. So the name with spaces is preferred, and the literal name is used only if it alone
+//! exists; a rename is refused if both exist. The caller's rights do not affect the choice: they are checked
+//! afterwards, for the chosen name.
 
 use quorate_files::{Bucket, Error, List, VersionId};
 use s3s::S3Result;
@@ -17,7 +17,7 @@ pub fn with_spaces(header: &str) -> String {
     header.replace('+', "%20")
 }
 
-/// Which readings of a name exist.
+/// Which readings of a name with `+` exist: the one with spaces, the literal one, or both.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Readings {
     /// The reading with spaces. This also applies if neither reading exists, or if both are the same.

@@ -1,9 +1,9 @@
 //! `POST /bucket?transaction`: several changes in one command, so that all are made or none.
 //!
 //! A copy reads its source before the command is proposed. The command checks that the source is still that
-//! version, so the transaction is as if it had read it itself. If it is not, the transaction is prepared
-//! again. The command also checks the tags and the versioning on which the permission for a rename or a
-//! delete depends.
+//! version, so the read is atomic with the transaction. If the source has changed, the transaction is
+//! prepared again. The command also checks the tags and the versioning on which the permission for a rename
+//! or a delete depends.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -261,7 +261,8 @@ async fn execute(rights: &Rights<'_>, steps: &[Step]) -> S3Result<Vec<Value>> {
         for (at, step) in steps.iter().enumerate() {
             bucket = Some(plan.add(rights, step).await.map_err(|error| in_step(at, error))?);
         }
-        // The sources have not changed, so it was a condition of the client that failed.
+        // The last attempt failed with the same checks, so the sources are unchanged and one of the client's
+        // own conditions must have failed.
         if let Some((_, error)) = failed.filter(|(checks, _)| *checks == plan.checks) {
             return Err(from_files(error));
         }

@@ -46,8 +46,8 @@ impl Sink {
             self.since_yield += piece.len();
             if self.since_yield >= TURN_BYTES {
                 self.since_yield = 0;
-                // Even with a low priority, a thread keeps its processor for milliseconds while a keyspace's
-                // thread waits.
+                // Yield the processor, too: even at a low priority, this thread would keep it for
+                // milliseconds while a keyspace's thread waits.
                 std::thread::yield_now();
                 tokio::task::yield_now().await;
             }
@@ -69,8 +69,8 @@ impl Sink {
     }
 }
 
-/// Converts the error of a body that `s3s` has refused; its error types are private. If the body had failed
-/// earlier, that reason replaces this one.
+/// Converts an error from reading a body through `s3s`. Its error types are private, so this matches on the
+/// text. If the request's intake has recorded a failure of the body, that replaces this error later.
 pub fn from_body(error: StdError) -> S3Error {
     match error.to_string() {
         text if text.ends_with("Sha256Mismatch") => sha256_mismatch(),
@@ -121,7 +121,8 @@ impl Call<'_> {
             has("x-amz-content-sha256", "STREAMING-") || self.headers.contains_key("x-amz-trailer");
         let name = match self.trailers {
             Some(_) => "x-amz-decoded-content-length",
-            // `s3s` would leave the framing in the object.
+            // `s3s` does not decode the chunks of such a request, so their framing would end up
+            // in the object.
             None if is_chunked
                 || has("content-encoding", "aws-chunked") && has("x-amz-decoded-content-length", "") =>
             {

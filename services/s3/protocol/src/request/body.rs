@@ -213,8 +213,8 @@ impl State {
         if let Some(document) = &mut self.document {
             document.verifier.update(&self.input);
             document.sha256.iter_mut().for_each(|(hasher, _)| hasher.update(&self.input));
-            // The request's lease covers the document, unless that is read before the request is admitted, as
-            // for a signature over the body itself.
+            // Extend the request's lease to cover the document. It usually does already, unless the body is
+            // read before admission, as when verifying the signature needs the body itself.
             let most = (document.bytes.len() + self.input.len()).next_power_of_two();
             self.ticket.iter().try_for_each(|ticket| ticket.cover_body(most))?;
             document.bytes.extend_from_slice(&std::mem::take(&mut self.input));

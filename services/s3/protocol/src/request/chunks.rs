@@ -112,7 +112,7 @@ impl Chunks {
                 InvalidRequest,
                 "a signed chunk has {size} bytes, of {MAX_SIGNED_BYTES} at most"
             )),
-            // `s3s` reads eight digits, and would see another size.
+            // `s3s` reads only eight digits, and would get a different size.
             _ if self.is_signed && digits.len() > 8 => Err(malformed()),
             size => Ok(Expected::Data(size)),
         }

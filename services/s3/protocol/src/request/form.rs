@@ -1,5 +1,5 @@
-//! The fields of a POST form, as far as `s3s` does not pass them on: those that must be refused, and the name
-//! of the file.
+//! Inspects the fields of a POST form that `s3s` does not pass on: those that must be refused,
+//! and the name of the file.
 //!
 //! Nothing else is taken from here. Key, headers and bytes are those that `s3s` has compared with the form's
 //! signed policy.

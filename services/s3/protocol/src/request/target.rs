@@ -4,10 +4,10 @@
 //!
 //! | operations | why |
 //! |---|---|
-//! | reads and writes of objects | it spares them a search for every header of S3, and lets through what S3 takes, such as `Expires: 0` |
+//! | reads and writes of objects | `s3s` would look up every S3 header, and refuse S3's valid `Expires: 0` |
 //! | those with XML in their request | `s3s` would skip parts of it |
 //! | the beginning of an upload in parts | it takes the same headers as a write, and `s3s` panics at some metadata |
-//! | copies | their answer begins before they end, and their source has two readings |
+//! | copies | their answer begins before they end, and a `+` in their source is ambiguous |
 //! | the listing of versions | `s3s` would separate versions from delete markers |
 
 use http::Method;
@@ -137,7 +137,8 @@ impl Target {
             (&Method::PUT, false, Some("uploadId")) if is_copy() => Kind::CopyPart,
             (&Method::PUT, false, Some("uploadId")) => Kind::PutPart,
             (&Method::PUT, false, Some("renameObject")) => Kind::Rename,
-            // This comes before the other POSTs: a form's signature is good only for what its policy allows.
+            // A form must be matched before the other POSTs: its signature authorizes only what
+            // its policy allows.
             (&Method::POST, ..) if header(&request.headers, "content-type").is_some_and(is_form) => {
                 Kind::Form
             }

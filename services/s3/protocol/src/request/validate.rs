@@ -1,7 +1,7 @@
 //! Refuses what `s3s` would ignore or misinterpret.
 //!
 //! `s3s` routes by the parameters that it knows, so `DELETE /bucket/key?annotation` would delete the object.
-//! It verifies the headers that a signature names, so the holder of a presigned PUT could add
+//! It verifies only the headers that a signature names, so the holder of a presigned PUT could add
 //! `x-amz-copy-source`. And it accepts a signature of version 2 at any age.
 
 use http::request::Parts;
@@ -44,7 +44,8 @@ const SUBRESOURCES: [(&str, &str, &str); 14] = [
     ("versions", "GET", ""),
 ];
 
-/// S3's other subresources. A read ignores any further parameter, as in S3; a write is refused.
+/// The S3 subresources that are not supported, and are refused. A parameter in neither list is ignored by a
+/// read, as in S3, and refused by a write.
 const UNSUPPORTED: &str = "abac accelerate analytics annotation default-storage-class encryption intelligent-tiering \
     inventory legal-hold logging metadataAnnotationTable metadataConfiguration metadataInventoryTable \
     metadataJournalTable metadataTable metrics notification object-lock ownershipControls policyStatus \
@@ -62,8 +63,8 @@ const OF_SIGNATURE: [&str; 8] = [
     "signedheaders",
 ];
 
-/// Validates a request, and returns its kind. Also moves into the headers what a presigned URL has in its
-/// query instead.
+/// Validates a request, and returns its kind. Also copies the `x-amz-` parameters of a presigned
+/// URL into the headers.
 pub fn validate(request: &mut Parts, target: &Target) -> S3Result<Kind> {
     let subresource = subresource(&request.method, target)?;
     check_signature(&request.headers, target, subresource)?;
@@ -75,7 +76,7 @@ pub fn validate(request: &mut Parts, target: &Target) -> S3Result<Kind> {
     let kind = target.kind(request, subresource);
     check_headers(&request.headers)?;
     let has = |name: &str| request.headers.contains_key(name);
-    // Each of these would otherwise be dropped by an operation that has no use for it.
+    // Refuse these headers on a write that does not support them, instead of silently ignoring them.
     let takes_conditions = !target.key.is_empty()
         && (matches!(subresource, None | Some("renameObject"))
             || subresource == Some("uploadId") && request.method == Method::POST);
@@ -195,8 +196,8 @@ fn check_lifetime(target: &Target) -> S3Result<()> {
     }
 }
 
-/// Checks repeated headers. An operation reads the first value of a header, so the others must be the same.
-/// Metadata are joined, and lists are read whole.
+/// Refuses a header that is repeated with different values, because an operation would read only the first.
+/// Metadata and list headers are exempt: all their values are used.
 fn check_repeated(headers: &HeaderMap, is_write: bool) -> S3Result<()> {
     let has_one_value = |name: &str| match name.strip_prefix("x-amz-") {
         Some(rest) => !rest.starts_with("meta-") && !rest.ends_with("object-attributes"),
@@ -211,9 +212,9 @@ fn check_repeated(headers: &HeaderMap, is_write: bool) -> S3Result<()> {
     }
 }
 
-/// Redirects a client whose region `s3s` would refuse. A signature may name any region, but `s3s` accepts
-/// only lower-case letters, digits and dashes, and s3cmd begins with `US`. This is S3's answer to a wrong
-/// region, after which clients sign for the one that it names.
+/// Returns S3's error for a wrong region if `s3s` would refuse the region in the signature. Any region is
+/// valid here, but `s3s` accepts only lower-case letters, digits and dashes, and s3cmd first tries `US`.
+/// After this error, clients sign again for the region that it names.
 pub fn correct_region(headers: &HeaderMap) -> Option<Response<Body>> {
     let region = header(headers, "authorization")?.split_once("Credential=")?.1.split('/').nth(2)?;
     if region.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {

@@ -47,7 +47,8 @@ const fn many(most: usize, element: Element) -> Element {
 
 const TAG: Element = parent("Tag", &[text("Key"), text("Value")]);
 
-/// Accepts more tags than are allowed anywhere, so that the usual mistake gets `InvalidTag`.
+/// The schema accepts more tags than any operation allows, so that a few tags too many get `InvalidTag`
+/// instead of `MalformedXML`.
 const TAGS: Element = many(100, TAG);
 
 impl Document for dto::Tagging {

@@ -1,4 +1,5 @@
-//! Documents in every spelling are read whole, and what would be left out is refused.
+//! Tests that a document is read completely however it is written, and that anything `s3s` would
+//! skip is refused.
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
@@ -124,7 +125,7 @@ fn sample(element: &Element) -> String {
     format!("<{name}{attribute}>{content}</{name}>", name = element.name)
 }
 
-/// `s3s` skips what it does not know, so the schema must not have more than it reads.
+/// `s3s` skips unknown elements, so the schema must not allow any element that `s3s` does not read.
 #[test]
 fn every_element_of_the_schema_is_read() {
     fn check<T: Document + Serialize>() {
