@@ -20,8 +20,8 @@ pub struct Reply<A> {
     pub answer: Result<A, ClientError>,
 }
 
-/// An answer with the connection that it came from, or an error; the flag says whether another endpoint may
-/// succeed.
+/// The result of asking one endpoint: the answer with its connection, or an error with a flag that is true if
+/// another endpoint may succeed.
 type Attempt = Result<(Connection, Bytes), (ClientError, bool)>;
 
 impl Client {
@@ -49,8 +49,9 @@ impl Client {
         self.open(&endpoint.await?).await
     }
 
-    /// Returns the first success. The next endpoint is tried once the others have failed, or after `pause`;
-    /// earlier attempts may still succeed. An error with the flag `false` is final.
+    /// Runs `try_at` on one endpoint after another, and returns the first success. The next attempt starts
+    /// when one fails, or after `pause`; earlier attempts keep running. An error whose flag is `false` is
+    /// returned at once.
     async fn first<T, F>(&self, pause: Duration, try_at: impl Fn(Endpoint) -> F) -> Result<T, ClientError>
     where
         T: Send + 'static,
@@ -123,7 +124,7 @@ impl Client {
                 (begun.elapsed(), answer.map(|(_, answer)| answer).map_err(|(error, _)| error))
             })
         };
-        // The first connection logs in on behalf of all connections.
+        // Log in once first, so that the parallel calls share the token.
         if self.settings.credentials.is_some() {
             let _ = self.connect().await;
         }

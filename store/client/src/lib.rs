@@ -11,9 +11,9 @@
 //! | `deadline` | how long answers are waited for |
 //! | `password` | passwords from the terminal, a file or standard input |
 //! | `endpoint`, `transport`, `tls` | addresses, and connections to them |
-//! | `stream` | what a server says before it closes a connection |
-//! | `failover` | connections to any endpoint, reads from any and from all |
-//! | `raw` | calls over one connection, which tests use as they are |
+//! | `stream` | reads a server's reason for closing a connection |
+//! | `failover` | connects to any endpoint, and reads from any one or from all |
+//! | `raw` | plain calls over one connection; tests use them directly |
 //! | `watcher` | a watch that survives the loss of its server |
 //! | `error` | errors, remedies and exit codes |
 #![forbid(unsafe_code)]
@@ -144,7 +144,8 @@ impl Connection {
         self.raw.receive(request).await
     }
 
-    /// Begins a call with a stream of requests. The server ends it if it loses contact with the leader.
+    /// Begins a call with a stream of requests. It sends `hasleader`, so the server ends the call if it loses
+    /// contact with the leader.
     pub async fn converse<Q: Rpc<Bidirectional>>(&self, first: &Q) -> Result<Responses<Q::Response>, Status> {
         self.raw.with("hasleader", "true").converse(first).await
     }
@@ -207,7 +208,8 @@ impl Client {
         self.with_deadline(Deadline::for_each_answer(timeout))
     }
 
-    /// Returns a client for long-running commands, which allows each answer the time of a whole command.
+    /// Returns a client for long-running commands: the timeout applies to each answer separately, not to the
+    /// whole command.
     pub fn without_end(&self) -> Client {
         self.with_timeout(self.settings.deadline.timeout)
     }

@@ -20,7 +20,7 @@ use tower::BoxError;
 
 use crate::transport::root_cause;
 
-/// A connection, or services of this process, with the metadata of its calls.
+/// A gRPC channel, or an in-process service, with the metadata that is sent with each call.
 #[derive(Clone)]
 pub struct Raw<S = Channel> {
     pub(crate) grpc: Grpc<S>,

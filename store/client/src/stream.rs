@@ -153,8 +153,8 @@ mod tests {
 
     use super::*;
 
-    /// The server answers and closes, and its machine resets the connection when more data arrives, so the
-    /// next write would fail.
+    /// The server answers and closes. Its kernel resets the connection when more data arrives, so the next
+    /// write would fail; the answer must be read nevertheless.
     #[tokio::test]
     async fn the_last_words_are_read_however_much_was_written() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");

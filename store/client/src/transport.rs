@@ -37,15 +37,16 @@ async fn greeted(endpoint: &Endpoint, settings: &Settings, is_secure: bool) -> R
     let (report, greeting) = oneshot::channel();
     let mut report = Some(report);
     let endpoint = endpoint.clone();
-    // The connector is called again when the connection is lost. Errors are then reported by the calls
-    // themselves.
+    // The connector is called again to reconnect. Only the first connection reports its greeting; later
+    // errors are reported by the calls themselves.
     let connector = tower::service_fn(move |_: Uri| {
         let (endpoint, tls, report) = (endpoint.clone(), tls.clone(), report.take());
         async move { Ok::<_, BoxError>(TokioIo::new(Greeted::new(dial(&endpoint, tls).await?, report))) }
     });
     let channel = transport.connect_with_connector(connector).await.map_err(|error| root_cause(&error))?;
     let Ok(greeting) = tokio::time::timeout(settings.deadline.left(), greeting).await else {
-        // The server hangs. The call itself will say that there is no answer.
+        // No greeting in time: the server hangs. Return the channel anyway, and let the call
+        // report the timeout.
         return Ok(channel);
     };
     match greeting.unwrap_or(Greeting::End(None)) {
@@ -68,7 +69,7 @@ async fn dial(
     if let Some(path) = endpoint.path() {
         return Ok(Box::new(ReadToEnd(UnixStream::connect(path).await?)));
     }
-    // This connector tries the other addresses of a host name soon after the first.
+    // This connector implements Happy Eyeballs: it tries a host name's other addresses soon after the first.
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
     let socket = connector.call(format!("http://{}", endpoint.authority).parse()?).await?;

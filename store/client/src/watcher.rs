@@ -80,7 +80,8 @@ impl Watcher {
             Some(stream) => stream,
             None => match self.open().await {
                 Ok(stream) => self.stream.insert(stream),
-                // Before the first answer, mistakes are more likely than failures.
+                // Retry only once the watch has been created. Before that, a wrong address is more likely
+                // than an outage.
                 Err(ClientError::Unreachable(refusals)) if self.was_created => {
                     return Ok(Err(refusals.join("; ")));
                 }
@@ -129,8 +130,8 @@ impl Watcher {
         Ok((connection, responses))
     }
 
-    /// Decides what an error means: another endpoint is tried if this one is gone or has no leader, and after
-    /// a login that has expired; other errors are final.
+    /// Classifies an error. Returns `Ok(Err(reason))` to retry at another endpoint, if this one is gone or
+    /// has no leader, or if the login has expired. Other errors are final.
     fn lost(&self, error: ClientError) -> Result<Result<pb::WatchResponse, String>, ClientError> {
         match error {
             // A reset connection is reported as `Unknown`, `Internal` or `Cancelled`.
