@@ -88,7 +88,8 @@ struct Context {
 const MOVE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 impl Context {
-    /// Waits for a move, which the members carry out by themselves even if no client waits.
+    /// Awaits `done`, which tracks a move of replicas, for up to `--command-timeout` or an hour. The members
+    /// continue the move even if this times out.
     async fn until_moved<T>(
         &self,
         done: impl Future<Output = Result<T, ClientError>>,

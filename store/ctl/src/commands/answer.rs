@@ -14,7 +14,8 @@ pub(super) trait Printable {
         fields::of(&self.json())
     }
 
-    /// Returns the message of the API, or `None` if the result is made of several ones, or of none.
+    /// Returns the result as an encoded API message, or `None` if it does not correspond to
+    /// exactly one message.
     fn protobuf(&self) -> Option<Vec<u8>> {
         None
     }
@@ -72,7 +73,7 @@ impl Printable for Plain {
     }
 
     fn protobuf(&self) -> Option<Vec<u8>> {
-        // All such messages have the header in the same place.
+        // All messages that have only a header are encoded alike, so any of their types will do.
         Some(pb::AuthEnableResponse { header: self.0 }.encode_to_vec())
     }
 }

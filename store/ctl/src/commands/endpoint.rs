@@ -68,7 +68,7 @@ pub(super) async fn targets(context: &Context, all_members: bool) -> Result<Clie
 /// Answers by endpoint, and an error if some are missing.
 pub(super) type Answers<A> = (Vec<(String, A)>, Result<(), ClientError>);
 
-/// Separates the answers from the errors, which are printed. If there is no answer at all, that is the error.
+/// Separates the answers from the errors, which are printed. Fails if no endpoint could be reached.
 pub(super) fn answers<A>(replies: Vec<Reply<A>>) -> Result<Answers<A>, ClientError> {
     let (mut answers, mut failed) = (Vec::new(), Vec::new());
     for reply in replies {
@@ -155,7 +155,7 @@ async fn health(context: &Context, client: &Client) -> Result<(), ClientError> {
         Err(error) if !error.says("permission denied") => error.to_string(),
         _ => String::new(),
     };
-    // The other endpoints are known to be unhealthy, and would be slow to answer.
+    // Ask only the healthy endpoints for alarms: the others would be slow to answer.
     let healthy = reads.iter().filter(|read| error_of(read).is_empty()).map(|read| read.endpoint.clone());
     let healthy = client.with_endpoints(healthy.collect());
     let mut alarms = healthy.each(&pb::AlarmRequest::default()).await.into_iter();

@@ -184,8 +184,8 @@ pub(super) fn health(endpoint: &str, took: &str, error: &str) -> String {
     out
 }
 
-/// Formats a result for which etcdctl has no fields, from its JSON. Objects in lists are separated by blank
-/// lines.
+/// Formats a result from its JSON, for commands that have no `fields` format in etcdctl. Objects in lists are
+/// separated by blank lines.
 pub(super) fn of(json: &Value) -> String {
     let mut out = String::new();
     append(&mut out, "", json);

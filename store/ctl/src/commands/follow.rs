@@ -2,8 +2,8 @@
 //!
 //! Everything goes through the API, so either side may be etcd or Quorate. A target that has never been
 //! written is filled from a snapshot ([`fill`]). From then on each revision of the source becomes the same
-//! revision of the target ([`change`], [`copy`]), with the same leases ([`leases`]). With `--switch` the
-//! source is closed once the target has caught up ([`switch`]).
+//! revision of the target ([`change`], [`copy`]), with the same leases ([`leases`]). With `--switch`, the
+//! source is closed to writes once the target has caught up, so that the clients can move ([`switch`]).
 //!
 //! There is no state besides the two clusters: a command that is started again continues from the target's
 //! revision.
@@ -59,7 +59,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay before a lost server is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The number of revisions that the target may lack when the source is closed.
+/// The maximum number of revisions by which the target may lag when the source is closed to writes.
 const MAX_BEHIND: i64 = 64;
 
 /// The maximum number of changes that are read ahead.
@@ -105,7 +105,7 @@ fn endpoints(client: &Client) -> String {
     client.endpoints().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// The progress of the move.
+/// The progress of the clients' move from the source to the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Move {
     NotBegun,
@@ -189,8 +189,8 @@ impl Following {
         }
     }
 
-    /// Returns this result, or success if the clients have moved already. If the move is in progress, the
-    /// source is reopened for writes and the clients stay there.
+    /// Ends the command early. Returns `result`, or success if the clients have already moved. If the move is
+    /// in progress, it reopens the source for writes, and the clients stay there.
     async fn break_off(&self, result: Result<(), ClientError>) -> Result<(), ClientError> {
         match self.moving.replace(Move::NotBegun) {
             Move::NotBegun => result,
@@ -202,7 +202,7 @@ impl Following {
         }
     }
 
-    /// Copies until the move, or an error.
+    /// Copies revisions until the clients have moved, or an error occurs.
     async fn session(&self, applied: &watch::Sender<i64>) -> Result<(), ClientError> {
         let at = revision(&self.target).await?;
         let (sender, mut changes) = mpsc::channel(MAX_READ);
@@ -212,7 +212,8 @@ impl Following {
         let ended = self.copy(&mut copier, &mut changes).await;
         reading.abort();
         match (copier.end().await, ended) {
-            // The clients are still at the source, and the operator decides whether to try again.
+            // The move has failed, so report both errors and do not retry: the clients are still at the
+            // source, and the operator decides.
             (Err(cause), Err(error @ ClientError::Explained(..))) => {
                 say(&cause.to_string());
                 Err(error)

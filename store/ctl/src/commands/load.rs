@@ -32,7 +32,7 @@ pub(super) struct Snapshot {
     path: PathBuf,
 }
 
-/// Opens a file before anything is changed.
+/// Opens a snapshot file. Call this before changing anything, so that a wrong path fails early.
 pub(super) fn open(path: &Path) -> Result<Snapshot, ClientError> {
     let file =
         File::open(path).map_err(|error| ClientError::Io { what: path.display().to_string(), error })?;

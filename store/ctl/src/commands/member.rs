@@ -99,7 +99,8 @@ impl Members {
     }
 }
 
-/// Warns of blocks of objects that the removal of a member that did not answer may have left without a copy.
+/// Warns if a member's removal may have left blocks of objects without a copy, which can happen if that
+/// member did not answer.
 fn warn_of_blocks(answer: &pb::MemberRemoveResponse) {
     let advice = "Keep the member's disk, start all other members, and see `quorate files status`.";
     if answer.blocks_uncounted {

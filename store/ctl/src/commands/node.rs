@@ -1,4 +1,5 @@
-//! `quorate node`: which members have replicas of keyspaces, buckets and volumes, and which are to have none.
+//! `quorate node`: shows which members have replicas of keyspaces, buckets and volumes, drains members, and
+//! sets their zones.
 
 use std::time::{Duration, Instant};
 

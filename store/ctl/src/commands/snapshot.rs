@@ -4,7 +4,8 @@
 //! gets its name only after the checksum was verified and the file is on the disk, so a file with that name
 //! is complete.
 //!
-//! So an earlier file of that name is replaced only by a complete one. Nothing is deleted but `<file>.part`.
+//! An existing file of that name is therefore replaced only by a complete snapshot. Only
+//! `<file>.part` is ever deleted.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -45,7 +46,7 @@ enum Action {
 
 /// Longest wait for the next part. The whole transfer may take any time, unless `--command-timeout` is given.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest wait for the list of buckets, which serves only a warning.
+/// Longest wait for the list of buckets, which is needed only for a warning.
 const BUCKETS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The length of the checksum at the end of the file.
 const SUM_BYTES: usize = 32;

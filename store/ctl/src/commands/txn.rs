@@ -51,7 +51,7 @@ enum Protocol {
     ThreePhase,
 }
 
-/// A transaction, in the order of the keyspaces' names.
+/// The parts of a transaction, by keyspace name.
 type Parts = BTreeMap<String, pb::TxnRequest>;
 
 /// A line that does something.

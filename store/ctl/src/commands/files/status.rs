@@ -33,7 +33,7 @@ pub(super) fn health_total(status: &pb::FilesStatusResponse, figure: fn(&pb::Fil
     healths.map(figure).fold(0, u64::saturating_add)
 }
 
-/// Returns the buckets that any member reports as silent.
+/// Returns the buckets that do not answer, according to any member.
 pub(super) fn silent_buckets(status: &pb::FilesStatusResponse) -> Vec<&str> {
     let healths = status.members.iter().filter_map(|member| member.health.as_ref());
     let names = healths.flat_map(|health| &health.silent_buckets).map(String::as_str);
@@ -116,7 +116,7 @@ fn state(member: &pb::FilesMember) -> String {
     let (volumes, blocks) = (|count: u32| counted(count.into(), "volume"), u128::from(report.blocks));
     let percent = || blocks * 100 / (blocks + u128::from(report.missing));
     let health = member.health.clone().unwrap_or_default();
-    // Packs have tables, and blocks are aligned.
+    // Some overhead is normal, because pack files have tables and their blocks are aligned.
     let is_wasteful = health.used_bytes / 2 > report.bytes + (32 << 20);
     let states = [
         (!health.disk_failure.is_empty()).then(|| format!("disk unusable ({})", health.disk_failure)),

@@ -1,9 +1,9 @@
 //! `quorate files scrub` and `sweep`: work on all members whose duration grows with the amount of data.
 //!
-//! No deadline applies to the whole; the server only has to report its progress. The command fails unless
-//! every member has answered throughout without a restart, and none lacks a block at the end: a member that
-//! was down may have skipped its part. It also fails if a disk cannot be used or has failed a read, and if a
-//! bucket could not be compared.
+//! No overall deadline applies; the server only has to keep reporting its progress. The command fails if a
+//! member stopped answering or restarted, because it may have skipped its part, or if a member lacks a block
+//! at the end. It also fails if a disk is unusable or has failed a read, or if a member could not compare its
+//! blocks with a bucket's records.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,17 +1,18 @@
-//! A revision of the source as a transaction of the target.
+//! Converts a revision of the source into a transaction for the target.
 //!
 //! Several transactions are in flight, and a server may execute them in any order. So each is guarded by two
-//! comparisons, which make it do nothing unless it is the next:
+//! comparisons, which make it a no-op unless it is the next revision:
 //!
-//! | guard | holds |
+//! | guard | compares |
 //! |---|---|
-//! | of the revision before | once that one is applied: a key that it has put was changed last by it, or a key that it has deleted is gone |
-//! | of its own | until it is applied itself: a key that it puts was changed earlier, or a key that it deletes is there |
+//! | previous revision applied | a key that it put has that mod revision, or a key that it deleted is gone |
+//! | this revision not applied | a key that it puts has a lower mod revision, or one that it deletes exists |
 //!
 //! If no other client writes to the target, its states are exactly those of the source, by induction: from
 //! revision *n* on, only the transaction of *n + 1* can have an effect, and only once. If a key was put
 //! shortly before it is deleted, its absence does not distinguish the time after the deletion from the time
-//! before the put. Then [`Change::mark`] has no guard for the next revision, which must wait for the answer.
+//! before the put. In that case [`Change::mark`] returns no guard, and the next revision is sent only after
+//! this one is answered.
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
@@ -19,7 +20,7 @@ use quorate_api::proto::etcdserverpb::compare::{CompareResult, CompareTarget, Ta
 use quorate_api::proto::etcdserverpb::request_op::Request;
 use quorate_api::proto::mvccpb::{Event, event::EventType};
 
-/// etcd's default maximum of operations in a transaction, which those nested in it share.
+/// etcd's default limit on the operations in a transaction. Nested transactions share it.
 const MAX_OPERATIONS: usize = 128;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -106,8 +107,9 @@ impl Change {
         put.map(Operation::key)
     }
 
-    /// Returns the guard of the next revision, if there is one. `is_fresh` tells whether a key was put by a
-    /// revision that may not be applied yet.
+    /// Returns a comparison that holds once this revision is applied, to guard the next one;
+    /// `None` if no such comparison exists. `is_fresh` tells whether a key was put by a revision
+    /// that may not be applied yet.
     pub(super) fn mark(&self, is_fresh: impl Fn(&Bytes) -> bool) -> Option<pb::Compare> {
         let (equal, revision) = (CompareResult::Equal, self.revision);
         if let Some(key) = self.put_key() {
@@ -177,7 +179,8 @@ mod tests {
         Change { revision, operations: operations.to_vec() }
     }
 
-    /// Returns the operations in their order, and the deepest sum of widths, which a server limits.
+    /// Appends the keys of the nested operations to `order`. Returns the largest sum of operation counts
+    /// along a path of nested transactions, which is what a server limits.
     fn flat(operations: &[pb::RequestOp], order: &mut Vec<Bytes>) -> usize {
         let depth = |operation: &pb::RequestOp| match operation.request.as_ref().expect("a request") {
             Request::RequestPut(put) => {

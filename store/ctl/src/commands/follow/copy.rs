@@ -1,8 +1,9 @@
 //! Writes the source's revisions to the target, several at a time. Guards keep their order: see
 //! [`change`](super::change).
 //!
-//! A batch is sent in order. Quorate executes it in that order; etcd has a thread for each call, so some
-//! calls are overtaken. These calls, and all after them, have no effect and go into the next batch.
+//! A batch is sent in order, and Quorate executes it in that order. etcd handles calls concurrently, so a
+//! call may run before its predecessor. Its guard then fails, as do those of all later calls, and they go
+//! into the next batch.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use super::revision_of;
 /// The maximum number of revisions in flight.
 const WINDOW: usize = 64;
 
-/// The number of deletions from which it pays to ask whether a single range covers them.
+/// The minimum number of deletions for which it pays to check whether one range deletion can replace them.
 const MANY: usize = 100;
 
 /// A revision larger than this is sent alone, and without guards if possible, because they might make it too
@@ -95,8 +96,8 @@ impl Copier {
         self.applied.wait_for(|at| *at >= last).await.map(drop).map_err(|_| stopped())
     }
 
-    /// Waits until every request has an answer, so that none is carried out later. Returns why the writing
-    /// has stopped, if it has.
+    /// Waits until every request has an answer, so that none is carried out later. Returns the error that
+    /// stopped the writer, if any.
     pub(super) async fn end(self) -> Result<(), ClientError> {
         drop(self.changes);
         self.writing.await.unwrap_or_else(|error| Err(ClientError::Input(error.to_string())))
@@ -170,7 +171,7 @@ impl Writer {
     }
 
     /// Sends a batch from the front of the waiting revisions, each with the guard of the one before. Returns
-    /// the revision that each became at the target, or `None` if it was overtaken.
+    /// the revision that each became at the target, or `None` if its guards failed.
     async fn guarded(&self) -> Vec<Result<Option<i64>, Status>> {
         let mut calls = Vec::new();
         let mut before = None;
@@ -206,9 +207,9 @@ impl Writer {
         Ok(Some(revision_of(header.as_ref())))
     }
 
-    /// Skips the waiting revisions that the target has, after the first could not be applied although nothing
-    /// is missing before it. The target must have that revision already, for example from a request whose
-    /// answer was lost.
+    /// Drops the waiting revisions that the target already has. Called when the first one's guard has failed
+    /// although all earlier revisions are applied: the target must then have that revision, for example from
+    /// a request whose answer was lost.
     async fn skip(&mut self) -> Result<(), ClientError> {
         let request = pb::RangeRequest { key: super::ZERO, limit: 1, keys_only: true, ..Default::default() };
         let answer = self.connection.call(&request).await;

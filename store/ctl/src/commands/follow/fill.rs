@@ -13,7 +13,8 @@ pub(super) const EMPTY: i64 = 1;
 /// The number of keys that are compared at a time.
 const PAGE: i64 = 5000;
 
-/// Waits until the target answers. An etcd whose leases must not expire is started after this command.
+/// Waits until the target answers. An etcd target may be started after this command, so that its leases are
+/// renewed before they can expire.
 pub(super) async fn wait_for(target: &Client) -> Result<(), ClientError> {
     let mut was_said = false;
     loop {

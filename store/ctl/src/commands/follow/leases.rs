@@ -25,8 +25,8 @@ const RENEW_INTERVAL: Duration = Duration::from_millis(250);
 /// Longest wait for a renewal.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time to live of a lease that has ended at the source before it was seen here. It has to last until
-/// that end is copied too.
+/// The time to live, in seconds, for a lease that ended at the source before this command could look it up.
+/// It must last at the target until the deletion of its keys is copied, too.
 const UNKNOWN_TTL: i64 = 600;
 
 pub(super) struct Leases {
@@ -115,7 +115,7 @@ impl Leases {
         let mut known = self.known.lock().await;
         let gone: Vec<i64> = known.keys().filter(|id| !ids.contains(id)).copied().collect();
         for id in gone {
-            // A member that lags behind may not have listed the lease.
+            // Look the lease up again: the list may have come from a lagging member.
             let is_there = look(&self.source, id, false).await?.is_some();
             if is_there || look(&self.target, id, true).await?.is_some_and(|lease| !lease.keys.is_empty()) {
                 continue;
@@ -140,7 +140,8 @@ impl Leases {
         let mut answers = connection.converse(&request(*id)).await.map_err(refused)?;
         let mut current = Some((id, renewal));
         while let Some((id, renewal)) = current {
-            // A closed etcd cannot revoke an expired lease, and its answer waits for that revocation.
+            // An etcd that is closed by the alarm `CORRUPT` cannot revoke an expired lease, and would wait
+            // for that revocation before answering. So a timeout means that the lease has expired.
             let answer =
                 tokio::time::timeout(ANSWER_TIMEOUT, answers.next()).await.map_err(|_| ended(*id))?;
             if answer.map_err(refused)?.is_none_or(|answer| answer.ttl <= 0) {
@@ -166,7 +167,8 @@ impl Leases {
                 result = self.align(at).await;
                 listed = Instant::now();
             }
-            // While a server is lost, the others are still tried: no lease may expire.
+            // After a transient error, reconnect to any of the target's servers and continue, so that no
+            // lease expires.
             match result {
                 Err(error) if may_pass(&error) => self.target.start_over(),
                 Err(error) => return error,

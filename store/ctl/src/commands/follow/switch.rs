@@ -1,4 +1,5 @@
-//! The move: the source is closed, its acknowledged writes are copied, and its clients can go to the target.
+//! Moves the clients: closes the source to writes, and copies its last acknowledged writes, so that its
+//! clients can switch to the target.
 //!
 //! The alarm `CORRUPT` closes a cluster, in etcd and in Quorate alike: puts, deletions, transactions,
 //! compactions and leases are refused, and so is the revocation of expired leases, while everything can still
@@ -24,7 +25,7 @@ const MOVED: u64 = 0x6d_6f76_6564;
 /// The longest time for which writes may be refused. After that the source is opened again.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The longest wait for the members to confirm the alarm. An unreachable member never confirms it.
+/// The longest wait for the members to confirm the alarm, since a member that hangs never does.
 const MEMBERS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The time for which the revision must stay unchanged.
@@ -79,7 +80,7 @@ async fn last_revision(source: &Client) -> Result<i64, ClientError> {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    // A member that cannot be reached is not waited for any longer.
+    // Ignore a timeout: a member that has not confirmed the alarm by then is not waited for.
     let _ = tokio::time::timeout(MEMBERS_TIMEOUT, told).await;
     let mut last = revision(source).await?;
     loop {

@@ -59,7 +59,8 @@ pub(super) async fn run(context: &Context) -> Result<(), ClientError> {
 
 fn lines() -> mpsc::Receiver<String> {
     let (lines, receiver) = mpsc::channel(LINES);
-    // Use a plain thread: the runtime would wait for one of its own threads at shutdown.
+    // Use a plain thread: at shutdown the runtime would wait for a blocking task, and reading standard input
+    // may never end.
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
             if lines.blocking_send(line).is_err() {
