@@ -6,14 +6,15 @@
 //! can then be decoded alone, and equal blocks can be recognised by comparing bytes, which makes reading
 //! trailers cheap.
 //!
-//! Caveats: the Huffman decoder has only symbols of at most 15 bits, which is all of printable ASCII but the
-//! backslash; gRPC percent-encodes everything else. An unknown symbol ends the text with `?`.
+//! Caveats: the Huffman decoder has only the symbols of at most 14 bits, which are all of printable ASCII
+//! except `<`, `{`, the backtick and the backslash. gRPC percent-encodes unprintable bytes. An unknown symbol
+//! ends the text with `?`.
 
 /// The request headers of one method at one server.
 pub(crate) struct RequestHeaders {
-    /// Literal headers, which enter the long ones into the peer's table.
+    /// The first block: literal headers, which add the long ones to the peer's table.
     pub(crate) first: Vec<u8>,
-    /// Indexed headers.
+    /// All later blocks: indexed headers, which refer to those entries.
     pub(crate) later: Vec<u8>,
     /// The size of the entries in the peer's table. A peer with a smaller one gets `first` every time.
     pub(crate) table_bytes: usize,
@@ -164,8 +165,9 @@ fn string(input: &mut &[u8]) -> Option<String> {
     Some(if coded { huffman(text) } else { String::from_utf8_lossy(text).into_owned() })
 }
 
-/// The printable symbols by length of their code, in order of their code: the code is canonical, so lengths
-/// and order define it completely (RFC 7541, appendix B). Symbol 0 shares a length with some of them.
+/// The printable symbols, grouped by the length of their code and in the order of their codes. The code is
+/// canonical, so lengths and order define it completely (RFC 7541, appendix B). The NUL character is listed
+/// because it comes first among the codes of 13 bits.
 const SYMBOLS: [(u32, &str); 9] = [
     (5, "012aceiost"),
     (6, " %-./3456789=A_bdfghlmnpru"),
@@ -296,7 +298,7 @@ mod tests {
         assert_eq!(headers.later, [0x83, 0x87, 0x80 | 66, 0x80 | 65, 0x80 | 64, 0x80 | 63, 0x80 | 62]);
     }
 
-    /// Signed tokens are long.
+    /// Lengths of several bytes must work, because signed tokens are long.
     #[test]
     fn texts_of_all_lengths_are_read_back() {
         for length in [0, 126, 127, 128, 254, 255, 700, 20_000] {

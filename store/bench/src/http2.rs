@@ -31,7 +31,7 @@ const MAX_FRAME_IN: usize = 16_384;
 const WINDOW_DEFAULT: i64 = 65_535;
 /// The size of the peer's header table, unless its settings say otherwise.
 const TABLE_BYTES_DEFAULT: usize = 4096;
-/// The connection's receive window, and the number of received bytes after which it is refilled.
+/// The connection's receive window, in bytes. It is refilled once half of it is used.
 const WINDOW_IN: u32 = 1 << 30;
 
 const DATA: u8 = 0;
@@ -197,7 +197,7 @@ impl Http2 {
         self.start_stream(slot, started, request);
     }
 
-    /// Sends the request of the next stream, whose headers are sent.
+    /// Opens the next stream and sends its request. Its headers must have been queued already.
     fn start_stream(&mut self, slot: u32, started: Instant, request: &[u8]) {
         let id = self.front + 2 * self.streams.len() as u32;
         let mut stream = Stream {

@@ -8,7 +8,8 @@
 //! A run: connect; with `--fill`, put every key once; make `--warmup` calls that are not counted, then
 //! `--total` calls that are. The servers' processor time covers the counted calls only.
 //!
-//! It is a crate of its own so that it is optimised where the binary's other commands need not be.
+//! This is a separate crate so that it can be compiled with more optimisation than the binary's other
+//! commands need.
 #![forbid(unsafe_code)]
 
 mod args;
@@ -171,10 +172,11 @@ async fn count(client: &Client, keys: KeySpace) -> Result<u64, BenchError> {
     Ok(client.read(&request).await?.count.max(0) as u64)
 }
 
-/// Returns the server processes to measure: those given, or those found.
+/// Returns the server processes to measure: those of `--pids`, or else those that listen on the
+/// local endpoints.
 fn watched(common: &Common, client: &Client) -> Vec<Server> {
     let pids = if common.pids.is_empty() {
-        // With --target-leader the other members work, too.
+        // Use all endpoints, even with `--target-leader`: the followers do work for each call, too.
         servers::find(&authorities(client.endpoints()))
     } else {
         common.pids.clone()

@@ -68,7 +68,7 @@ struct Request {
     path: &'static str,
     /// The message, framed for gRPC.
     bytes: Vec<u8>,
-    /// The offsets of the key in `bytes`.
+    /// The offsets in `bytes` at which the key occurs.
     keys_at: Vec<usize>,
 }
 

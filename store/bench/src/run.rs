@@ -270,8 +270,8 @@ impl Link {
     }
 }
 
-/// Runs a phase on all connections. Returns them with the results, or an error if the run cannot continue;
-/// it carries the results so far.
+/// Runs a phase on all connections. Returns the connections, the results so far, and an error if the run
+/// cannot continue.
 pub(crate) async fn run_phase(
     connections: Vec<Connection>,
     phase: Rc<Phase>,
