@@ -1,5 +1,6 @@
-//! The cost of each mistake: how many storms end with a wrong decision, a wrong read, or no decision at all.
-//! Prints the table in `docs/learn/commit.md`: `cargo run --release -p quorate-commit --example costs`.
+//! The cost of each mistake: how many random fault runs (storms) end with a wrong decision, a wrong read, or
+//! no decision at all. Prints the table in `docs/learn/commit.md`:
+//! `cargo run --release -p quorate-commit --example costs`.
 
 #[allow(dead_code)]
 #[path = "../tests/it/common/mod.rs"]

@@ -439,7 +439,7 @@ fn an_acceptor_that_ignores_its_promise_is_caught() {
     caught::<AcceptsAnything>(Shape { rounds: 1, ..SMALL }, "ChosenSafe");
 }
 
-/// As some textbooks have it: the number of an accepted proposal is compared, that of a promise is not.
+/// A mistake of some textbooks: the acceptor remembers the ballots it has accepted, but not its promises.
 #[test]
 fn an_acceptor_that_counts_only_what_it_accepted_is_caught() {
     caught::<Paper>(Shape { rounds: 1, mistake: Mistake::ForgetsPromise, ..SMALL }, "ChosenSafe");
@@ -467,7 +467,7 @@ fn a_proposer_that_insists_on_its_own_value_is_caught() {
 
 #[test]
 fn an_election_quorum_that_misses_a_write_quorum_is_caught() {
-    // Two of four choose, and two of four would begin a ballot: as majorities of three do.
+    // Write and election quorums of two, which suffice among three acceptors, need not intersect among four.
     let shape = Shape { acceptors: 4, rounds: 1, write_quorum: 2, mistake: Mistake::ElectsWithTwo, ..SMALL };
     caught::<Paper>(shape, "ChosenSafe");
 }

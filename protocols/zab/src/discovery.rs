@@ -208,7 +208,7 @@ impl<R: Rules> Zab<R> {
         let synced = self.joined == self.promised;
         let RoleState::Following(following) = &mut self.state else { return };
         if known && following.heard > 0 {
-            return; // It was accepted long ago, and the leader has been told.
+            return; // A duplicate: a session has begun, so the leader already has the ACK-E.
         }
         if !known {
             *following = following.in_new_epoch();

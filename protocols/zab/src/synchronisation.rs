@@ -53,7 +53,7 @@ impl<R: Rules> Zab<R> {
             && peer.extra.number != 0
             && !(contained && at.is_some_and(|at| end.index >= at))
         {
-            return; // It asks while its snapshot is on the way.
+            return; // The follower is repeating its request while its snapshot is in flight.
         }
         if heard < peer.extra.number {
             return;

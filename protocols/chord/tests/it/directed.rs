@@ -203,8 +203,8 @@ fn lookups_are_refused_and_fall_back() {
     assert_eq!(effects.last(), Some(&failed(2, Refusal::NoAnswer)));
 }
 
-/// Found by the simulator, seeds 8 and 12: a node that restarted with another identifier kept querying its
-/// former self, and forwarded a request to it for ever.
+/// A node that restarts with another identifier must not keep querying its former self, or forward a request
+/// to it for ever (simulator seeds 8 and 12).
 #[test]
 fn an_earlier_run_at_the_same_address_is_absent() {
     let former = Peer { id: Id(30), node: NodeId(20) };
@@ -302,7 +302,7 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
-/// Puts the current token into a message, so that it is accepted.
+/// Puts the token of the node's pending query into an answer, so that the node accepts it.
 fn fitting(mut message: Message, number: Option<Token>) -> Message {
     if let Message::State { token, .. } | Message::Busy { token } | Message::Absent { token } = &mut message
         && let Some(number) = number

@@ -2,11 +2,12 @@
 //! within Zave's assumptions.
 //!
 //! The assumptions: a live node answers before it is considered dead; no node fails or leaves whose absence
-//! would leave a member without a live successor, or fewer than r + 1 principals. Her invariant must hold in
-//! every state.
+//! would leave a member without a live successor, or fewer than r + 1 principals (members that no successor
+//! list skips). Zave's invariant must hold in every state.
 //!
-//! A state consists of the nodes (numbered views) and the messages in flight. Both omit tokens: a node has
-//! one query at a time, and no answer to an earlier one can come from the node queried.
+//! A state consists of the nodes' views and the messages in flight, each interned as a small number. Both
+//! omit tokens: a node has one query at a time, and no answer to an earlier one can come from the node
+//! queried.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -29,17 +30,17 @@ struct Scenario {
     losses: u8,
     /// Nodes leave gracefully instead of failing.
     graceful: bool,
-    /// The maximum number of concurrent exchanges.
+    /// The maximum number of nodes with a pending query.
     exchanges: usize,
 }
 
-/// A state: numbers of nodes (0: absent), numbers of messages.
+/// A state of the search: the interned number of each node (0 if it is absent) and of each message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     nodes: [u16; 5],
     flight: Vec<u16>,
     losses: u8,
-    /// The nodes that have joined, as bits.
+    /// A bit set of the nodes that have joined.
     come: u8,
 }
 
@@ -52,7 +53,7 @@ enum Action {
     Lose(usize),
 }
 
-/// Assigns numbers to values, and maps the numbers back.
+/// Interns values: assigns each a number, and maps the numbers back.
 struct Numbered<K, V> {
     numbers: HashMap<K, u16>,
     values: Vec<V>,
@@ -76,12 +77,12 @@ struct Rings<R: Rules> {
     places: Vec<u64>,
     nodes: Numbered<Option<View>, Option<(Chord<R>, View)>>,
     messages: Numbered<(usize, usize, Message), (usize, usize, Message)>,
-    /// The number of a node after an answer in flight has arrived, by the numbers of the node and of the
+    /// A cache for `effective`: maps an interned node and answer to that node after it has received the
     /// answer.
     heard: HashMap<(u16, u16), u16>,
-    /// The cached results of the invariant, by effective nodes, which many states have in common.
+    /// Caches the invariant's violation, if any, for each result of `effective`, which many states share.
     verdicts: HashMap<[u16; 5], Option<String>>,
-    /// The result of a step: by the number of the node and that of the message, or another input.
+    /// Caches steps: maps an interned node and its input to the resulting node and the messages that it sent.
     steps: HashMap<(u16, u32), (u16, Vec<u16>)>,
 }
 
@@ -89,7 +90,7 @@ struct Rings<R: Rules> {
 const STABILISES: u32 = 1 << 16;
 const TICKS: u32 = STABILISES + 1;
 
-/// Removes the token.
+/// Returns the message with its token set to 0.
 fn numberless(mut message: Message) -> Message {
     if let Message::Query { token }
     | Message::State { token, .. }
@@ -146,8 +147,8 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         self.places.iter().position(|place| *place == node.0).expect("known")
     }
 
-    /// Returns the effective nodes: an answer that changes a pointer counts from when it was sent, since the
-    /// pointer is not revealed until it arrives.
+    /// Returns the nodes as they will be once the answers in flight have arrived. An answer that changes a
+    /// pointer counts from when it was sent, since its receiver reveals no pointers until it arrives.
     fn effective(&mut self, state: &State) -> [u16; 5] {
         let mut nodes = state.nodes;
         for number in &state.flight {
@@ -175,13 +176,13 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         nodes.into_iter().filter_map(view).collect()
     }
 
-    /// Returns the number of exchanges.
+    /// Returns the number of nodes with a pending query.
     fn waiting(&self, state: &State) -> usize {
         let asks = |at: &usize| self.node(state, *at).is_some_and(|(_, view)| view.asking.is_some());
         (0..self.places.len()).filter(asks).count()
     }
 
-    /// Steps a node, and returns the next state. Known steps are not repeated.
+    /// Steps the node `at`, and returns the next state. The result is cached under the input's number `what`.
     fn step_once(
         &mut self,
         state: &State,
@@ -210,7 +211,7 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         self.carried_out(at, chord, effects)
     }
 
-    /// Returns the number of a node after a step, and the distinct numbers of the messages that it sent.
+    /// Interns a node after a step, and the distinct messages that it sent, and returns their numbers.
     fn carried_out(&mut self, at: usize, chord: Chord<R>, effects: Vec<Effect>) -> (u16, Vec<u16>) {
         let mut sent = Vec::new();
         for effect in effects {
@@ -282,7 +283,7 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         chord_ring::may_go(&views, gone, self.scenario.successors + 1).then_some(next)
     }
 
-    /// Returns true if the node queried is gone, without an answer in flight.
+    /// Returns true if the node `at` waits for a node that is gone, with no message in flight between them.
     fn in_vain(&self, state: &State, at: usize) -> bool {
         let Some((_, View { asking: Some((_, to, _)), .. })) = self.node(state, at) else { return false };
         let to = self.at(to.node);

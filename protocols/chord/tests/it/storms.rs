@@ -22,12 +22,12 @@ fn check<R: Rules, const SUCCESSORS: usize>(world: &World<R>) -> Option<String> 
     wrong(&world.views(), SUCCESSORS + 1)
 }
 
-/// Returns true if this member may leave.
+/// Returns true if this member can leave without breaking Zave's assumptions.
 fn may_go<R: Rules>(world: &World<R>, gone: Peer, successors: usize) -> bool {
     chord_ring::may_go(&nodes(&world.views()), gone.id.0, successors + 1)
 }
 
-/// Runs one storm of `changes` joins, departures or failures.
+/// Runs one random scenario with `changes` joins, departures or failures.
 fn storm<R: Rules, const SUCCESSORS: usize>(seed: u64, changes: u64) -> World<R> {
     let mut world = World::new(seed);
     let mut next = 0;
@@ -72,7 +72,8 @@ fn within_the_assumptions_the_invariant_always_holds() {
     }
 }
 
-/// Returns the first seed whose storm has a violation, although none has with the correct rules.
+/// Returns the first seed, and its violation, that fails under the rules `R` but passes under the correct
+/// ones.
 fn first_wrong<R: Rules, const SUCCESSORS: usize>() -> (u64, String) {
     let sound = |seed| storm::<Corrected, SUCCESSORS>(seed, 40).wrong.is_none();
     let found =
@@ -147,7 +148,7 @@ fn a_ring_that_grew_by_joins_has_correct_fingers() {
 /// number of moves.
 fn keys_follow(seed: u64, changes: &[(bool, u64)]) -> usize {
     let mut world: World<Corrected> = World::new(seed);
-    // Messages are reordered: a late notification of a departed node is verified.
+    // Delays reorder messages, so a `Notify` may arrive after its sender has left.
     world.delay = 4;
     world.nodes.insert(NodeId(1), Chord::alone(World::<Corrected>::config(peer(1), 4), seed));
     let keys: Vec<Id> = (0..100).map(|_| Id(world.random.next_u64())).collect();

@@ -16,7 +16,7 @@ const SEEDS: u64 = 1_000;
 const TWO: Protocol = Protocol::TwoPhase;
 const QUORUM: Protocol = Protocol::ThreePhase(Termination::Quorum);
 
-/// Alternates storms of processes and of groups until one has a violation, and returns it.
+/// Runs storms, alternately with one and three replicas per site, and returns the first violation.
 #[track_caller]
 fn caught<R: Rules>(protocol: Protocol) -> String {
     let broken = |seed: u64| {

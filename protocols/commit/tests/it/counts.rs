@@ -49,7 +49,7 @@ fn three_phases_take_six_messages_a_participant() {
     }
 }
 
-/// Returns the number of durable writes, one after the other, until the client is told.
+/// Returns the number of sequential durable writes before the client learns the outcome.
 fn durable_before_told(protocol: Protocol) -> usize {
     let mut world: World<Paper> = World::new(4, 1, crate::common::config);
     let txn = TxnId { epoch: 0, coordinator: SiteId(1), number: 1 };

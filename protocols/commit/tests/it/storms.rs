@@ -1,14 +1,14 @@
-//! Storms of processes and of groups, in two phases and in three. AC1 to AC3 hold after every step;
-//! afterwards every transaction is decided (AC5), and the result is serializable and the same at all
-//! replicas.
+//! Random fault runs (storms) of two-phase and three-phase commit, with single-process and replicated sites.
+//! AC1 to AC3 (see the crate's documentation) hold after every step; afterwards every transaction is decided
+//! (AC5), and the result is serializable and the same at all replicas.
 //!
-//! `COMMIT_SEEDS=n` runs this many of each kind. They have found these bugs, all in three phases and none a
-//! wrong decision:
+//! `COMMIT_SEEDS=n` runs this many of each kind. They have found these bugs, all in three-phase commit and
+//! none a wrong decision:
 //!
-//! * A coordinator that repeated PreCommit delayed, each time, the participant's own attempt, although it did
-//!   not receive the answers, or the participant had joined a later attempt.
-//! * A member of the majority that had not voted, and whose floor was above the transaction, could not
-//!   answer; the coordinator, which could, was not asked.
+//! * Each repeated PreCommit postponed the participant's own attempt, even when the coordinator did not
+//!   receive the answers, or the participant had joined a later attempt.
+//! * A participant needed for a majority had not voted, and could not answer because the transaction was
+//!   below its floor. The coordinator could have answered, but was not asked.
 //! * Participants that had committed among themselves forgot the transaction below their floor before the
 //!   coordinator knew.
 //! * A decision to abort a ready transaction below the floor was remembered for ever.

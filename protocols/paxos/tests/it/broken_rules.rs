@@ -24,11 +24,11 @@ broken_rules! {
         LargestValue => other.data > known.data,
     }
     fn closes_gaps() -> bool {
-        /// Slots after a hole move up.
+        /// The values after a hole are moved into earlier slots.
         ClosesGaps => true,
     }
     fn next_round(promised: Ballot, seen: u64) -> Option<u64> {
-        /// The ballot last promised is begun again.
+        /// A candidate reuses the round that it last promised.
         BeginsAgain => Some(promised.round.max(1)),
     }
     fn has_election_quorum(membership: &Membership, promised: impl Fn(NodeId) -> bool) -> bool {
@@ -43,11 +43,11 @@ broken_rules! {
         AppliesUnmatched => commit,
     }
     fn counts_lost_entries() -> bool {
-        /// A damaged disk reports as if it had never held more.
+        /// An acceptor whose disk has lost entries promises as if it had never held them.
         ForgetsWhatItHeld => false,
     }
     fn may_read(commit: Index, caught_up: Index) -> bool {
-        /// A leader trusts its commit index before what it found is chosen anew.
+        /// A leader serves reads before the values that it found in phase 1 are chosen anew.
         ReadsBeforeItKnows => true,
     }
     fn read_needs_quorum() -> bool {
@@ -59,7 +59,7 @@ broken_rules! {
         SkipsJoint => target.clone(),
     }
     fn may_change(commit: Index, last: Index, caught_up: Index) -> bool {
-        /// A membership is proposed among slots that are in flight.
+        /// A membership is proposed while earlier slots are not yet chosen.
         ChangesAtOnce => true,
     }
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
@@ -142,7 +142,7 @@ fn told_of_unmatched_commit(bug: Bug) -> Index {
     hear(2, Body::Heartbeat { commit: Index(1), round: 0 })
 }
 
-/// The message is made by hand: leaders send no commit index beyond what has been matched.
+/// The test builds the message itself, because a correct leader sends no commit index beyond the match index.
 #[test]
 fn applying_what_was_accepted_under_another_ballot_is_caught() {
     assert_eq!(told_of_unmatched_commit(Bug::None), Index(0));

@@ -1,6 +1,7 @@
-//! Answers that change nothing trigger nothing: a follower that has restarted, and no longer knows what it
-//! had acknowledged, accepts repeatedly what it is sent, and reports each time that it has matched nothing.
-//! Between two heartbeats this must end (found by the simulator: `sim --protocol paxos --seed 589`).
+//! A leader must not react to an answer that changes nothing. A follower that has restarted, and no longer
+//! knows what it had acknowledged, accepts what it is sent, and reports each time that it has matched
+//! nothing. The exchange must die out without a heartbeat (found by the simulator:
+//! `sim --protocol paxos --seed 589`).
 
 use bytes::Bytes;
 use quorate_paxos::{Body, Message, Paxos};

@@ -105,9 +105,9 @@ fn quorums_change_as_voters_do() {
     assert_eq!(cluster.leaders().len(), 1, "three of five elect again");
 }
 
-/// Node 1 leads until its removal is chosen, by node 2 alone. The others have not heard of it, and lack what
-/// both have compacted, so they ask node 1 to campaign. It must not: node 2 may refuse it, and would be
-/// preempted for ever.
+/// Node 1 leads until its removal is chosen, with a write quorum of node 2 alone. Nodes 3 to 5 have not heard
+/// of the removal, and lack slots that 1 and 2 have compacted, so they ask node 1 to campaign. It must
+/// decline: node 2 may refuse it, and would be preempted by its ballots for ever.
 #[test]
 fn a_removed_node_does_not_campaign_in_place_of_others() {
     let mut cluster = five(1);
@@ -127,8 +127,9 @@ fn a_removed_node_does_not_campaign_in_place_of_others() {
     assert_eq!(cluster.leaders(), [NodeId(2)]);
 }
 
-/// Node 1 has not heard of its removal, and node 2, the only one that knows of it, refuses it. The others ask
-/// node 1 to campaign, as above, so its rounds rise: node 2 must eventually ask for a greater round.
+/// Node 1 has not heard of its removal, and node 2, the only one that knows of it, refuses its ballots. The
+/// others lack compacted slots and keep asking node 1 to campaign, so its rounds keep rising. Node 2 must
+/// eventually get ahead with a greater round.
 #[test]
 fn a_removed_node_that_is_turned_away_does_not_prevent_elections() {
     let mut cluster = five(1);

@@ -6,12 +6,12 @@
 //! Bugs found this way so far:
 //!
 //! * An acceptor promised, restarted with a damaged disk, and continued its report: half of it was from
-//!   before the damage, half from after. It may not continue a promise either.
-//! * A node had restarted and held everything without knowing it to be chosen; another, whose promise it
-//!   needed, had compacted those slots, and could not lead itself. No node ever led (seed 2475). Now an
+//!   before the damage, half from after. A damaged acceptor must not continue a report.
+//! * A restarted node held all entries without knowing them to be chosen; another, whose promise it needed,
+//!   had compacted those slots, and could not lead itself. No node ever led (seed 2475). That is why an
 //!   acceptor answers `Compacted`, with the ballot.
-//! * An acceptance that arrived while a gap before it was being filled was taken for the answer to that, and
-//!   everything was sent again.
+//! * An acceptance of later slots was mistaken for the answer to a probe for an earlier gap, and everything
+//!   was sent again.
 
 use crate::common::Adapter;
 

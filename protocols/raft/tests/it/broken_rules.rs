@@ -16,7 +16,7 @@ broken_rules! {
         AnyLogWins => true,
     }
     fn may_commit(entry: Term, current: Term) -> bool {
-        /// Replicas of old entries are counted.
+        /// An entry of an earlier term is committed by counting its replicas.
         CountsOldEntries => true,
     }
     fn may_read(committed: Term, current: Term) -> bool {
@@ -45,7 +45,7 @@ broken_rules! {
         ChangesTooSoon => true,
     }
     fn counts_lost_entries() -> bool {
-        /// A damaged log votes as if it were short.
+        /// A node whose disk has lost entries votes as if it had never held them.
         ForgetsWhatItHeld => false,
     }
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {

@@ -174,7 +174,7 @@ fn messages_from_itself_are_ignored_but_a_non_member_may_lead() {
     }
     assert_eq!(raft.status().promised.round, 1);
     // "A server accepts AppendEntries requests from a leader that is not part of the server's latest
-    // configuration" (dissertation §4.1): it may have missed the change that made it one.
+    // configuration" (dissertation §4.1): the server may have missed the change that added the leader.
     receive(&mut raft, 4, 9, heartbeat());
     assert_eq!((raft.status().promised.round, raft.status().leader), (9, Some(quorate_protocol::NodeId(4))));
 }

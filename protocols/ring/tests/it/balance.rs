@@ -1,10 +1,10 @@
 //! How evenly keys are distributed, compared with a reference: a hundred nodes, a million keys, measured once
 //! elsewhere.
 //!
-//! The reference is one draw of each method's distribution. So it is compared with several draws of ours: it
-//! must be within four of *their* standard deviations of their mean, plus 0.002 for its rounding. And our
-//! mean must be what theory says: a deviation of √(1/V + n/m) for a ring of V virtual nodes, √(n/m) for a
-//! method whose only imbalance is that of the sample.
+//! The reference is one sample of each method's distribution, and a *draw* is one sample of ours, with other
+//! node ids. The reference must be within four standard deviations of the mean of our draws, plus 0.002 for
+//! its rounding. And our mean must agree with theory: for n nodes and m keys, a relative deviation of √(1/V +
+//! n/m) on a ring with V virtual nodes, and √(n/m) for a method with sampling error only.
 
 use crate::common::{keys, loads, moments, nodes, spread};
 use quorate_protocol::NodeId;

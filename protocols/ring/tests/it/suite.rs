@@ -11,8 +11,7 @@ use quorate_ring::{Jump, Key, Maglev, Node, Placement, Refused, Rendezvous, Ring
 /// Enough keys to measure a share of 0.1 to within 0.01.
 const KEYS: u64 = 100_000;
 
-/// Returns four standard deviations of how often an event of this probability happens in `KEYS` trials, as a
-/// share.
+/// Returns the tolerance for a measured share: four standard errors of probability `p` over `KEYS` trials.
 fn error(p: f64) -> f64 {
     4.0 * (p * (1.0 - p) / KEYS as f64).sqrt()
 }
@@ -124,8 +123,8 @@ fn a_departure_moves_only_the_nodes_share() {
     let (had, others) = left(Jump::of(&ten).unwrap(), NodeId(10));
     assert!((had - share).abs() < error(share) && others == 0.0, "the last one leaves Jump like any other");
     let (_, others) = left(Jump::of(&ten).unwrap(), NodeId(4));
-    // If another node leaves, the last node's keys move too, except the ninth of them that fall on its new
-    // number.
+    // If a node other than the last leaves, the last node takes its bucket number. The last node's own keys
+    // then move too, except the ninth of them that hash to that number.
     let moved = share * 8.0 / 9.0;
     assert!((others - moved).abs() < error(moved), "{others}");
     let (_, others) = left(Maglev::of(&ten).unwrap(), NodeId(4));
@@ -163,7 +162,7 @@ fn shares_are_proportional_to_weights() {
     };
     check(loads(&Rendezvous::of(&weighted).unwrap(), KEYS), 0.0);
     check(loads(&Maglev::of(&weighted).unwrap(), KEYS), 0.001);
-    // A share of w thousand tokens varies by 1/√(1000 w) of itself.
+    // With 1000 w tokens, a node's share has a relative deviation of 1/√(1000 w).
     check(loads(&Ring::of(1_000, &weighted).unwrap(), KEYS), 4.0 / 1_000f64.sqrt());
     assert_eq!(Jump::of(&weighted).unwrap_err(), Refused::Weight(NodeId(2)));
 }

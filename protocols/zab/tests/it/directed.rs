@@ -93,8 +93,8 @@ fn messages_of_another_session_or_out_of_order_are_not_taken() {
     // Once the gap is filled, the held-back entry is taken too.
     receive(&mut zab, 1, 2, propose(5, 1, vec![entry(2, 2)], 0));
     assert_eq!((zab.status().last, zab.status().commit), (id(3, 2), Index(3)));
-    // Nothing is taken of a session before its beginning has arrived, and nothing of an earlier one after
-    // that.
+    // No proposal of a session is taken before its `Sync` has arrived, and no proposal of an earlier session
+    // once a later one is known.
     receive(&mut zab, 1, 2, propose(6, 4, vec![entry(5, 2)], 0));
     receive(&mut zab, 1, 2, propose(5, 3, vec![entry(4, 2)], 0));
     assert_eq!(zab.status().last, id(3, 2));
@@ -128,8 +128,8 @@ fn a_gap_has_a_heartbeat_interval_after_each_message_in_its_turn() {
     assert_eq!(waits_for(&mut zab, 9), (9, vec![]));
     let (_, said) = waits_for(&mut zab, 1);
     assert!(matches!(said[..], [Body::AckEpoch { end, heard: 5, .. }] if end == id(2, 2)), "{said:?}");
-    // The leader answers with a new session, of which the follower hears before its beginning arrives. That
-    // gap gets a heartbeat interval, too.
+    // The leader answers with a new session, and a heartbeat of it overtakes its `Sync`. The follower waits a
+    // heartbeat interval for that missing message, too.
     let ping =
         Body::Ping { session: 6, sent: Index(3), led: true, established: true, commit: Index(0), round: 0 };
     assert_eq!(waits_for(&mut zab, 9), (9, vec![]));
@@ -155,8 +155,8 @@ fn dropped_early_messages_are_requested_again() {
     assert!(matches!(said[..], [Body::AckEpoch { end, heard: 1, .. }] if end == id(3, 2)), "{said:?}");
 }
 
-/// A request that arrives twice, or late, begins no second session: in the simulator they once triggered
-/// each other endlessly (`sim --protocol zab --seed 418`).
+/// A request that arrives twice, or late, begins no second session. Otherwise requests and sessions can
+/// trigger each other endlessly (`sim --protocol zab --seed 418`).
 #[test]
 fn one_request_begins_one_session() {
     let (mut zab, _) = leader();
@@ -195,8 +195,8 @@ fn a_late_synchronisation_truncates_nothing() {
     receive(&mut zab, 1, 2, Body::Sync { session: 1, prev: id(2, 1) });
     receive(&mut zab, 1, 2, propose(1, 2, vec![entry(3, 2)], 0));
     receive(&mut zab, 1, 2, Body::NewLeader { session: 1, last: id(3, 2) });
-    // The answer to an earlier question, with a later session: the log is a prefix of this leader's history
-    // already.
+    // A late answer to an earlier request begins a new session. It truncates nothing, because the log is
+    // already a prefix of this leader's history.
     receive(&mut zab, 1, 2, Body::Sync { session: 2, prev: id(1, 1) });
     assert_eq!(zab.status().last, id(3, 2));
     assert_eq!(zab.check(), Ok(()));

@@ -99,8 +99,8 @@ impl Ghost {
                     Record::Floor { epoch } => *epoch > txn.epoch,
                     _ => false,
                 };
-                // The leader of an attempt of three phases knows the decision from a quorum, and needs no
-                // record.
+                // In three-phase commit, the leader of an attempt knows the decision from a quorum, and needs
+                // no record.
                 let led = self
                     .begun
                     .get(&txn)

@@ -70,12 +70,12 @@ pub enum Verb {
         #[arg(key)]
         r: Option<usize>,
     },
-    /// This replica drives, regardless of others.
+    /// Make this replica a driver, even if another one still drives.
     Drive {
         site: u64,
         r: usize,
     },
-    /// This replica drives no longer.
+    /// Make this replica stop driving.
     Yield {
         site: u64,
         r: usize,
@@ -84,7 +84,7 @@ pub enum Verb {
     Join {
         site: u64,
     },
-    /// A replica's state becomes an image of another's.
+    /// Replace a replica's state with a snapshot of another's.
     Install {
         site: u64,
         from: usize,
@@ -107,7 +107,7 @@ pub enum Verb {
     },
     /// Restore all links.
     Heal,
-    /// The driver proposes a floor.
+    /// The driver proposes to raise the floor, the oldest epoch that the site accepts.
     Floor {
         site: u64,
         epoch: u64,
@@ -126,23 +126,24 @@ pub enum Verb {
         #[arg(key)]
         r: Option<usize>,
     },
-    /// The transaction is committed at all its sites, or aborted at all that know, or undecided everywhere.
+    /// Assert that a transaction is committed at all its sites, aborted at all that know of it, or undecided
+    /// everywhere.
     Expect {
         txn: String,
         fate: String,
     },
-    /// Exactly these transactions are in doubt at a site.
+    /// Assert that exactly these transactions are in doubt at a site.
     Doubt {
         site: u64,
         #[arg(pos, many, optional)]
         txns: Vec<String>,
     },
-    /// The number of transactions waiting for locks at a site.
+    /// Assert the number of transactions waiting for locks at a site.
     Waiting {
         site: u64,
         n: usize,
     },
-    /// A key's latest value at a site; `-` for none.
+    /// Assert a key's latest value at a site; `-` for none.
     Value {
         site: u64,
         key: String,
@@ -274,7 +275,7 @@ impl<R: Rules> Script<R> {
         }
     }
 
-    /// Executes a command about hosts; `None` if it is another one.
+    /// Executes a command about hosts; returns `None` for any other command.
     fn host(&mut self, verb: &Verb) -> Option<Result<(), String>> {
         let world = self.world.as_mut()?;
         Some(match verb {
@@ -312,7 +313,7 @@ impl<R: Rules> Script<R> {
         })
     }
 
-    /// Executes a command about the environment; `None` if it is another one.
+    /// Executes a command about the environment; returns `None` for any other command.
     fn surroundings(&mut self, verb: &Verb) -> Option<Result<(), String>> {
         let world = self.world.as_mut()?;
         Some(match verb {

@@ -237,7 +237,7 @@ impl<R: Rules> Storm<R> {
         self.world.step(id, at, Event::Drive(true))
     }
 
-    /// Injects a rare event: clocks jump, epochs end, a replica is restored from an image.
+    /// Injects a rare event: a clock jumps, the floor rises, or a replica is restored from a snapshot.
     fn odd(&mut self) -> Result<(), String> {
         let id = self.any_site();
         match self.random.below(4) {

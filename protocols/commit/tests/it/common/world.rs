@@ -51,7 +51,7 @@ pub struct World<R> {
     pub settled: Vec<TxnId>,
     pub answers: BTreeMap<ReadId, Result<String, String>>,
     pub sent: BTreeMap<&'static str, usize>,
-    /// Events since the last call.
+    /// Lines for the script's transcript, gathered since they were last taken.
     pub lines: Vec<String>,
 }
 
