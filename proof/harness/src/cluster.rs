@@ -59,6 +59,12 @@ impl Setup {
         self.flag(&format!("--protocol={protocol}"))
     }
 
+    /// Raises the election timeout, so that a member that stalls for two seconds causes no election. This is
+    /// for tests that need one leader throughout. Elections take longer, and the shortest lease lasts 5 s.
+    pub fn with_stable_leader(self) -> Setup {
+        self.flag("--election-timeout=3000")
+    }
+
     /// Adds a flag.
     pub fn flag(mut self, flag: &str) -> Setup {
         self.flags.push(flag.into());
@@ -124,7 +130,7 @@ impl Cluster {
         self.members[at] = Some(Process::start(bare(&self.binaries[at]).args(self.words(at)).args(flags)));
     }
 
-    /// Works like `launch_with`, for a member that is told of only these members, including itself.
+    /// Works like `launch_with`, but `--initial-cluster` names only `members`, which must include `at`.
     pub fn launch_among(&mut self, at: usize, members: &[usize], flags: &[&str]) {
         let members = self.initial_cluster(members);
         self.launch_with(at, &[&[members.as_str()], flags].concat());
@@ -150,6 +156,7 @@ impl Cluster {
         self.await_ready(at);
     }
 
+    /// Returns the command-line arguments of a member.
     pub fn words(&self, at: usize) -> Vec<String> {
         let mut words = vec![
             "serve".into(),
@@ -222,7 +229,7 @@ impl Cluster {
         format!("http://127.0.0.1:{}", self.proxy_port(at))
     }
 
-    /// Returns true if a member was started and not ended through this value. It may have ended by itself.
+    /// Returns true if a member was started and the test has not ended it. It may have exited by itself.
     pub fn runs(&self, at: usize) -> bool {
         self.members[at].is_some()
     }
@@ -258,7 +265,9 @@ impl Cluster {
 
     /// Removes a member that has ended by itself, and keeps its output. A running member is killed.
     pub fn bury(&mut self, at: usize) {
-        if let Some(process) = self.members[at].take() {
+        if let Some(mut process) = self.members[at].take() {
+            process.kill();
+            process.await_output();
             self.past[at].push_str(&process.said());
         }
     }

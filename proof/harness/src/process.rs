@@ -10,11 +10,16 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{TIMEOUT, wait_until};
 
+/// How long to wait for the rest of an ended process's output. One of its children may keep the pipes open.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A running process; killed when dropped.
 pub struct Process {
     child: Child,
     out: Arc<Mutex<String>>,
     err: Arc<Mutex<String>>,
+    /// The threads that fill `out` and `err`.
+    readers: [thread::JoinHandle<()>; 2],
 }
 
 impl Process {
@@ -22,9 +27,9 @@ impl Process {
     pub fn start(command: &mut Command) -> Process {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the binary starts");
-        let out = collect(child.stdout.take().expect("a pipe"));
-        let err = collect(child.stderr.take().expect("a pipe"));
-        Process { child, out, err }
+        let (out, out_reader) = collect(child.stdout.take().expect("a pipe"));
+        let (err, err_reader) = collect(child.stderr.take().expect("a pipe"));
+        Process { child, out, err, readers: [out_reader, err_reader] }
     }
 
     /// Waits until standard output contains this text.
@@ -41,11 +46,23 @@ impl Process {
         let begun = Instant::now();
         while !read(self).contains(text) {
             let ended = self.child.try_wait().expect("a child");
+            if ended.is_some() {
+                self.await_output();
+            }
             let late = begun.elapsed() > TIMEOUT;
             if (ended.is_some() || late) && !read(self).contains(text) {
                 panic!("waiting for {text:?}, {ended:?}: {}", self.everything());
             }
             thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Waits until all output of a process that has ended is collected. Its last lines may still be in the
+    /// pipes when its exit status is known.
+    pub fn await_output(&self) {
+        let begun = Instant::now();
+        while !self.readers.iter().all(|reader| reader.is_finished()) && begun.elapsed() < OUTPUT_TIMEOUT {
+            thread::sleep(Duration::from_millis(1));
         }
     }
 
@@ -148,15 +165,15 @@ impl Drop for Process {
     }
 }
 
-fn collect(pipe: impl Read + Send + 'static) -> Arc<Mutex<String>> {
+fn collect(pipe: impl Read + Send + 'static) -> (Arc<Mutex<String>>, thread::JoinHandle<()>) {
     let text = Arc::new(Mutex::new(String::new()));
     let into = text.clone();
-    thread::spawn(move || {
+    let reader = thread::spawn(move || {
         for line in BufReader::new(pipe).lines().map_while(Result::ok) {
             let mut text = into.lock().expect("collected");
             text.push_str(&line);
             text.push('\n');
         }
     });
-    text
+    (text, reader)
 }

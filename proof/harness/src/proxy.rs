@@ -217,7 +217,7 @@ mod tests {
     use quorate_wire::{Kind, encode_frame};
 
     use super::*;
-    use crate::Setup;
+    use crate::{Setup, TIMEOUT};
 
     fn hello(from: u64) -> Vec<u8> {
         let mut payload = Writer::new();
@@ -242,7 +242,7 @@ mod tests {
         far.read_exact(&mut head).expect("it passes on");
         assert_eq!(head, hello(from));
         for socket in [&near, &far] {
-            socket.set_read_timeout(Some(Duration::from_millis(300))).expect("a socket");
+            socket.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         }
         (near, far)
     }
@@ -265,7 +265,9 @@ mod tests {
         passes(&mut one_far, &mut one_near).expect("both ways");
 
         proxies.set((1, 0), |rule| rule.cut = true);
+        one_far.set_read_timeout(Some(Duration::from_millis(300))).expect("a socket");
         passes(&mut one_near, &mut one_far).expect_err("cut");
+        one_far.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         passes(&mut two_near, &mut two_far).expect("the other link is whole");
         proxies.heal();
         one_far.read_exact(&mut [0]).expect("late, not lost");

@@ -227,7 +227,7 @@ impl Field {
         forget_what_was_set_aside(&directory);
         let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
         match verdict {
-            // Only places and numbers differ between these lines.
+            // Without paths and numbers, equal messages can be counted together.
             FlipResult::Refused => (FlipResult::Refused, Some(plain(last))),
             FlipResult::Unharmed if spoke_of_damage(&said) => (FlipResult::Repaired, None),
             other => (other, None),
@@ -250,8 +250,7 @@ impl Field {
         let mut last = String::new();
         while begun.elapsed() < RECOVERY_TIMEOUT {
             if let Some(status) = self.cluster.member_mut(self.victim).ended() {
-                // The last lines may not have arrived yet.
-                std::thread::sleep(Duration::from_millis(50));
+                self.cluster.member(self.victim).await_output();
                 return ended(status, &self.cluster.member(self.victim).everything());
             }
             match self.runtime.block_on(self.look(&member)) {
@@ -314,7 +313,7 @@ async fn answered<T>(request: impl Future<Output = Result<T, tonic::Status>>) ->
     }
 }
 
-/// Returns the `number`th change: usually a new key, sometimes an overwrite or a deletion.
+/// Makes the `number`th change: usually a new key, sometimes an overwrite or a deletion.
 async fn change(member: Raw, number: u64) {
     let key = |number: u64| Bytes::from(format!("key/{:08x}", number.wrapping_mul(0x9e37_79b9) as u32));
     let value = Bytes::from(format!("{number} {}", "value ".repeat(number as usize % 16)));

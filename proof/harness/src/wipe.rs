@@ -52,12 +52,11 @@ pub fn run(cluster: &mut Cluster, rounds: usize, keys: u64) -> Result<Vec<Durati
     Ok(took)
 }
 
-/// Checks that a start without the flag fails: the member has lost its promises.
+/// Checks that a start without the flag fails: the member has forgotten its votes and its log.
 fn empty_handed(cluster: &mut Cluster, lost: usize) -> Result<(), String> {
     cluster.launch(lost);
     let status = cluster.member_mut(lost).ends();
-    // The last lines may not have arrived yet.
-    std::thread::sleep(Duration::from_millis(50));
+    cluster.member(lost).await_output();
     let said = cluster.member(lost).everything();
     cluster.bury(lost);
     match status.code() {
@@ -68,25 +67,31 @@ fn empty_handed(cluster: &mut Cluster, lost: usize) -> Result<(), String> {
     }
 }
 
+/// Puts keys through one member. A put that fails, as in an election, is repeated.
 async fn write(cluster: &Cluster, at: usize, prefix: &str, keys: u64) -> Result<(), String> {
     let mut client = cluster.client(at).await;
     for number in 0..keys {
-        let put = client.put(format!("{prefix}{number:06}"), "value ".repeat(20), None).await;
-        put.map_err(|error| format!("a put is refused: {error}"))?;
+        let begun = Instant::now();
+        while let Err(error) = client.put(format!("{prefix}{number:06}"), "value ".repeat(20), None).await {
+            if begun.elapsed() > RECOVERY_TIMEOUT {
+                return Err(format!("a put is refused: {error}"));
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
     }
     Ok(())
 }
 
 /// Waits until the members are as many as before and none is a learner, and until some member logs that the
-/// replaced one votes. The member list shows only the target, and during a change the previous members are
-/// needed as well.
+/// replaced one votes. The member list alone is not enough: it shows the desired membership, while a
+/// quorum of the previous voters is needed until the change is complete.
 pub async fn all_vote(cluster: &Cluster, at: usize, lost: usize) -> Result<(), String> {
     let begun = Instant::now();
     let status = raw::status(&cluster.endpoint(lost)).await;
     let id = status.and_then(|status| status.header).map_or(0, |header| header.member_id);
     let votes = format!("member {id:x}, which came back after a lost disk, votes again");
     loop {
-        // A new leader may not have reported it; by then enough time has passed.
+        // The line may be missing if the leader has changed, so the wait for it is bounded.
         let said = (0..cluster.len()).any(|at| cluster.log(at).contains(&votes))
             || begun.elapsed() > RECOVERY_TIMEOUT / 4;
         let member = cluster.raw(at);
@@ -105,6 +110,7 @@ pub async fn all_vote(cluster: &Cluster, at: usize, lost: usize) -> Result<(), S
     }
 }
 
+/// Waits until the member `lost` has the same history as the member `other`.
 fn whole(
     cluster: &mut Cluster,
     runtime: &tokio::runtime::Runtime,

@@ -21,7 +21,7 @@ impl Cluster {
     }
 
     /// Creates the access key [`KEY_ID`], with all permissions. Waits until a new cluster has reached the
-    /// level for that.
+    /// feature level that access keys need.
     pub fn create_s3_key(&self, at: usize) {
         let words = ["files", "key", "create", "tests", "--admin", "*", "--id", KEY_ID, "--secret", SECRET];
         self.retry(&[at], &words, TIMEOUT);

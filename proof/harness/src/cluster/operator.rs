@@ -47,7 +47,8 @@ impl Cluster {
         row.and_then(|row| row.split(',').next()).unwrap_or_else(|| panic!("{url}: {list}")).to_owned()
     }
 
-    /// Adds a member through `by`, starts it among `members`, and waits until it serves.
+    /// Adds a member through the member `by`, starts it with `members` as its initial cluster, and waits
+    /// until it serves.
     pub fn grow(&mut self, at: usize, by: usize, members: &[usize]) {
         let said = self.ok(by, &["member", "add", &format!("m{at}"), "--peer-urls", &self.peer_url(at)]);
         assert!(said.contains("ETCD_INITIAL_CLUSTER_STATE=\"existing\""), "{said}");

@@ -224,9 +224,12 @@ impl Nemesis {
         for at in 0..stage.cluster.len() {
             let ended = stage.cluster.runs(at).then(|| stage.cluster.member_mut(at).ended()).flatten();
             if let Some(status) = ended {
-                if !(filled && at == SMALL_DISK) {
-                    let said = stage.cluster.member(at).said();
-                    let last: Vec<&str> = said.lines().rev().take(5).collect();
+                stage.cluster.member(at).await_output();
+                let said = stage.cluster.member(at).said();
+                let last: Vec<&str> = said.lines().rev().take(5).collect();
+                // A member that was still exiting when its disk was freed is found one step later.
+                let was_full = filled || last.iter().any(|line| line.contains("No space left on device"));
+                if !(was_full && at == SMALL_DISK) {
                     let detail = format!("m{at} ended by itself with {status}, saying last {last:#?}");
                     return Err(Violation::new("MemberEnded", detail));
                 }
