@@ -76,10 +76,11 @@ async fn a_leader_that_ends_hands_over_and_tells_its_clients(protocol: &str) {
     let second = cluster.leader_among(&others).await;
     let follower = if others[0] == second { others[1] } else { others[0] };
     cluster.kill(follower);
-    // Without a majority this waits until the end.
+    // Without a majority this put waits until the member stops.
     let client = cluster.raw(second);
     let waiting = tokio::spawn(client.call(put("never")));
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    let labels = r#"grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary""#;
+    cluster.shows(second, &format!("grpc_server_msg_received_total{{{labels}}} 1"));
     cluster.stop(second);
     let error = waiting.await.expect("no panic").expect_err("there is no majority");
     assert_eq!(error.message(), "etcdserver: server stopped", "{error:?}");
@@ -100,7 +101,7 @@ async fn what_was_left_to_a_leader_that_is_gone_is_answered_soon() {
     stopped(cluster.member(leader).id());
     let error = client.call(put("lost")).await.expect_err("nobody hears it");
     assert_eq!(error.message(), "etcdserver: request timed out, possibly due to previous leader failure");
-    // A request timeout has the same text.
+    // A request timeout has the same text, so only the log tells the two apart.
     let is_lost = || cluster.log(follower).contains("sent to a former leader");
     quorate_harness::wait_until!(is_lost(), TIMEOUT, "the request has timed out");
     client.call(put("after")).await.expect("put");

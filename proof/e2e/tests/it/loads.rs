@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcd_client::{Client, Compare, CompareOp, PutOptions, Txn, TxnOp};
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::raw;
+use quorate_harness::{TIMEOUT, raw, wait_until};
 
 use crate::common::{free_ports, ok, program, refused, start};
 
@@ -45,6 +45,7 @@ async fn a_snapshot_becomes_a_keyspace() {
     let (endpoint, port) = (cluster.endpoint(1), free_ports(1));
     load(&["keyspace", "create", "t", "--port", &port.to_string()], &endpoint);
     let keyspace = format!("http://127.0.0.1:{port}");
+    wait_until!(raw::status(&keyspace).await.is_some(), TIMEOUT, "the keyspace's port is not served");
     let everything =
         pb::WatchCreateRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     let mut watching = raw::Watching::open(&raw::at(&keyspace), everything).await.expect("a watch");
@@ -52,6 +53,8 @@ async fn a_snapshot_becomes_a_keyspace() {
     let loaded = load(&["keyspace", "load", "t", saved], &endpoint);
     assert_eq!(loaded, format!("Keyspace t loaded, at revision {revision}\n"));
     let mut client = Client::connect([&keyspace], None).await.expect("a client");
+    // Any member may have got the port. Its hash is local, so a linearizable read lets it catch up first.
+    client.get("leased", None).await.expect("a read");
     assert_eq!(raw::hash_kv(&keyspace, 0).await, due, "every record and revision");
     let seen = watching.next().await.expect("an answer");
     assert!(seen.canceled && seen.compact_revision == 20, "a watcher has missed compacted changes: {seen:?}");

@@ -17,7 +17,7 @@ use tonic::Status;
 
 use crate::common::start;
 
-/// A time that is long enough for a call that does not have to wait.
+/// How long a queued call must stay unanswered to count as waiting.
 const MOMENT: Duration = Duration::from_millis(700);
 
 fn text(bytes: &Bytes) -> String {
@@ -43,22 +43,15 @@ async fn grant(raw: &Raw, id: i64) {
     raw.call(request).await.expect("a lease");
 }
 
-/// Takes a lock. Returns its key or the refusal, or `waits` if there is no answer.
+/// Takes a lock. Returns its key or the refusal.
 async fn take(raw: &Raw, name: &'static str, lease: i64) -> String {
     let request = lock::LockRequest { name: name.into(), lease };
-    match tokio::time::timeout(MOMENT, raw.call(request)).await {
-        Ok(Ok(answer)) => {
-            let key = text(&answer.key);
-            // The server's own lease has a random id.
-            let (queue, waiter) = key.split_once('/').expect("a queue");
-            at(
-                answer.header,
-                if lease == 0 && i64::from_str_radix(waiter, 16).is_ok() { queue } else { &key },
-            )
-        }
-        Ok(Err(status)) => refusal(&status),
-        Err(_) => "waits".into(),
-    }
+    told(raw.call(request).await, |answer| {
+        let key = text(&answer.key);
+        // Without a lease in the request the server grants one, with a random id.
+        let (queue, waiter) = key.split_once('/').expect("a queue");
+        at(answer.header, if lease == 0 && i64::from_str_radix(waiter, 16).is_ok() { queue } else { &key })
+    })
 }
 
 async fn release(raw: &Raw, key: &'static str) -> String {
@@ -67,15 +60,11 @@ async fn release(raw: &Raw, key: &'static str) -> String {
 
 async fn campaign(raw: &Raw, lease: i64, value: &'static str) -> String {
     let request = election::CampaignRequest { name: "e".into(), lease, value: value.into() };
-    match tokio::time::timeout(MOMENT, raw.call(request)).await {
-        Ok(Ok(answer)) => {
-            let leader = answer.leader.expect("a leader");
-            assert_eq!(leader.lease, lease);
-            at(answer.header, &format!("{} {} since {}", text(&leader.name), text(&leader.key), leader.rev))
-        }
-        Ok(Err(status)) => refusal(&status),
-        Err(_) => "waits".into(),
-    }
+    told(raw.call(request).await, |answer| {
+        let leader = answer.leader.expect("a leader");
+        assert_eq!(leader.lease, lease);
+        at(answer.header, &format!("{} {} since {}", text(&leader.name), text(&leader.key), leader.rev))
+    })
 }
 
 async fn leader(raw: &Raw) -> String {
@@ -100,12 +89,29 @@ async fn resign(raw: &Raw, leader: Option<election::LeaderKey>) -> String {
     told(raw.call(election::ResignRequest { leader }).await, |answer| at(answer.header, "resigned"))
 }
 
-/// Returns the number of keys, once the callers that gave up have left the queue.
-async fn settled(raw: &Raw, prefix: &'static str, end: &'static str) -> String {
+/// Makes a call that must queue behind the holder, and abandons it. Returns `waits`, or else its answer.
+async fn abandon(
+    raw: &Raw,
+    call: impl Future<Output = String>,
+    prefix: &'static str,
+    end: &'static str,
+) -> String {
+    let queued = async {
+        await_count(raw, 2, prefix, end).await;
+        tokio::time::sleep(MOMENT).await;
+    };
+    tokio::select! {
+        answer = call => answer,
+        () = queued => "waits".to_owned(),
+    }
+}
+
+/// Waits until a queue has this many keys, or until the timeout. Returns the last [`count`].
+async fn await_count(raw: &Raw, keys: usize, prefix: &'static str, end: &'static str) -> String {
     let begun = std::time::Instant::now();
     loop {
         let waiting = count(raw, prefix, end).await;
-        if waiting.starts_with("1 ") || begun.elapsed() > TIMEOUT {
+        if waiting.starts_with(&format!("{keys} ")) || begun.elapsed() > TIMEOUT {
             return waiting;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -126,8 +132,8 @@ async fn locks(raw: &Raw) -> Vec<String> {
         take(raw, "l", 0x1a).await,
         take(raw, "l", 999).await,
         // The caller leaves the queue when it abandons the call.
-        take(raw, "l", 0x2b).await,
-        settled(raw, "l/", "l0").await,
+        abandon(raw, take(raw, "l", 0x2b), "l/", "l0").await,
+        await_count(raw, 1, "l/", "l0").await,
         release(raw, "l/1a").await,
         release(raw, "l/1a").await,
         release(raw, "").await,
@@ -157,6 +163,7 @@ async fn elections(raw: &Raw) -> Vec<String> {
     let request = election::LeaderRequest { name: "e".into() };
     // Both servers send the headers of this stream with its first message.
     let observer = raw.clone();
+    let (report_value, mut has_value) = tokio::sync::watch::channel(false);
     let observed = tokio::spawn(async move {
         let mut observed = observer.receive(&request).await.expect("a stream");
         let mut values = Vec::new();
@@ -165,17 +172,21 @@ async fn elections(raw: &Raw) -> Vec<String> {
             let answer = next.expect("in time").expect("no error").expect("a message");
             let kv = answer.kv.expect("a record");
             values.push(format!("{} @{}", text(&kv.value), kv.mod_revision));
+            report_value.send_replace(true);
         }
         values.join(", ")
     });
+    // The observer should begin while there is no leader. If it is late, it must still see the first value.
     tokio::time::sleep(MOMENT).await;
+    let elected = campaign(raw, 0x1a, "one").await;
+    has_value.changed().await.expect("the observer");
     let mut answers = vec![
         no_leader,
-        campaign(raw, 0x1a, "one").await,
+        elected,
         campaign(raw, 0x1a, "two").await,
         leader(raw).await,
-        campaign(raw, 0x2b, "other").await,
-        settled(raw, "e/", "e0").await,
+        abandon(raw, campaign(raw, 0x2b, "other"), "e/", "e0").await,
+        await_count(raw, 1, "e/", "e0").await,
         proclaim(raw, leader_key(0x1a, 8), "three").await,
         proclaim(raw, leader_key(0x1a, 7), "wrong").await,
         proclaim(raw, None, "").await,

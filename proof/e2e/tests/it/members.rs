@@ -9,7 +9,7 @@ use crate::common::{ok, refused, run, setup, start};
 use load::Load;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::cluster::shows;
-use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
+use quorate_harness::{Cluster, TIMEOUT, raw, wait_until, wipe};
 use tonic::Code;
 
 quorate_harness::under_each_protocol!(
@@ -105,6 +105,9 @@ async fn a_learner_serves_what_etcds_learners_serve_and_is_promoted_once_in_sync
         output.status.success()
     };
     wait_until!(is_promoted(), TIMEOUT, "it is never in sync");
+    // The learner applies its promotion later than the leader, and refuses the next calls until then.
+    let is_voter = |status: pb::StatusResponse| !status.is_learner;
+    wait_until!(raw::status(&cluster.endpoint(1)).await.is_some_and(is_voter), TIMEOUT, "it stays a learner");
     let again = refused(&["member", "promote", &id, "--endpoints", &cluster.endpoint(1)], 1);
     assert!(again.contains("etcdserver: can only promote a learner member ("), "{again}");
     cluster.ok(1, &["get", "load/0"]);
@@ -113,7 +116,7 @@ async fn a_learner_serves_what_etcds_learners_serve_and_is_promoted_once_in_sync
     load.ends_kept(&cluster.endpoint(1)).await;
 }
 
-/// The election timeout is the time to hear from a leader, and a sole member has no other to hear from.
+/// A sole member elects itself at once: there is no other leader to wait an election timeout for.
 async fn a_member_that_is_alone_waits_for_nobody(protocol: &str) {
     let begun = std::time::Instant::now();
     let mut cluster = Cluster::start(
@@ -135,6 +138,8 @@ async fn a_member_that_moves_is_found_again_and_joiners_are_checked() {
     let said = refused(&["member", "update", &id, "--peer-urls", &taken, "--endpoints", &one], 1);
     assert!(said.contains("etcdserver: Peer URLs already exists"), "{said}");
     cluster.stop(2);
+    // It may have been the leader.
+    cluster.await_write(&[0]);
     ok(&["member", "update", &id, "--peer-urls", &moved, "--endpoints", &one]);
     // The flags of a member that has run before are ignored.
     let flags = ["--listen-peer-urls", &moved, "--initial-advertise-peer-urls", &moved];
@@ -184,7 +189,6 @@ async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     cluster.member_mut(lost).ends_with(1, &["is in order, so there is no lost disk to replace"]);
 
     // Damage the superblocks, so that the member's identity can no longer be read from its log.
-
     let id = cluster.id(lost, one);
     for copy in ["superblock-a", "superblock-b"] {
         std::fs::write(cluster.data_dir(lost).join("wal").join(copy), [7; 512]).expect("damage");
@@ -199,7 +203,7 @@ async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     load.ends_kept(&cluster.endpoint(lost)).await;
 }
 
-/// Waits until the member at `at`, which was `old`, has a new id and is a voter.
+/// Waits until the member `at` is a voter, and asserts that the member `by` no longer lists it as `old`.
 async fn votes_again(cluster: &Cluster, at: usize, by: usize, old: &str) {
     let begun = std::time::Instant::now();
     while raw::status(&cluster.endpoint(at))
@@ -209,6 +213,8 @@ async fn votes_again(cluster: &Cluster, at: usize, by: usize, old: &str) {
         assert!(begun.elapsed() < TIMEOUT, "it is never promoted");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+    // The status shows the promotion before the change of the voters is complete.
+    wipe::all_vote(cluster, by, at).await.unwrap_or_else(|why| panic!("{why}"));
     assert_ne!(cluster.id(at, by), old, "it came back under its old name");
 }
 
@@ -242,6 +248,8 @@ async fn a_damaged_log_is_read_around_and_named(protocol: &str) {
     for _ in 0..4 {
         load.goes_on();
     }
+    // The puts do not need member 2, but its log must have frames after the one that is damaged below.
+    cluster.agree_so_far().await;
     // The member is killed, so that (most likely) the state has not been written since the start and the log
     // is needed.
     cluster.kill(2);

@@ -112,7 +112,9 @@ fn the_traffic_with_each_peer_is_measured() {
     cluster.kill(1);
     wait_for("etcd_network_disconnected_peers_total{Local=");
     wait_for("etcd_network_peer_sent_failures_total{To=");
-    assert_eq!(value(&get(&endpoint, "/metrics").body, "etcd_network_active_peers{"), 0.0);
+    // Both counters may have risen before the kill, so they do not show that the member has noticed it.
+    let active_peers = || value(&get(&endpoint, "/metrics").body, "etcd_network_active_peers{");
+    wait_until!(active_peers() == 0.0, TIMEOUT, "the peer stays active");
 }
 
 #[test]

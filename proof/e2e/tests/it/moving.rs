@@ -10,7 +10,7 @@ use quorate_api::proto::etcdserverpb::StatusResponse;
 use quorate_harness::cluster::connect;
 use quorate_harness::etcd::{self, Etcd};
 use quorate_harness::follow::{self, Watcher};
-use quorate_harness::{Cluster, Process, raw, wait_until};
+use quorate_harness::{Cluster, Process, TIMEOUT, raw, wait_until};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -58,7 +58,7 @@ async fn write(number: usize, mut place: watch::Receiver<String>) -> Written {
             };
             match answer {
                 Ok(revision) => {
-                    // A deletion of nothing has the revision of another change.
+                    // Deletions are not recorded: one that finds no key creates no revision.
                     if step % 10 != 9 {
                         written.insert(revision.expect("a header"), key);
                     }
@@ -135,12 +135,16 @@ impl Clients {
     }
 }
 
-/// Writes keys in several revisions, users, and leases: one that is kept alive, and one without keys.
+/// Grants the lease [`KEPT`]. It expires in five seconds, so [`keep_alive`] must be started right away.
+async fn grant_kept(endpoint: &str) {
+    let options = LeaseGrantOptions::new().with_id(KEPT);
+    connect(endpoint).await.lease_grant(5, Some(options)).await.expect("a lease");
+}
+
+/// Writes keys in several revisions, a role, a user, and a lease without keys.
 async fn fill(endpoint: &str, keys: usize) {
     let mut client = connect(endpoint).await;
-    for (id, ttl) in [(KEPT, 5), (8, 600)] {
-        client.lease_grant(ttl, Some(LeaseGrantOptions::new().with_id(id))).await.expect("a lease");
-    }
+    client.lease_grant(600, Some(LeaseGrantOptions::new().with_id(8))).await.expect("a lease");
     for first in (0..keys).step_by(100) {
         let put = |number| TxnOp::put(format!("k/{number:06}"), format!("value {number}"), None);
         client
@@ -158,8 +162,10 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     let keys = std::env::var(KEYS).map_or(2000, |keys| keys.parse().expect("a number"));
     let old = Etcd::start(&binary);
     fill(&old.endpoint(), keys).await;
-    let cluster = start(3);
+    // The writers accept no error but that of a closed source, so there must be no election.
+    let cluster = Cluster::start(setup(3).with_stable_leader());
     let keyspace = free_ports(1);
+    grant_kept(&old.endpoint()).await;
     let clients = Clients::start(&old.endpoint());
     let port = keyspace.to_string();
     cluster.ok(0, &["keyspace", "create", "t", "--port", &port]);
@@ -211,7 +217,7 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     assert!(pause < MAX_PAUSE, "{pause:?}");
 }
 
-/// A follower that runs until it is told to end.
+/// A `quorate follow` process without `--switch`, which runs until it is stopped.
 struct Follower(Process);
 
 impl Follower {
@@ -236,7 +242,7 @@ impl Follower {
 
 /// Waits until both clusters have the same history.
 async fn level(from: &str, to: &str) {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let [theirs, ours] = [raw::hash_kv(from, 0).await, raw::hash_kv(to, 0).await];
         if theirs.is_some() && theirs.map(|hash| (hash.0, hash.1)) == ours.map(|hash| (hash.0, hash.1)) {
@@ -296,7 +302,6 @@ async fn every_change_comes_along_and_back() {
     let mut new = start(3);
     let (from, to) = (old.endpoint(0), new.endpoint(0));
     fill(&from, 500).await;
-    connect(&from).await.lease_revoke(KEPT).await.expect("revoked");
     let follower = Follower::start(&from, &to);
     unusual_changes(&from).await;
     level(&from, &to).await;
@@ -330,6 +335,7 @@ async fn a_lease_that_is_kept_alive_does_not_expire_at_the_target() {
     let [old, new] = [0, 1].map(|_| start(1));
     let (from, to) = (old.endpoint(0), new.endpoint(0));
     fill(&from, 100).await;
+    grant_kept(&from).await;
     connect(&from).await.put("kept", "", Some(PutOptions::new().with_lease(KEPT))).await.expect("put");
     let place = watch::Sender::new(from.clone());
     let keeper = tokio::spawn(keep_alive(place.subscribe()));
@@ -355,7 +361,9 @@ async fn what_cannot_come_along_is_said() {
         let port = ports + number;
         let (name, port) = (format!("t{number}"), port.to_string());
         ok(&["keyspace", "create", &name, "--port", &port, "--endpoints", &from]);
-        format!("http://127.0.0.1:{port}")
+        let url = format!("http://127.0.0.1:{port}");
+        wait_until!(run(&["get", "k", "--endpoints", &url]).status.success(), TIMEOUT, "{url} is not served");
+        url
     };
     let switch = |to: &str| refused(&["follow", "--from", &from, "--to", to, "--switch"], 1);
 
@@ -434,7 +442,7 @@ async fn an_interrupted_move_opens_the_source_again() {
             moving.signal(rustix::process::Signal::INT);
         }
         moving.ends();
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        moving.await_output();
         if !moving.said().contains("moved at revision") {
             ok(&["put", "key", "again", "--endpoints", &from]);
             return;

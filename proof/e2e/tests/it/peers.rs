@@ -1,5 +1,7 @@
 //! Network faults between members, and a member that pauses, may cost clients nothing but time.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::common::setup;
@@ -23,9 +25,10 @@ async fn version(client: &raw::Raw) -> i64 {
     client.call(raw::range("k", "")).await.expect("a read").kvs[0].version
 }
 
-/// On Linux SIGCONT interrupts system calls, even if it has no handler.
+/// On Linux SIGCONT interrupts system calls, even if it has no handler. A member must not take that for a
+/// lost connection.
 async fn a_member_that_was_paused_for_a_moment_costs_no_write(protocol: &str) {
-    let cluster = Cluster::start(setup(3).protocol(protocol));
+    let cluster = Cluster::start(setup(3).protocol(protocol).with_stable_leader());
     for round in 0..20 {
         let leader = cluster.leader().await;
         let client = cluster.raw((leader + 1 + round % 2) % 3);
@@ -41,8 +44,9 @@ async fn a_member_that_was_paused_for_a_moment_costs_no_write(protocol: &str) {
 /// flight.
 async fn a_lost_connection_between_members_costs_no_write(protocol: &str) {
     const WRITERS: usize = 8;
-    const PUTS: usize = 40;
-    let mut cluster = Cluster::prepare(setup(3).protocol(protocol).proxied());
+    const MIN_PUTS: usize = 40;
+    const MIN_LOSSES: usize = 6;
+    let mut cluster = Cluster::prepare(setup(3).protocol(protocol).with_stable_leader().proxied());
     // The proxies have a runtime of their own.
     let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
     cluster.start_all();
@@ -50,28 +54,32 @@ async fn a_lost_connection_between_members_costs_no_write(protocol: &str) {
     let follower = (leader + 1) % 3;
     let status = raw::status(&cluster.endpoint(follower)).await.expect("it serves");
     let id = status.header.expect("a header").member_id;
+    let losses = Arc::new(AtomicUsize::new(0));
     let writers: Vec<_> = (0..WRITERS)
         .map(|writer| {
             let client = cluster.raw(follower);
+            let losses = Arc::clone(&losses);
             tokio::spawn(async move {
-                for at in 0..PUTS {
+                let mut at = 0;
+                while at < MIN_PUTS || losses.load(Ordering::SeqCst) < MIN_LOSSES {
                     client.call(put(at)).await.unwrap_or_else(|error| panic!("{writer}/{at}: {error:?}"));
                     tokio::time::sleep(Duration::from_millis(10)).await;
+                    at += 1;
                 }
+                at
             })
         })
         .collect();
-    let mut lost = 0;
     while writers.iter().any(|writer| !writer.is_finished()) {
         proxies.set((id, leader), |rule| rule.epoch += 1);
-        lost += 1;
+        losses.fetch_add(1, Ordering::SeqCst);
         tokio::time::sleep(Duration::from_millis(70)).await;
     }
+    let mut puts = 0;
     for writer in writers {
-        writer.await.expect("every put is answered");
+        puts += writer.await.expect("every put is answered");
     }
-    assert!(lost > 5, "{lost} connections were lost");
     let written = version(&cluster.raw(follower)).await;
-    assert_eq!(written, (WRITERS * PUTS) as i64, "each put was applied once");
+    assert_eq!(written, puts as i64, "each put was applied once");
     tokio::task::block_in_place(move || drop((proxies, cluster)));
 }

@@ -7,6 +7,11 @@ use crate::common::{refused, setup};
 use quorate_harness::cluster::shows;
 use quorate_harness::{Cluster, raw};
 
+/// Puts a key at one member, which must acknowledge it.
+async fn put(cluster: &Cluster, at: usize, key: &str) {
+    cluster.raw(at).call(raw::put(key, "x")).await.unwrap_or_else(|error| panic!("{key}: {error:?}"));
+}
+
 /// Puts a key at one member, with a short timeout. Returns true if the put was acknowledged.
 async fn puts(cluster: &Cluster, at: usize, key: &str) -> bool {
     let client = cluster.raw(at);
@@ -19,10 +24,12 @@ async fn puts(cluster: &Cluster, at: usize, key: &str) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_five_accept_and_four_of_five_elect() {
     let all = [0, 1, 2, 3, 4];
-    let mut cluster =
-        Cluster::start(setup(5).protocol("paxos").flag("--write-quorum=2").flag("--election-quorum=4"));
+    let quorums = setup(5).protocol("paxos").flag("--write-quorum=2").flag("--election-quorum=4");
+    // A leader that steps down after a stall cannot be elected again by two. The waits of five seconds below
+    // must exceed two election timeouts.
+    let mut cluster = Cluster::start(quorums.flag("--election-timeout=2000"));
     let leader = cluster.leader().await;
-    assert!(puts(&cluster, leader, "by five").await);
+    put(&cluster, leader, "by five").await;
     let others: Vec<usize> = all.into_iter().filter(|&at| at != leader).collect();
     let (helper, failed) = (others[0], &others[1..]);
     failed.iter().for_each(|&at| cluster.kill(at));
@@ -30,20 +37,18 @@ async fn two_of_five_accept_and_four_of_five_elect() {
     let begun = Instant::now();
     let mut acknowledged = 0;
     while begun.elapsed() < Duration::from_secs(5) {
-        assert!(
-            puts(&cluster, leader, &format!("by two/{acknowledged}")).await,
-            "after {:?}",
-            begun.elapsed()
-        );
+        put(&cluster, leader, &format!("by two/{acknowledged}")).await;
         acknowledged += 1;
     }
     assert_eq!(cluster.leader_among(&[leader, helper]).await, leader);
 
-    // The leader goes too. Three of five, though a majority, may not elect: the two that accepted might be
-    // the others.
+    // The leader is killed too. Three of five, though a majority, may not elect: the two missing members
+    // might be the only ones that have accepted a write.
     cluster.kill(leader);
     failed[..2].iter().for_each(|&at| cluster.launch_monitored(at));
     tokio::time::sleep(Duration::from_secs(5)).await;
+    // A member counts its election timeout in ticks, so after a stall it gives up the old leader late.
+    cluster.shows(helper, "etcd_server_has_leader 0");
     let status = raw::status(&cluster.endpoint(helper)).await;
     assert_eq!(status.map(|status| status.leader), Some(0), "member {helper} knows a leader");
     failed[..2].iter().for_each(|&at| shows(&cluster.spare_url(at), "etcd_server_has_leader 0"));
@@ -53,7 +58,7 @@ async fn two_of_five_accept_and_four_of_five_elect() {
     cluster.launch(failed[2]);
     let now = [helper, failed[0], failed[1], failed[2]];
     let second = cluster.leader_among(&now).await;
-    assert!(puts(&cluster, second, "by four").await);
+    put(&cluster, second, "by four").await;
     cluster.agree_among(&now).await;
     let range = raw::range("by two/", "by two0");
     let answer = cluster.raw(second).call(range).await.expect("a range");

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use etcd_client::{
     Client, CompactionOptions, GetOptions, LeaseGrantOptions, LeaseTimeToLiveOptions, PutOptions,
 };
-use quorate_harness::Cluster;
 use quorate_harness::follow::{self, Watcher};
+use quorate_harness::{Cluster, TIMEOUT};
 use tokio::runtime::Handle;
 
 use crate::common::{setup, start};
@@ -49,7 +49,7 @@ async fn count(client: &mut Client) -> i64 {
 /// A follower is down for longer than the log reaches back, is killed repeatedly while it receives a
 /// snapshot, and has all data in the end.
 async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(protocol: &str) {
-    let mut cluster = Cluster::start(setup(3).protocol(protocol));
+    let mut cluster = Cluster::start(setup(3).protocol(protocol).with_stable_leader());
     let leader = cluster.leader().await;
     let away = (leader + 1) % 3;
     let mut client = cluster.client(leader).await;
@@ -59,7 +59,7 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
     // A checkpoint must happen before the log is truncated.
     cluster.await_checkpoint(&[leader, (leader + 2) % 3]).await;
     fill(&client, "after/", 200, "v").await;
-    // No member is there to receive a snapshot, and making snapshots anyway would slow everything down.
+    // The leader must not keep making snapshots for a member that is down: they slow everything down.
     let made = cluster.log(leader).matches("sending a snapshot").count();
     assert!(made <= 1, "{made} snapshots were made for a member that is away");
 
@@ -69,12 +69,17 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
         let before = cluster.log(away).matches(line).count();
         cluster.launch(away);
         let begun = Instant::now();
-        while cluster.log(away).matches(line).count() == before && begun.elapsed() < Duration::from_secs(8) {
+        // After a kill the member may have the whole snapshot already, and then gets no other.
+        let timeout = if killed == 0 { TIMEOUT } else { Duration::from_secs(8) };
+        while cluster.log(away).matches(line).count() == before && begun.elapsed() < timeout {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         killed += usize::from(cluster.log(away).matches(line).count() > before);
         tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         cluster.kill(away);
+        if cluster.log(away).contains("a snapshot from the leader is installed") {
+            break;
+        }
     }
     assert!(killed > 0, "no snapshot was ever sent: {}", cluster.post_mortem());
     cluster.restart(away);
@@ -167,7 +172,7 @@ async fn wakes_to_the_present(cluster: &Cluster, asleep: usize, awake: &mut Clie
 /// snapshot that brings it up to date must not cost the watch an event.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_survives_the_snapshot_its_member_is_given() {
-    let cluster = start(3);
+    let cluster = Cluster::start(setup(3).with_stable_leader());
     let leader = cluster.leader().await;
     let asleep = (leader + 1) % 3;
     let mut writer = cluster.client(leader).await;
@@ -183,8 +188,8 @@ async fn a_watch_survives_the_snapshot_its_member_is_given() {
     let got = cluster.client(asleep).await.get("later/000299", None).await.expect("get");
     assert_eq!((got.count(), got.header().expect("header").revision()), (1, revision));
     let stream = watcher.finish(revision as u64).await.expect("all events");
-    let log = cluster.log(asleep);
-    assert!(log.contains("a snapshot from the leader is installed"), "it needed none: {log}");
+    let is_installed = || cluster.log(asleep).contains("a snapshot from the leader is installed");
+    quorate_harness::wait_until!(is_installed(), TIMEOUT, "it needed no snapshot");
     assert_eq!(watcher.resumed(), 0, "the watch was cut off");
     let history =
         follow::history(vec![cluster.endpoint(leader)], 0, revision as u64).await.expect("all events");
@@ -262,8 +267,7 @@ async fn damage_is_found_while_a_member_runs_and_repaired_by_a_restart() {
     std::os::unix::fs::FileExt::write_all_at(&open, &bytes, at as u64).expect("a byte");
 
     cluster.shows(away, "quorate_wal_damaged_places 1");
-    let said = cluster.log(away);
-    assert!(said.contains("restart this member while the others are healthy"), "{said}");
+    cluster.member_mut(away).says("restart this member while the others are healthy");
     cluster.stop(away);
     cluster.restart(away);
     cluster.shows(away, "quorate_log_repairing 0");

@@ -16,7 +16,7 @@ use quorate_api::proto::quorate::{
     TransactionCommitRequest, TransactionCommitResponse, TransactionListRequest, TransactionPart,
 };
 use quorate_checker::isolation::{self, Level, Op as Recorded, Status as Fate, Transaction};
-use quorate_harness::{Cluster, raw};
+use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
 use quorate_protocol::Random;
 use tonic::Status;
 
@@ -118,6 +118,15 @@ impl Bank {
             }
             assert!(begun.elapsed() < Duration::from_secs(10), "{}: {hashes:?}", name(keyspace));
             tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    /// Waits until every keyspace can be read through every member, after the last restart.
+    async fn await_recovery(&self) {
+        for member in 0..self.members.len() {
+            for keyspace in 0..KEYSPACES {
+                wait_until!(self.account(member, keyspace).await.is_ok(), TIMEOUT, "m{member} serves nobody");
+            }
         }
     }
 
@@ -292,8 +301,17 @@ async fn no_money_appears_or_vanishes_while_members_are_killed(protocol: &str) {
     eprintln!("{moved:?} transfers, {audits:?} audits");
     assert!(is_enough(), "{moved:?} transfers, {audits:?} audits");
 
+    bank.await_recovery().await;
     bank.has_no_doubts().await;
-    assert_eq!(bank.audit(0).await.expect("an audit"), KEYSPACES as i64 * BALANCE);
+    // On a busy machine an audit can take longer than `CALL_TIMEOUT`.
+    let begun = Instant::now();
+    let total = loop {
+        match bank.audit(0).await {
+            Ok(total) => break total,
+            Err(status) => assert!(begun.elapsed() < TIMEOUT, "no audit succeeds: {status:?}"),
+        }
+    };
+    assert_eq!(total, KEYSPACES as i64 * BALANCE);
     for at in 0..KEYSPACES {
         bank.agree(at).await;
     }
