@@ -172,7 +172,7 @@ fn users_of_a_keyspace_are_nobody_elsewhere() {
     ok(&["put", "k", "v", "--endpoints", &endpoint]);
 }
 
-/// One member receives everything late, and a majority has a leader before it knows the keyspace.
+/// One member receives everything late, so the new keyspace has a leader before that member knows of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_keyspace_is_served_by_a_slow_member_too() {
     let mut cluster = Cluster::prepare(setup(3).proxied());

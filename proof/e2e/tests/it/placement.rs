@@ -246,8 +246,8 @@ fn a_watch_misses_nothing_while_replicas_move() {
     assert_eq!(seen, expected);
 }
 
-/// A member without a replica waits for the one that has it, which takes calls only when all its replicas
-/// run.
+/// A member without a replica of the keyspace holds a call until the member with the replica is back. That
+/// member accepts calls only once it has started all its replicas.
 #[test]
 fn a_call_waits_for_a_member_that_restarts() {
     // The request timeout grows with the election timeout, and must cover the pause below and a start.

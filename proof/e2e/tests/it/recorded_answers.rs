@@ -1,6 +1,6 @@
 //! Recorded answers of etcd, over the wire: the rows of `platform/kv/tests/it/recorded.rs` and
 //! `recorded_watch.rs` that the `etcd-client` crate cannot request or does not show, at a member that is not
-//! the leader.
+//! the leader. The numbers in the messages of assertions are those of the rows.
 
 use std::time::Duration;
 

@@ -31,7 +31,8 @@ fn releases() -> Vec<PathBuf> {
 
 pub fn program_of(release: &Path, directory: &Path) -> PathBuf {
     let program = directory.join("quorate");
-    // A file that this process writes is open in the forks of other tests, too, and cannot be run meanwhile.
+    // A child writes the file. If this process did, children that other tests fork meanwhile would inherit
+    // the descriptor, and running the file would fail with ETXTBSY.
     let mut unpack = Command::new("sh");
     unpack
         .args(["-c", r#"xz -dc "$0" >"$1" && chmod +x "$1""#])

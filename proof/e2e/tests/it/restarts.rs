@@ -180,7 +180,8 @@ async fn a_leader_stops_while_its_followers_stall_and_no_request_fails(protocol:
     });
 }
 
-/// The target has begun its campaign, so writes that the leader took when the links heal would be lost.
+/// The target of the transfer has begun its campaign. If the leader accepted writes once the links heal, they
+/// would be lost.
 async fn a_leader_that_stops_takes_no_write_after_its_transfer_has_timed_out(protocol: &str) {
     let mut proxied = Proxied::start(setup(3).protocol(protocol).flag("--election-timeout=5000")).await;
     proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
@@ -197,8 +198,9 @@ async fn a_leader_that_stops_takes_no_write_after_its_transfer_has_timed_out(pro
     });
 }
 
-/// CheckQuorum forgets which followers were heard. A member does not show that moment, so the test reads from
-/// the log whether it has hit it. After a miss it tries again with a longer election timeout.
+/// Each CheckQuorum resets the record of active followers, so the leader has no successor until it hears one
+/// again. A member does not show that moment, so the test reads from the log whether its signal came within
+/// it. After a miss it tries again with a longer election timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stops_right_after_check_quorum_transfers_its_leadership() {
     for election_ms in [8000, 16_000, 24_000] {

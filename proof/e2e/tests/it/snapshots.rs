@@ -67,7 +67,6 @@ async fn a_cluster_is_restored_from_its_snapshot_and_moves_to_etcd_and_back() {
     let old = start(1);
     let mut client = old.client(0).await;
     fill(&mut client).await;
-    // Writes go on meanwhile, and are not part of the snapshot.
     let due = content(&old.endpoint(0)).await;
     raw::save_snapshot(&old.endpoint(0), "", &saved).await.expect("a snapshot");
 
