@@ -4,6 +4,8 @@ use std::io::Write;
 use std::process::Stdio;
 use std::time::Duration;
 
+use rustix::process::Signal;
+
 use crate::common::{Process, ok, quorate, refused, run, start};
 use crate::tls::office::Office;
 
@@ -167,4 +169,18 @@ fn common_mistakes_are_answered_with_what_to_write() {
     assert_eq!(run("get /app/ --prefix --user=ann:x").0, Some(0));
     refused("get a --user=eve:secret", 1, "permission denied");
     refused("get a --user=eve:other", 1, "check --user and the password");
+}
+
+#[test]
+fn an_interrupt_ends_a_keep_alive_whose_member_hangs() {
+    let cluster = start(1);
+    let granted = cluster.ok(0, &["lease", "grant", "9"]);
+    let lease = granted.split(' ').nth(1).expect("an id");
+    let mut keeper =
+        Process::start(quorate().args(["lease", "keep-alive", lease, "--endpoints", &cluster.endpoint(0)]));
+    keeper.prints("keepalived");
+    cluster.hang(0, true);
+    // The next renewal begins after a third of the time to live, and gets no answer.
+    std::thread::sleep(Duration::from_secs(4));
+    keeper.stop(Signal::INT);
 }

@@ -70,7 +70,11 @@ impl Lease {
             }
             Action::Timetolive { lease, keys } => time_to_live(context, lease, keys).await,
             Action::List => list(context).await,
-            Action::KeepAlive { lease, once } => keep_alive(context, lease, once).await,
+            Action::KeepAlive { lease, once } => tokio::select! {
+                result = keep_alive(context, lease, once) => result,
+                // A single renewal that is interrupted must not look like a success.
+                () = super::interrupted(), if !once => Ok(()),
+            },
         }
     }
 }
@@ -138,10 +142,6 @@ async fn keep_alive(context: &Context, id: i64, once: bool) -> Result<(), Client
         if once {
             return Ok(());
         }
-        let pause = Duration::from_secs(answer.ttl as u64) / 3;
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            () = super::interrupted() => return Ok(()),
-        }
+        tokio::time::sleep(Duration::from_secs(answer.ttl as u64) / 3).await;
     }
 }
