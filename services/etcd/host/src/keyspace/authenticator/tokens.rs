@@ -35,7 +35,7 @@ const MAX_SIGNED_MS: u64 = 300_000;
 
 pub struct Tokens {
     kind: Kind,
-    known: RwLock<IssuedToken>,
+    known: RwLock<TokenTable>,
 }
 
 enum Kind {
@@ -47,7 +47,7 @@ enum Kind {
 }
 
 #[derive(Default)]
-struct IssuedToken {
+struct TokenTable {
     tokens: HashMap<Bytes, Token>,
     /// The size of the table at which expired tokens are next removed.
     sweep_at: usize,
@@ -60,13 +60,21 @@ struct Token {
     expires_ms: AtomicU64,
 }
 
-impl IssuedToken {
+impl TokenTable {
     fn insert(&mut self, token: Bytes, known: Token, now_ms: u64) {
         if self.tokens.len() >= self.sweep_at.max(MIN_SWEEP) {
             self.tokens.retain(|_, token| token.expires_ms.load(Ordering::Relaxed) > now_ms);
             self.sweep_at = 2 * self.tokens.len();
         }
         self.tokens.insert(token, known);
+    }
+
+    /// Inserts a signed token. A full table is emptied first: its tokens can be verified again.
+    fn cache(&mut self, token: Bytes, known: Token, now_ms: u64) {
+        if self.tokens.len() >= MAX_SIGNED {
+            *self = TokenTable::default();
+        }
+        self.insert(token, known, now_ms);
     }
 }
 
@@ -117,14 +125,8 @@ impl Tokens {
         let left_ms =
             expires.map_or(MAX_SIGNED_MS, |expires| expires.saturating_sub(now).saturating_mul(1000));
         let expires_ms = AtomicU64::new(now_ms + left_ms.min(MAX_SIGNED_MS));
-        let mut known = self.known.write();
-        if known.tokens.len() < MAX_SIGNED {
-            known.insert(
-                Bytes::copy_from_slice(token),
-                Token { user: user.clone(), revision, expires_ms },
-                now_ms,
-            );
-        }
+        let known = Token { user: user.clone(), revision, expires_ms };
+        self.known.write().cache(Bytes::copy_from_slice(token), known, now_ms);
         Some(Principal::User { name: user, revision })
     }
 
@@ -218,6 +220,16 @@ mod tests {
         }
         let known = tokens.known.read().tokens.len();
         assert!((1_000..=2 * MIN_SWEEP + 1).contains(&known), "{known}");
+    }
+
+    #[test]
+    fn a_full_cache_of_signed_tokens_takes_new_ones() {
+        let mut table = TokenTable::default();
+        for number in 0..=MAX_SIGNED {
+            let token = Bytes::from(number.to_string());
+            table.cache(token.clone(), Token { user: "u".into(), revision: 5, expires_ms: 1.into() }, 0);
+            assert!(table.tokens.contains_key(&token) && table.tokens.len() <= MAX_SIGNED, "{number}");
+        }
     }
 
     #[test]
