@@ -11,7 +11,7 @@ use quorate_tls::{KeyPair, TlsError};
 
 use super::command::Variables;
 
-/// The common name of the client's certificate. Once authentication is on, this user may do everything.
+/// The common name of the client's certificate. It does not log in: `--client-cert-auth` is off.
 const CLIENT_NAME: &str = "root";
 
 pub(super) struct Certificates {

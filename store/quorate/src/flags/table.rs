@@ -272,7 +272,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "trusted-ca-file",
         Text,
         "",
-        "authorities of clients' certificates; turns --client-cert-auth on",
+        "authorities of clients' certificates; every client must then show one",
     ),
     honoured("client-crl-file", Text, "", "revocation list: clients whose certificates are refused"),
     honoured("client-cert-allowed-hostname", Text, "", "names one of which a client's certificate must have"),
