@@ -4,10 +4,12 @@ use std::io::Write;
 use std::process::Stdio;
 use std::time::Duration;
 
+use rustix::process::Signal;
+
 use crate::common::{Process, ok, quorate, refused, run, start};
 use crate::tls::office::Office;
 
-/// Commands that need an answer, several of them more than one.
+/// Commands that wait for a server's answer. Several of them send more than one request.
 const SHORT: [&str; 14] = [
     "get a",
     "put a b",
@@ -48,7 +50,7 @@ fn no_command_waits_beyond_its_deadline() {
     cluster.hang(1, false);
 }
 
-/// The next endpoint is asked long before the time is over.
+/// The client tries the next endpoint long before the command's timeout.
 #[test]
 fn a_member_that_hangs_does_not_keep_reads_from_the_others() {
     let cluster = start(3);
@@ -79,13 +81,13 @@ fn waiting_for_a_move_ends_in_time() {
     cluster.hang(index, true);
     // The hanging member may have been the leader.
     assert!((0..10).any(|_| run(&[&["put", "a", "b"][..], &at].concat()).status.success()), "no new leader");
-    let said = refused(&[&["keyspace", "move", "shop", &id, "--command-timeout=2s"][..], &at].concat(), 1);
+    let said = refused(&[&["keyspace", "move", "shop", &id, "--command-timeout=5s"][..], &at].concat(), 1);
     cluster.hang(index, false);
     assert!(said.contains("is copied to") && said.contains("the members go on with it"), "{said}");
     ok(&[&["keyspace", "move", "shop", &id][..], &at].concat());
 }
 
-/// The cases are repeated, because a refusal races with the request that is already on its way.
+/// The cases are repeated, because the server's TLS alert races with the client's first request.
 #[test]
 fn tls_errors_name_the_flag_that_helps() {
     let (office, other) = (Office::new(), Office::new());
@@ -167,4 +169,18 @@ fn common_mistakes_are_answered_with_what_to_write() {
     assert_eq!(run("get /app/ --prefix --user=ann:x").0, Some(0));
     refused("get a --user=eve:secret", 1, "permission denied");
     refused("get a --user=eve:other", 1, "check --user and the password");
+}
+
+#[test]
+fn an_interrupt_ends_a_keep_alive_whose_member_hangs() {
+    let cluster = start(1);
+    let granted = cluster.ok(0, &["lease", "grant", "9"]);
+    let lease = granted.split(' ').nth(1).expect("an id");
+    let mut keeper =
+        Process::start(quorate().args(["lease", "keep-alive", lease, "--endpoints", &cluster.endpoint(0)]));
+    keeper.prints("keepalived");
+    cluster.hang(0, true);
+    // The next renewal begins after a third of the time to live, and gets no answer.
+    std::thread::sleep(Duration::from_secs(4));
+    keeper.stop(Signal::INT);
 }

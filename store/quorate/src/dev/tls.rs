@@ -1,6 +1,6 @@
 //! Certificates for `quorate dev --tls`: an authority, one certificate for all members, and one for clients.
 //!
-//! They are rewritten only if the authority's certificate is known not to exist.
+//! They are created only if the file of the authority's certificate is known not to exist.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use quorate_tls::{KeyPair, TlsError};
 
 use super::command::Variables;
 
-/// The common name of the client's certificate. Once authentication is on, this user may do everything.
+/// The common name of the client's certificate. It does not log in: `--client-cert-auth` is off.
 const CLIENT_NAME: &str = "root";
 
 pub(super) struct Certificates {
