@@ -3,8 +3,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The memory that any input may use: as much as the largest buffers that are allocated for every connection.
-/// An input may use `TIMES` its own size in addition.
+/// The memory that decoding any input may use. It equals the largest buffers that are allocated for every
+/// connection. On top of that, decoding may use `TIMES` times the size of the input.
 const BASE_BYTES: usize = 64 << 20;
 const TIMES: usize = 1000;
 

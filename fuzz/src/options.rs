@@ -28,7 +28,8 @@ pub fn run(data: &[u8]) {
 }
 
 fn check(line: &[String], environment: Vec<(String, String)>) {
-    // An input may name something that is not a regular file, and reading a pipe would never end.
+    // Skip inputs that name a configuration file of their own. That file might be a pipe, and reading it
+    // would never end.
     let names_file = |text: &String| text.contains("config-file") && !text.contains("/tmp/");
     if line.iter().chain(environment.iter().map(|(name, _)| name)).any(names_file) {
         return;

@@ -41,7 +41,7 @@ pub enum Item {
     Tuples,
 }
 
-/// The size of each item, and for a measured item the line where it begins.
+/// The size of each item, and a line number for findings: where the item begins, or where the table lists it.
 type Sizes = BTreeMap<Item, (usize, usize)>;
 
 impl Item {
@@ -93,7 +93,7 @@ fn measure(tree: &Tree) -> Sizes {
     sizes
 }
 
-/// Parses the table. The second number of each item is its line in the table.
+/// Parses the table. Returns each item with its allowed size and its line number in the table.
 fn parse(text: &str) -> Result<Sizes, Finding> {
     let mut sizes = Sizes::new();
     for (at, line) in text.lines().enumerate() {

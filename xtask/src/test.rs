@@ -12,7 +12,8 @@ use self::scratch::Scratch;
 use crate::cargo;
 use crate::tree::root;
 
-/// The prerequisites of the pages' tests beside Node.js: their packages, and the module of the lab.
+/// The files that the tests of the web pages need besides Node.js: the npm packages, and the
+/// lab's WebAssembly module.
 const PAGES_NEED: [&str; 2] = ["web/node_modules", "web/lab/lab.wasm"];
 
 /// The environment variable that, if set, makes a skipped test a failure.

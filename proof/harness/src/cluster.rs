@@ -224,7 +224,8 @@ impl Cluster {
         members.iter().map(|&at| self.endpoint(at)).collect::<Vec<_>>().join(",")
     }
 
-    /// Returns a third URL of a member that has no proxy, for peers or metrics.
+    /// Returns an unused URL for a member, such as for its metrics or as a new peer URL. It has the proxy's
+    /// port, so it is free only in a cluster without proxies.
     pub fn spare_url(&self, at: usize) -> String {
         format!("http://127.0.0.1:{}", self.proxy_port(at))
     }

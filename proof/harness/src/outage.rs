@@ -53,8 +53,8 @@ pub struct Outages {
 }
 
 impl Outages {
-    /// Returns a percentile by rank: with fewer than a hundred rounds the
-    /// 99th percentile is the longest.
+    /// Returns a percentile of the outages, by the nearest-rank method. With fewer than a hundred rounds, the
+    /// 99th percentile is the longest outage.
     pub fn percentile(&self, percent: usize) -> Duration {
         rank(self.rounds.iter().map(|round| round.writes_back), percent)
     }
@@ -94,7 +94,7 @@ struct Board {
     /// When the signal was delivered; `u64::MAX` between rounds.
     struck: AtomicU64,
     acknowledged: AtomicU64,
-    /// The member id of the lost leader, and when another was reported.
+    /// The member id of the lost leader. `elected` is the time at which a survivor reported another leader.
     leader: Mutex<Option<u64>>,
     elected: AtomicU64,
 }

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::net::TcpSocket;
 
-/// Returns a port p such that the pairs (p, p + 1), (p + 10, p + 11), ... are free, and the two ports after
-/// each pair as well, for a proxy in front of it and for S3.
+/// Finds free ports for `pairs` members, and returns the first port, p. Member i gets four ports from p + 10
+/// i on: for clients, for peers, for a proxy, and for S3.
 ///
-/// The ports are below the range for outgoing connections; processes started at the same
-/// time start the search at different ports.
+/// The ports are below the ephemeral range. Test processes that run at the same time begin their search
+/// at different ports.
 pub fn free_pairs(pairs: u16) -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     for _ in 0..200 {
@@ -22,8 +22,8 @@ pub fn free_pairs(pairs: u16) -> u16 {
     panic!("no free ports");
 }
 
-/// Binds the port without listening. A listener would keep it for a moment after it is closed, if another
-/// thread has just forked.
+/// Returns true if the port can be bound. The socket does not listen: a child that another thread has just
+/// forked would inherit a listener, and keep the port busy for a moment.
 fn is_free(port: u16) -> bool {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.set_reuseaddr(true).and_then(|()| socket.bind(([127, 0, 0, 1], port).into())).is_ok()

@@ -80,7 +80,8 @@ pub fn run(options: &Options, progress: &dyn Fn(&Flip, &FlipResult)) -> Rot {
         let whole = verdict.whole() || field.nurse();
         rot.count(flip, verdict, text);
         if !whole {
-            // Flipping the bit back did not repair its disk; the verdict reports that.
+            // The member has not recovered even with the bit flipped back. Count that, and start
+            // a new cluster.
             rot.abandoned += 1;
             // Ends the old cluster first, so that two never compete for the machine.
             drop(field);
@@ -182,8 +183,8 @@ impl Field {
         }
     }
 
-    /// Selects a bit in one of three equally likely ways: uniformly over all bytes; uniformly over the files;
-    /// or uniformly over the files, but where the bytes are not zero.
+    /// Selects a bit in one of three equally likely ways: in a random byte of the whole directory, in a
+    /// random byte of a random file, or in a random file's sector that is not all zeros.
     fn choose(&mut self) -> Flip {
         let directory = self.cluster.data_dir(self.victim);
         let files = files(&directory);
@@ -211,8 +212,8 @@ impl Field {
         }
     }
 
-    /// Flips the bit, starts the member, judges it, and flips it back. Also returns the message it ended
-    /// with.
+    /// Flips the bit, starts the member, judges its behaviour, and flips the bit back. Returns the verdict,
+    /// and the member's last message if it refused to run.
     fn flip(&mut self, flip: &Flip) -> (FlipResult, Option<String>) {
         let directory = self.cluster.data_dir(self.victim);
         invert(&directory, flip);
@@ -227,7 +228,8 @@ impl Field {
         forget_what_was_set_aside(&directory);
         let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
         match verdict {
-            // Without paths and numbers, equal messages can be counted together.
+            // Remove paths and numbers from the message, so that messages of the same kind are
+            // counted together.
             FlipResult::Refused => (FlipResult::Refused, Some(plain(last))),
             FlipResult::Unharmed if spoke_of_damage(&said) => (FlipResult::Repaired, None),
             other => (other, None),

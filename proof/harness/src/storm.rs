@@ -84,8 +84,8 @@ const WATCHERS: usize = 3;
 
 struct Storm {
     runtime: Runtime,
-    // Declared before the cluster, whose directory contains its mount point.
     proxies: Proxies,
+    // The disk is mounted inside the cluster's directory, so it must be dropped before `cluster`.
     disk: Option<Tmpfs>,
     cluster: Cluster,
     history: Arc<History>,

@@ -104,7 +104,8 @@ impl Upgrade<'_> {
         self.cluster.restart(leader);
     }
 
-    /// Kills the leader, and lets a leader of each release fill an emptied member.
+    /// Kills the leader. Then, for each running release, makes a member of that release the leader, wipes
+    /// another member's disk, and waits until that member votes again.
     fn try_everything(&mut self) {
         self.kill_leader();
         let mut releases = self.releases.clone();
@@ -161,8 +162,9 @@ impl Upgrade<'_> {
         self.keyspaces.push(name);
     }
 
-    /// Pauses each member of the old release in turn, so that the others elect a leader without it. Release
-    /// 0.1 restarts a new keyspace's campaign at every tick, so on a slow disk no campaign finishes.
+    /// Pauses each member of the old release in turn, so that the others elect a leader without it. This
+    /// works around release 0.1, which restarts a new keyspace's campaign at every tick. On a slow disk, none
+    /// of those campaigns finishes.
     fn pause_old_members(&self) {
         for at in (0..self.cluster.len()).filter(|&at| self.releases[at] == self.old) {
             self.cluster.hang(at, true);

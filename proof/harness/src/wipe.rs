@@ -82,9 +82,9 @@ async fn write(cluster: &Cluster, at: usize, prefix: &str, keys: u64) -> Result<
     Ok(())
 }
 
-/// Waits until the members are as many as before and none is a learner, and until some member logs that the
-/// replaced one votes. The member list alone is not enough: it shows the desired membership, while a
-/// quorum of the previous voters is needed until the change is complete.
+/// Waits until the replaced member `lost` votes again. The member list must be complete and have no learner,
+/// and some member must have logged the promotion. The list alone is not enough: it shows the desired
+/// membership before the change is complete, while a quorum of the previous voters is still needed.
 pub async fn all_vote(cluster: &Cluster, at: usize, lost: usize) -> Result<(), String> {
     let begun = Instant::now();
     let status = raw::status(&cluster.endpoint(lost)).await;

@@ -12,13 +12,15 @@
 
 /// The request headers of one method at one server.
 pub(crate) struct RequestHeaders {
-    /// The first block: literal headers, which add the long ones to the peer's table.
+    /// The header block of the first request. It adds all headers but the method and the scheme to the
+    /// peer's dynamic table.
     pub(crate) first: Vec<u8>,
-    /// All later blocks: indexed headers, which refer to those entries.
+    /// The header block of all later requests. It refers to the entries of that table by index.
     pub(crate) later: Vec<u8>,
-    /// The size of the entries in the peer's table. A peer with a smaller one gets `first` every time.
+    /// The space that the headers take in the peer's dynamic table. If that table is smaller, every
+    /// request uses `first`.
     pub(crate) table_bytes: usize,
-    /// The long headers apart from the path.
+    /// All headers except the method, the scheme and the path.
     others: Vec<(&'static str, String)>,
 }
 

@@ -453,8 +453,9 @@ fn unpadded(flags: u8, payload: &[u8]) -> Result<&[u8], Fault> {
     Ok(&rest[..len.ok_or(Fault::Protocol("more padding than frame"))?])
 }
 
-/// Returns true if a protobuf message that begins with field 1 (a response's header) has field 2 right after
-/// it: in `RangeResponse`, the first record. Both are length-delimited.
+/// Returns true if field 2 of a protobuf message directly follows field 1. In a `RangeResponse`,
+/// field 1 is the header and field 2 is a record, so this tells whether a key was found. Both
+/// fields are length-delimited.
 fn has_field_two(message: &[u8]) -> bool {
     let mut rest = message;
     if let Some((&0x0a, after)) = rest.split_first() {

@@ -117,7 +117,8 @@ impl Load {
         Load { path: request.path, request, other: None, keys, order, random: Random(seed), next: 0 }
     }
 
-    /// Returns the next request, framed for gRPC, and its path if that is not that of the main method.
+    /// Returns the next request, framed for gRPC. Also returns its path, or `None` if it calls
+    /// the main method.
     pub(crate) fn next(&mut self) -> (&[u8], Option<&'static str>) {
         let number = match self.order {
             KeyOrder::Random => self.random.below(self.keys.count),

@@ -122,8 +122,8 @@ impl Connection {
             )));
         }
         let (begun, time) = (Instant::now(), self.deadline.left());
-        // The timeout lets the server drop a request that is no longer awaited. The server's timeout is
-        // longer, so that the client reports the cause.
+        // Tell the server the timeout, so that it can drop a request that is no longer awaited. The server
+        // gets 100 ms more, so that the client times out first and its error names `--command-timeout`.
         let raw = self.raw.with_timeout(time + Duration::from_millis(100));
         let answer = tokio::time::timeout(time, raw.call_at(path, message)).await.unwrap_or_else(|_| {
             let timeout = self.deadline.timeout;

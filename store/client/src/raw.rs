@@ -56,7 +56,7 @@ where
         self.with("quorate-keyspace", name)
     }
 
-    /// Returns a client that tells the server how long it waits.
+    /// Returns a client that sends this timeout to the server with each call.
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         let mut request = self.request(());
         request.set_timeout(timeout);

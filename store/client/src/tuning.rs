@@ -5,8 +5,9 @@ use std::time::Duration;
 use crate::ClientError;
 use crate::options::{duration, truth};
 
-/// Shortest interval of HTTP/2 pings on a connection with open calls. etcd closes connections that ping more
-/// often than every five seconds, so etcdctl also raises its default of two seconds.
+/// The shortest interval between HTTP/2 pings on a connection with open calls. etcd closes a connection
+/// that pings more often than every five seconds. etcdctl enforces a minimum too, although its flag
+/// defaults to two seconds.
 const SHORTEST_PING_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, clap::Args)]

@@ -25,7 +25,7 @@ pub struct Watcher {
     /// The index of the client's endpoint at which the next stream is opened.
     next: usize,
     was_created: bool,
-    /// The loss of the last stream was reported, and no other is open yet.
+    /// True from the report that a stream was lost until a new stream is open.
     is_lost: bool,
     /// Notifying this sends a progress request to the server.
     progress: Arc<Notify>,

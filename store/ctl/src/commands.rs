@@ -205,7 +205,8 @@ impl Keys {
 }
 
 impl Keys {
-    /// Adds a hint to a denied request for a prefix: a narrower range may be permitted.
+    /// Adds a hint if a request for a prefix was denied: the user may have permission for the same prefix
+    /// with a final slash.
     fn explain(&self, error: ClientError) -> ClientError {
         let key = self.key.to_string_lossy();
         if !self.prefix || key.is_empty() || key.ends_with('/') || !error.says("permission denied") {

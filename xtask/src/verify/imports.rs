@@ -21,7 +21,7 @@ use paths::Modules;
 /// The maximum number of files in an import cycle.
 const LARGEST_CYCLE: usize = 4;
 
-/// The folders of crates, from top to bottom.
+/// The layers of a crate: its folders, from the highest to the lowest. A folder may not import a higher one.
 const LAYERS: [(&str, &[&str]); 2] = [
     ("node", &["readings", "volumes", "cluster", "ports", "replica", "node"]),
     ("etcd-host", &["service", "edge", "grpc", "keyspace", "jwt", "metrics"]),

@@ -24,7 +24,8 @@ const OURS: &[&str] = &[
 const HOSTS: [&str; 6] =
     ["github.com", "docs.rs", "www.apache.org", "www.w3.org", "www.debian.org", "s3.amazonaws.com"];
 
-/// Ends of names that are reserved for examples (RFC 2606), and of those that Kubernetes gives to members.
+/// Suffixes of host names that are always allowed: those reserved for examples (RFC 2606), and that of
+/// members in Kubernetes.
 const RESERVED: [&str; 5] = ["example.org", "example.com", "example.net", ".invalid", ".quorate"];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {

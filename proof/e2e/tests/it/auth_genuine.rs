@@ -59,7 +59,8 @@ enum Op {
     Range(usize),
     Put(usize),
     DeleteRange(usize),
-    /// A read and a write, one of them in the branch that is not taken.
+    /// A transaction that reads the first range. Its failure branch, which is never taken, writes
+    /// to the second.
     Txn(usize, usize),
 }
 

@@ -108,11 +108,11 @@ const ACCESS: &[Step] = &[
     ("role delete r", ""),
 ];
 
-/// A client, and the server that it alone talks to.
+/// One side of a comparison: a client program, and the server that only this client uses.
 struct Side {
     program: PathBuf,
     endpoint: String,
-    /// The certificate of the authority that the server's is checked with, for https.
+    /// The CA certificate for verifying the server, if the endpoint uses HTTPS.
     authority: Option<PathBuf>,
     lease: String,
 }
@@ -126,7 +126,7 @@ impl Side {
             command.env("ETCDCTL_CACERT", authority);
         }
         command.args(line.split(' ').map(|word| word.replace("LEASE", &self.lease).replace("''", "")));
-        // `lock` is left out, because everything after its command belongs to that command.
+        // `lock` gets no `-w` flag, because it would pass the flag on to the command that it runs.
         if !line.starts_with("lock") {
             command.args(["-w", format]);
         }
@@ -183,7 +183,7 @@ impl Side {
         }
         // Ports are masked after ids, because an id may contain the digits of a port.
         let out = out.replace(&format!(":{port}"), ":PORT").replace(&format!(":{peer}"), ":PEER");
-        // Mask the names of the single members, and the term of their first leader.
+        // Each server is a single member. Mask the differences in its name and in its first term.
         let out = out.replace("default", "m0").replace("\"raft_term\":2", "\"raft_term\":1");
         // Mask the remaining time of a lease of 100 seconds, with a margin for a busy machine.
         (60..100).fold(out, |out, left| {
@@ -238,7 +238,7 @@ fn is_same(due: &Result<String, String>, got: &Result<String, String>, format: &
             let names = [("ResponseRange", "response_range"), ("ResponsePut", "response_put")];
             let due = names.iter().fold(due.clone(), |due, (old, new)| due.replace(old, new));
             let due = due.replace("ResponseDeleteRange", "response_delete_range");
-            // etcdctl 3.4 and 3.5 do not know this field.
+            // etcdctl 3.4 and 3.5 do not print `hash_revision`.
             let got = match got.split_once(",\"hash_revision\":") {
                 Some((known, _)) => format!("{known}}}}}]\n"),
                 None => got.clone(),

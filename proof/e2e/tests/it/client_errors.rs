@@ -35,11 +35,12 @@ fn no_command_waits_beyond_its_deadline() {
     cluster.hang(0, true);
     cluster.hang(1, true);
     let spawn = |line: &str, flags: &[&str]| Process::start(quorate().args(line.split(' ')).args(flags));
-    // The deadline is shorter than the members' own.
+    // The commands' timeout is shorter than the members' request timeout.
     let flags = ["--endpoints", &endpoints, "--command-timeout=6s"];
     let mut commands = SHORT.map(|line| spawn(line, &flags));
-    // The reference starts last, and waits once for less than two of those deadlines. So a command that waits
-    // once ends before it, however long processes take to start, and a command that waits twice does not.
+    // A reference command serves as the clock. It starts last and times out after 10 s. A command that
+    // waits 6 s once ends before it, however long processes take to start. A command that waits twice
+    // ends after it.
     let hung = cluster.endpoint(0);
     let mut reference = spawn("get a", &["--endpoints", &hung, "--command-timeout=10s"]);
     reference.ends_with(1, &["no answer within 10s"]);

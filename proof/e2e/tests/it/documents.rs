@@ -10,9 +10,8 @@ use std::process::{Command, Stdio};
 
 use crate::common::program;
 
-/// The wrapper that is `quorate` on the reader's path. A server gets a terminal of its own, and the next
-/// command waits until it serves. A watch also gets a terminal, but nothing waits for it. Passwords are typed
-/// where they are asked for.
+/// A script that is installed as `quorate` on the `PATH`. It runs servers and watches in the background, as
+/// if in another terminal. For a server it waits until that is ready. It also answers password prompts.
 const TERMINAL: &str = r#"#!/bin/bash
 case "$*" in
     dev*' -- '*) exec "$QUORATE" "$@" ;;
@@ -118,13 +117,13 @@ fn read_along(script: &str) -> Option<String> {
     Some(printed)
 }
 
-/// Runs all shell commands of a page. `meanwhile` has the commands that the reader runs before the block that
-/// contains a given text.
+/// Runs all shell commands of a page. Each entry of `meanwhile` has a text and extra commands. These commands
+/// run before each block that contains the text.
 fn run_page(page: &str, meanwhile: &[(&str, &str)]) {
     run_pages(&[page], meanwhile);
 }
 
-/// The same for pages that continue each other, in one shell.
+/// Works like [`run_page`], but runs several pages in a row, in one shell.
 fn run_pages(pages: &[&str], meanwhile: &[(&str, &str)]) {
     let blocks = pages.iter().flat_map(|page| blocks(page).into_iter().map(move |block| (page, block)));
     let mut script = String::new();
@@ -134,7 +133,8 @@ fn run_pages(pages: &[&str], meanwhile: &[(&str, &str)]) {
             script += &format!("\n{before}\n");
             done += 1;
         }
-        // Cargo's other commands build this workspace.
+        // Replace `cargo run` by the binary under test. Drop the other Cargo commands, which would
+        // build this workspace.
         let text = text.replace("cargo run --release -- ", "quorate ");
         let text: Vec<&str> = text.lines().filter(|line| !line.starts_with("cargo ")).collect();
         // Background commands finish before the reader continues.
@@ -175,7 +175,7 @@ fn read_levels() {
     run_page("docs/etcd/consistency.md", &[("--consistency", "quorate dev\nquorate put greeting hello")]);
 }
 
-/// The page gives the settings of the first machine; they are applied to all three.
+/// The page shows only the settings of the first machine. The test derives those of the other two from them.
 #[test]
 fn install() {
     let blocks = blocks("docs/operate/install.md");
@@ -188,7 +188,7 @@ fn install() {
     for (name, host) in [("a", "10.0.0.1"), ("b", "10.0.0.2"), ("c", "10.0.0.3")] {
         let own = |line: &str| match line.split_once('=') {
             Some(("ETCD_INITIAL_CLUSTER", _)) => line.to_owned(),
-            // All three machines are this one.
+            // All three members run on this machine, so they cannot each listen on 127.0.0.1:2379.
             _ => line
                 .replace("=a", &format!("={name}"))
                 .replace("10.0.0.1", host)

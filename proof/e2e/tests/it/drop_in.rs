@@ -28,7 +28,8 @@ fn every_flag_that_genuine_etcd_explains_is_known() {
             help.lines().filter_map(|line| line.strip_prefix("  --")?.split(' ').next()).collect();
         assert!(flags.len() > 50, "{help}");
         for flag in flags {
-            // Everything before --help is parsed.
+            // The flags before `--help` are still parsed, so an unknown one is reported without
+            // starting a member.
             let output = crate::common::run(&["serve", &format!("--{flag}="), "--help"]);
             let said = String::from_utf8_lossy(&output.stderr);
             assert!(!said.contains("not defined"), "{}: {said}", binary.display());
@@ -65,7 +66,7 @@ fn kubeadm(office: &Office, port: u16, more: &[&str]) -> Command {
     command
 }
 
-/// kubeadm up to 1.33, and from 1.34 on with etcd 3.6.
+/// Covers two sets of flags: those of kubeadm up to 1.33, and those of kubeadm from 1.34 on, for etcd 3.6.
 #[test]
 fn kubeadms_static_pod_starts_and_answers_the_kubelet() {
     for more in [
@@ -93,8 +94,8 @@ fn kubeadms_static_pod_starts_and_answers_the_kubelet() {
     }
 }
 
-/// `/etc/default/etcd` of Debian and `/etc/etcd/etcd.conf` of Red Hat with every line of theirs switched on,
-/// and what Bitnami's image adds.
+/// Sets every variable of Debian's `/etc/default/etcd` and Red Hat's `/etc/etcd/etcd.conf`, including those
+/// that are commented out there. It also sets the variables that Bitnami's image adds.
 #[test]
 fn a_service_that_is_configured_by_variables_starts() {
     let (directory, port) = (tempfile::tempdir().expect("a directory"), free_ports(1));

@@ -39,7 +39,7 @@ fn every_promise_is_kept_through_a_storm(protocol: &str) {
 }
 
 fn writes_come_back_when_the_leader_goes(protocol: &str) {
-    // The figure itself is measured on an idle machine, by the example.
+    // The bound is generous. `quorate-lab faults outage` measures the real duration, on an idle machine.
     let bound = Duration::from_secs(10);
     let mut cluster = Cluster::start(setup(3).protocol(protocol));
     for how in [outage::How::Kill, outage::How::Stop] {

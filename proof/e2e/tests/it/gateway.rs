@@ -110,7 +110,8 @@ fn a_snapshot_comes_in_lines() {
     assert_eq!(Sha256::digest(file.concat())[..], hash);
 }
 
-/// Requests that no document promises. Answers are compared with those of a genuine etcd, if there is one.
+/// Sends irregular requests whose handling is not documented. The answers are compared with those of a
+/// genuine etcd, if there is one.
 #[test]
 fn sloppy_requests_are_taken_as_by_etcd() {
     let cluster = start(1);

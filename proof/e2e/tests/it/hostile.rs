@@ -26,8 +26,9 @@ const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The environment variable that makes [`watches_survive_cancelled_calls_beside_them`] cancel 1,000 calls a
-/// second for that many seconds. Without it, the test is done as soon as it can be.
+/// The environment variable with a duration in seconds. If it is set,
+/// [`watches_survive_cancelled_calls_beside_them`] cancels 1,000 calls a second for that long. Otherwise that
+/// test runs 20 rounds without pausing.
 const CANCEL_SECONDS: &str = "QUORATE_CANCEL_SECONDS";
 
 /// A client's use of its connection. An error means that the server has ended it.
@@ -112,7 +113,7 @@ fn keep_alives(connection: &mut Connection) -> io::Result<()> {
     connection.send(&headers(stream, KEEP_ALIVE, "h", &[]))?;
     connection.pour(stream, &request, 1)?;
     connection.read_until(TIMEOUT, |this| this.received.contains_key(&stream));
-    // All answers are alike.
+    // All answers have the same size, so the number of received bytes tells how many have arrived.
     let size = connection.received.get(&stream).copied().unwrap_or(0);
     connection.pour(stream, &request, COUNT - 1)?;
     connection.send(&frame(DATA, END_STREAM, stream, &[]))?;
@@ -174,8 +175,9 @@ fn damage(endpoint: &str, scenario: Scenario) -> Option<String> {
     }
 }
 
-/// Makes calls on another connection while `act` is repeated on one. Meanwhile, calls go to an idle member in
-/// the same way. Returns how many of those were answered during the slowest call.
+/// Measures how much `act` delays other clients of `endpoint`. While `act` is repeated, one thread makes
+/// calls to `endpoint`, and another makes the same calls to the member `idle`, which has no other load.
+/// Returns how many calls `idle` answered during the slowest call to `endpoint`.
 ///
 /// Unlike a duration, that number does not grow when the whole machine is slow or pauses.
 fn slowest_beside(endpoint: &str, idle: &str, mut act: impl FnMut() + Send) -> usize {

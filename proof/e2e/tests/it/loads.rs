@@ -53,7 +53,8 @@ async fn a_snapshot_becomes_a_keyspace() {
     let loaded = load(&["keyspace", "load", "t", saved], &endpoint);
     assert_eq!(loaded, format!("Keyspace t loaded, at revision {revision}\n"));
     let mut client = Client::connect([&keyspace], None).await.expect("a client");
-    // Any member may have got the port. Its hash is local, so a linearizable read lets it catch up first.
+    // The members share one machine, so any of them may have bound the keyspace's port. That member hashes
+    // its local state, so make a linearizable read first to let it catch up.
     client.get("leased", None).await.expect("a read");
     assert_eq!(raw::hash_kv(&keyspace, 0).await, due, "every record and revision");
     let seen = watching.next().await.expect("an answer");

@@ -36,7 +36,7 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
     let all = [0, 1, 2, 3, 4];
     cluster.agree_so_far().await;
 
-    // The leader transfers its leadership before it is removed, and answers for its own removal.
+    // Ask the leader to remove itself. It must transfer its leadership first, and still answer the request.
     ok(&["move-leader", &cluster.id(4, 0), "--endpoints", &cluster.endpoints_of(&all)]);
     assert_eq!(cluster.leader().await, 4);
     let said = cluster.ok(4, &["member", "remove", &cluster.id(4, 0)]);
@@ -54,8 +54,9 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
     load.ends_kept(&cluster.endpoint(0)).await;
 }
 
-/// The second member starts late, as when a person types the commands. Under Zab, its snapshot then comes
-/// from a candidate.
+/// The second member starts some time after it was added, as when a person types the commands. By
+/// then the first member has lost its quorum and stepped down. Under Zab it therefore sends its
+/// snapshot as a candidate.
 async fn a_second_member_joins_after_the_first_has_lost_its_quorum(protocol: &str) {
     let mut cluster = Cluster::found(setup(2).protocol(protocol), 1);
     cluster.ok(0, &["put", "k", "before"]);
@@ -248,10 +249,11 @@ async fn a_damaged_log_is_read_around_and_named(protocol: &str) {
     for _ in 0..4 {
         load.goes_on();
     }
-    // The puts do not need member 2, but its log must have frames after the one that is damaged below.
+    // Let member 2 catch up, since the puts do not wait for it. Its log must have intact frames after the one
+    // that is damaged below.
     cluster.agree_so_far().await;
-    // The member is killed, so that (most likely) the state has not been written since the start and the log
-    // is needed.
+    // Kill the member instead of stopping it. Then it has most likely written no checkpoint, and needs its
+    // log to restart.
     cluster.kill(2);
     spoil_a_frame(&cluster, 2);
     cluster.restart(2);
@@ -269,7 +271,7 @@ async fn a_damaged_log_is_read_around_and_named(protocol: &str) {
 async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() {
     let mut cluster = Cluster::found(setup(5).flag(LAX), 3);
     cluster.kill(2);
-    // It may have been the leader, in which case requests in flight to it fail.
+    // Member 2 may have been the leader, so wait until writes succeed again.
     cluster.await_write(&[0, 1]);
     cluster.grow(3, 0, &[0, 1, 2, 3]);
     cluster.grow(4, 0, &[0, 1, 2, 3, 4]);
@@ -277,7 +279,7 @@ async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() 
         cluster.ok(3, &["member", "remove", &cluster.id(gone, 3)]);
         cluster.ends_as_removed(gone);
     }
-    // It knows only those two members, and its flags name no others.
+    // Member 2 knows only the two removed members, and its flags name no others.
     cluster.launch_among(2, &[0, 1, 2], &[]);
     cluster.await_ready(2);
     cluster.agree_among(&[2, 3, 4]).await;

@@ -28,8 +28,8 @@ const WRITERS: usize = 4;
 /// The lease that a client keeps alive through all moves.
 const KEPT: i64 = 7;
 
-/// A writer's record: the revisions that were acknowledged, with their keys, and the longest time without
-/// one.
+/// A writer's result: the key of each acknowledged put by revision, and the longest time
+/// between two acknowledgements.
 type Written = (BTreeMap<i64, String>, Duration);
 
 /// Puts and deletes keys at the current endpoint, one after the other, until there is no current endpoint.
@@ -162,7 +162,8 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     let keys = std::env::var(KEYS).map_or(2000, |keys| keys.parse().expect("a number"));
     let old = Etcd::start(&binary);
     fill(&old.endpoint(), keys).await;
-    // The writers accept no error but that of a closed source, so there must be no election.
+    // An election would fail writes. The writers tolerate only one error: that the source is
+    // closed to writes.
     let cluster = Cluster::start(setup(3).with_stable_leader());
     let keyspace = free_ports(1);
     grant_kept(&old.endpoint()).await;
@@ -261,7 +262,8 @@ async fn leases(endpoint: &str) -> Vec<i64> {
     ids
 }
 
-/// Writes revisions that need more than one operation, or none, and grants and ends leases.
+/// Makes changes that are hard to copy: revisions with many operations, a very large value, and lease changes
+/// that create no revision.
 async fn unusual_changes(endpoint: &str) {
     let mut client = connect(endpoint).await;
     // The keys are so long that one request cannot list them all.
@@ -273,8 +275,8 @@ async fn unusual_changes(endpoint: &str) {
             .await
             .expect("txn");
     }
-    // Delete many keys in one revision, then some between other operations, then a key that exists for only
-    // one revision.
+    // Make three kinds of deletion: many keys in one revision, two keys with a put between them in one
+    // transaction, and a key that was put in the previous revision.
     client.put("many/000500", "stays", Some(PutOptions::new().with_lease(8))).await.expect("put");
     let prefix = || Some(etcd_client::DeleteOptions::new().with_range("many/1"));
     client.delete("many/00100", prefix()).await.expect("delete");
@@ -385,7 +387,7 @@ async fn what_cannot_come_along_is_said() {
     connect(&from).await.put("k", "", None).await.expect("put");
     follower.fails("somebody else writes to the target");
 
-    // Users have changed at the source; then the target gets the same changes.
+    // A user is added at the source, so the move is refused. Then the same user is added at the target.
     let to = target(2);
     Follower::start(&from, &to).stop();
     connect(&from).await.user_add("late", "secret", None).await.expect("a user");

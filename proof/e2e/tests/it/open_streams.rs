@@ -8,7 +8,8 @@ use tonic::Status;
 
 use crate::common::{ok, start};
 
-/// Sends an empty message, and waits for the first answer. `()` is a message of which no field matters.
+/// Sends an empty message, and waits for the first answer. Requests and answers have the type `()`, which
+/// encodes no field and ignores all fields.
 async fn call(raw: &Raw, path: &str, keyspace: &str) -> Result<Option<()>, Status> {
     raw.with_keyspace(keyspace).converse_at(path.parse().expect("a path"), &()).await?.next().await
 }
@@ -19,7 +20,8 @@ async fn an_answer_does_not_wait_for_the_end_of_the_requests() {
     let endpoint = cluster.endpoint(0);
     ok(&["keyspace", "create", "t", "--replicas", "1", "--endpoints", &endpoint]);
     let methods = Schema::get().methods().iter().filter(|method| !method.client_streaming);
-    // The lock and the leadership with an empty name are taken once, and observers wait for a leader.
+    // Leave out the calls that would block. `Lock` and `Campaign` succeed only once for the same name, and
+    // `Observe` waits for a leader.
     let methods = methods.filter(|method| !["Lock", "Campaign", "Observe"].contains(&&*method.name));
     let paths: Vec<String> = methods.map(|method| format!("/{}/{}", method.service, method.name)).collect();
     assert!(paths.len() > 50, "{paths:?}");

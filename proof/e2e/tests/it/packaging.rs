@@ -61,7 +61,7 @@ fn arguments() -> Vec<String> {
     args.as_vec().expect("arguments").iter().filter_map(Yaml::as_str).map(str::to_owned).collect()
 }
 
-/// Only names and addresses are replaced, as a cluster's name server would do it.
+/// The members get the arguments of the manifest. Only names, addresses and paths are replaced by local ones.
 #[test]
 fn the_members_of_the_stateful_set_form_a_cluster() {
     let home = tempfile::tempdir().expect("a directory");

@@ -19,14 +19,15 @@ async fn puts(cluster: &Cluster, at: usize, key: &str) -> bool {
     matches!(put, Ok(Ok(_)))
 }
 
-/// Howard's example: with five voters of which two accept, three may fail while the leader is up, and then
-/// four of five must be there to elect another.
+/// An example from Howard's Flexible Paxos: five voters, a write quorum of two, and an election
+/// quorum of four. Writes survive three failures as long as the leader is up. Electing another leader
+/// needs four voters.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_five_accept_and_four_of_five_elect() {
     let all = [0, 1, 2, 3, 4];
     let quorums = setup(5).protocol("paxos").flag("--write-quorum=2").flag("--election-quorum=4");
-    // A leader that steps down after a stall cannot be elected again by two. The waits of five seconds below
-    // must exceed two election timeouts.
+    // The election timeout is long, so that a stall does not make the leader step down: two members could not
+    // elect it again. The waits of five seconds below must still exceed two election timeouts.
     let mut cluster = Cluster::start(quorums.flag("--election-timeout=2000"));
     let leader = cluster.leader().await;
     put(&cluster, leader, "by five").await;
@@ -47,7 +48,8 @@ async fn two_of_five_accept_and_four_of_five_elect() {
     cluster.kill(leader);
     failed[..2].iter().for_each(|&at| cluster.launch_monitored(at));
     tokio::time::sleep(Duration::from_secs(5)).await;
-    // A member counts its election timeout in ticks, so after a stall it gives up the old leader late.
+    // A member counts its election timeout in ticks. After a stall it may still name the old leader, so wait
+    // until it reports none.
     cluster.shows(helper, "etcd_server_has_leader 0");
     let status = raw::status(&cluster.endpoint(helper)).await;
     assert_eq!(status.map(|status| status.leader), Some(0), "member {helper} knows a leader");

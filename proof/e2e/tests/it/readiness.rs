@@ -32,7 +32,7 @@ struct Shown {
 }
 
 impl Shown {
-    /// Observes a keyspace that must not be seen before this revision.
+    /// Creates the record for a keyspace of a member. The member must never show a revision below `revision`.
     fn after(revision: i64, endpoint: String, keyspace: &'static str) -> Arc<Shown> {
         let (reads, watches) = Default::default();
         Arc::new(Shown {

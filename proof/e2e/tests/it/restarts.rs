@@ -20,8 +20,8 @@ quorate_harness::under_each_protocol!(
 const ALL: [usize; 3] = [0, 1, 2];
 const CLIENTS: usize = 6;
 
-/// Returns true if the server cannot have seen the call: the connection was refused, or its GOAWAY says so.
-/// Every gRPC library sends such a call again by itself, or at least its users can.
+/// Returns true if the server cannot have seen the call: the connection was refused, or the server's GOAWAY
+/// excludes the call. Such a call is safe to retry, and many gRPC libraries retry it automatically.
 fn was_not_taken(status: &tonic::Status) -> bool {
     let text = format!("{status:?}");
     let reasons = [
@@ -149,8 +149,9 @@ impl Proxied {
     }
 }
 
-/// The requests that the leader hands back during its transfer take several round trips until they are
-/// applied. A slow disk has the same effect.
+/// During its leadership transfer, the leader rejects forwarded requests, and the followers forward them to
+/// its successor. Over slow links those round trips take long, but no request may fail. A slow disk would
+/// delay them in the same way.
 async fn a_leader_stops_behind_slow_links_and_no_request_fails(protocol: &str) {
     let timing = setup(3).flag("--heartbeat-interval=1000").flag("--election-timeout=10000");
     let mut proxied = Proxied::start(timing.protocol(protocol)).await;
@@ -162,8 +163,8 @@ async fn a_leader_stops_behind_slow_links_and_no_request_fails(protocol: &str) {
     tokio::task::block_in_place(|| drop(proxied));
 }
 
-/// The leader loses its quorum before it has a successor. Only that leader can report that it has not
-/// accepted the requests that were forwarded meanwhile.
+/// The stopping leader loses its quorum before it has a successor. It must keep running, because only it can
+/// tell the followers that it has not accepted the requests that they forwarded meanwhile.
 async fn a_leader_stops_while_its_followers_stall_and_no_request_fails(protocol: &str) {
     let mut proxied = Proxied::start(setup(3).protocol(protocol)).await;
     proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
@@ -180,14 +181,15 @@ async fn a_leader_stops_while_its_followers_stall_and_no_request_fails(protocol:
     });
 }
 
-/// The target of the transfer has begun its campaign. If the leader accepted writes once the links heal, they
-/// would be lost.
+/// The leadership transfer times out, although its target has already begun to campaign. The old leader must
+/// not accept writes again: the target's election would discard them.
 async fn a_leader_that_stops_takes_no_write_after_its_transfer_has_timed_out(protocol: &str) {
     let mut proxied = Proxied::start(setup(3).protocol(protocol).flag("--election-timeout=5000")).await;
     proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
     proxied.cluster.member(proxied.leader).signal(Signal::TERM);
     let puts = proxied.put_at_followers(10);
-    // A leader announces itself again when a transfer times out, unless it has lost its quorum first.
+    // Wait until the transfer has ended. Either it times out, and the leader logs that it leads again, or the
+    // leader loses its quorum first and becomes a follower.
     proxied.await_log_after_signal(&["leader=Some", "role=Follower"]);
     tokio::time::sleep(Duration::from_millis(500)).await;
     proxied.proxies.heal();
@@ -198,9 +200,9 @@ async fn a_leader_that_stops_takes_no_write_after_its_transfer_has_timed_out(pro
     });
 }
 
-/// Each CheckQuorum resets the record of active followers, so the leader has no successor until it hears one
-/// again. A member does not show that moment, so the test reads from the log whether its signal came within
-/// it. After a miss it tries again with a longer election timeout.
+/// Each CheckQuorum clears the leader's record of active followers. Until a follower answers again, the
+/// leader has no successor to choose. The test tries to send SIGTERM within that window, and reads from the
+/// log whether it did. After a miss it tries again with a longer election timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stops_right_after_check_quorum_transfers_its_leadership() {
     for election_ms in [8000, 16_000, 24_000] {
@@ -219,9 +221,10 @@ async fn stop_between_quorum_checks(election_ms: u64) -> bool {
     let mut proxied = Proxied::start(setup(3).flag(&flag)).await;
     let earlier_bytes = proxied.cluster.log(proxied.leader).len();
     let has_logged = |text: &str| proxied.cluster.log(proxied.leader)[earlier_bytes..].contains(text);
-    // The cut prolongs the moment until the followers are heard again.
+    // Cut the links from the followers, so that the leader does not hear them again after its
+    // next CheckQuorum.
     proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
-    // The first check is due within this time. The second one would end the leadership.
+    // Wait for the first CheckQuorum, but not for the second, at which the leader would step down.
     tokio::time::sleep(Duration::from_millis(election_ms + election_ms / 16)).await;
     proxied.cluster.member(proxied.leader).signal(Signal::TERM);
     wait_until!(has_logged("received SIGTERM"), TIMEOUT, "the leader does not begin to stop");

@@ -79,7 +79,8 @@ fn three_processes_survive_the_loss_of_any_and_of_all() {
         assert_eq!(cluster.ok(at, &["get", "", "--prefix"]), "first\n1\nsecond\n2\n", "member {at}");
     }
 
-    // While the members run, reuse the ports of one, and then give its data to a member on other ports.
+    // Two mistakes while the members run: starting a member twice on the same ports, and starting another one
+    // with its data directory.
     Process::start(quorate().args(cluster.words(0))).ends_with(1, &["--listen-client-urls", "in use"]);
     let mut other = Cluster::prepare(setup(3));
     other.launch_with(0, &[&format!("--data-dir={}", cluster.data_dir(0).display())]);

@@ -24,7 +24,8 @@ use crate::common::{ok, setup};
 
 quorate_harness::under_each_protocol!(async no_money_appears_or_vanishes_while_members_are_killed);
 
-/// One more than a keyspace has replicas, so that each member lacks some.
+/// The number of members. It is one more than the replicas of a keyspace, so that each member
+/// lacks some keyspaces.
 const MEMBERS: u64 = 4;
 const KEYSPACES: usize = 5;
 const BALANCE: i64 = 1_000;
@@ -40,7 +41,8 @@ fn get() -> pb::RequestOp {
     pb::RequestOp { request: Some(Op::RequestRange(range)) }
 }
 
-/// An entry of an account. No two entries have the same number, so a read identifies the entry's writer.
+/// The value of an account. Every write has a unique `number`, so a read identifies the write that
+/// it has seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Account {
     balance: i64,
@@ -78,7 +80,7 @@ impl Account {
 struct Bank {
     members: Vec<raw::Raw>,
     begun: Instant,
-    /// The last number of an account's entry.
+    /// The last value that was used for [`Account::number`].
     entries: Arc<AtomicU64>,
     history: Arc<Mutex<Vec<Transaction>>>,
 }
@@ -256,8 +258,8 @@ async fn audit(bank: Bank, ends: Arc<AtomicBool>, audits: Arc<AtomicU64>) {
     }
 }
 
-/// Kills a member now and then, and restarts it. On a slow machine it continues, up to five times as long,
-/// until enough is done.
+/// Kills and restarts random members for `duration`. If `is_enough` is still false then, as on a slow
+/// machine, it continues for up to five times `duration`.
 async fn kill_members(cluster: &mut Cluster, duration: Duration, is_enough: impl Fn() -> bool) {
     let (begun, mut random) = (Instant::now(), Random::new(7));
     while begun.elapsed() < duration * if is_enough() { 1 } else { 5 } {

@@ -40,8 +40,8 @@ impl Connection {
         Ok(Connection { socket, stream: BufReader::new(stream) })
     }
 
-    /// Returns false if the server has closed the connection. A request sent then would have an unknown
-    /// outcome for no reason.
+    /// Returns false if the server has closed the connection. Checking this before a request avoids a failure
+    /// whose outcome would count as unknown.
     pub(super) fn is_idle(&self) -> bool {
         poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], Some(&Timespec::default())) == Ok(0)
     }

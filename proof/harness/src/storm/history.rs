@@ -14,7 +14,7 @@ use quorate_checker::{Violation, acknowledged, events, linearizable, replay, rev
 
 use super::report::{Report, Window};
 
-/// Longer pauses without an acknowledged write appear in the report.
+/// The report lists each pause between acknowledged writes that is longer than this.
 const WINDOW: Duration = Duration::from_millis(300);
 
 /// Maximum number of lines printed around a violation.

@@ -103,7 +103,8 @@ impl Holder {
         match tokio::time::timeout(ANSWER, member.call(put)).await {
             Ok(Ok(_)) => Ok(Lease { id, ttl_s, renewed_at }),
             Ok(Err(status)) => {
-                // With answers this late the lease may have expired before the put.
+                // If more than the time to live has passed, the lease may rightly have expired
+                // before the put.
                 let late = self.history.now() - renewed_at > ttl_s * 1_000_000_000;
                 if status.code() == tonic::Code::NotFound && !late {
                     self.early(

@@ -227,7 +227,8 @@ impl Nemesis {
                 stage.cluster.member(at).await_output();
                 let said = stage.cluster.member(at).said();
                 let last: Vec<&str> = said.lines().rev().take(5).collect();
-                // A member that was still exiting when its disk was freed is found one step later.
+                // A member may still have been exiting when the previous step freed its disk. Then `filled`
+                // is false by now, and only its log shows the cause.
                 let was_full = filled || last.iter().any(|line| line.contains("No space left on device"));
                 if !(was_full && at == SMALL_DISK) {
                     let detail = format!("m{at} ended by itself with {status}, saying last {last:#?}");

@@ -109,7 +109,7 @@ fn endpoints(client: &Client) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Move {
     NotBegun,
-    /// The source may refuse writes.
+    /// The source may already have been closed to writes.
     Begun,
     Done,
 }

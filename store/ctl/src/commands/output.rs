@@ -43,7 +43,8 @@ pub struct Output {
 }
 
 impl Output {
-    /// Returns the result in a format that is not text, if one was asked for.
+    /// Encodes the result as `json`, `fields` or `protobuf`. Returns `None` if none of these formats was
+    /// asked for, or if the result has no protobuf form.
     fn encoded(self, answer: &impl Printable) -> Option<Vec<u8>> {
         match self.write_out? {
             Format::Json => Some(format!("{}\n", answer.json()).into_bytes()),
@@ -73,7 +74,8 @@ impl Output {
         self.show(answer, self.rows(columns, rows, simple))
     }
 
-    /// Formats rows as a table, or with `simple` if lines were asked for.
+    /// Formats rows as a table, which is the default. For any other format, `simple` converts each row
+    /// to a line.
     pub(super) fn rows(
         self,
         columns: &[&str],

@@ -56,8 +56,8 @@ impl Session {
         }
     }
 
-    /// Waits until this session has the lock. Returns its record; the header has the revision of the
-    /// acquisition.
+    /// Waits until this session has the lock. Returns a response with the session's key. Its header has the
+    /// revision at which the lock was acquired.
     pub(super) async fn acquire(
         &mut self,
         name: &str,
@@ -178,7 +178,7 @@ pub(super) fn watch(client: &Client, key: Bytes, range_end: Bytes, start_revisio
     Watcher::new(client, request)
 }
 
-/// Returns the records that the next events put; `None` stands for a deletion.
+/// Waits for the next events. Returns the new record for each put, and `None` for each deletion.
 pub(super) async fn next(watcher: &mut Watcher) -> Result<Vec<Option<KeyValue>>, ClientError> {
     let events = watcher.next().await?.events;
     Ok(events

@@ -124,8 +124,8 @@ async fn in_time<T>(part: impl Future<Output = T>) -> Result<T, ClientError> {
     tokio::time::timeout(PART_TIMEOUT, part).await.map_err(|_| late(PART_TIMEOUT, "has not gone on"))
 }
 
-/// Adds to the checksum all bytes that are certainly not among the last [`SUM_BYTES`], which are kept in
-/// `tail`.
+/// Adds `blob` to the checksum, but holds back the last [`SUM_BYTES`] received so far in `tail`. At the end
+/// of the stream, `tail` therefore has the checksum that the server has sent.
 fn digest(sum: &mut Sha256, tail: &mut Vec<u8>, blob: &Bytes) {
     tail.extend_from_slice(blob);
     let body = tail.len().saturating_sub(SUM_BYTES);

@@ -137,7 +137,8 @@ fn part(input: &mut dyn BufRead) -> Result<Vec<String>, ClientError> {
     }
 }
 
-/// Parses the lines of a part, and adds each to what its keyspace is to do.
+/// Parses lines, and appends each result to a list in its keyspace's request. `list` selects that list. A
+/// line `@NAME` sets the keyspace for the lines after it.
 fn each<T>(
     lines: &[String],
     parse: fn(&str) -> Result<T, String>,

@@ -90,7 +90,8 @@ impl<'a> Modules<'a> {
     }
 }
 
-/// Returns true if a path leads into a module below `own`, as every path does from the root.
+/// Returns true if a path leads to something below the module `own`. If `own` is the crate's root, that is
+/// true of every path.
 fn is_child(path: &[String], own: &[String]) -> bool {
     path.len() > own.len() && path.starts_with(own)
 }

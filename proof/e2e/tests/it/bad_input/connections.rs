@@ -127,8 +127,8 @@ async fn neighbours_of_another_cluster() {
     list.push_str(&third);
     let mut other = quorate_harness::Process::start(quorate().args(&words));
     cluster.launch(0);
-    // The member that starts later finds the other's cluster and exits. If neither is later, both report the
-    // mismatch repeatedly.
+    // The member that starts later finds the other's cluster and exits. If both start at the same time, both
+    // keep running and log the mismatch.
     let begun = Instant::now();
     loop {
         let (one, two) = (cluster.member_mut(0), &mut other);

@@ -73,7 +73,7 @@ async fn senseless(raw: &raw::Raw) {
         let compare = pb::Compare { target, result, key: "a".into(), ..Default::default() };
         pb::TxnRequest { compare: vec![compare], ..Default::default() }
     };
-    // An unknown operator number compares as true in etcd; the operand is missing as well.
+    // In etcd, a comparison with an unknown operator is true, even if it has no operand.
     assert!(raw.call(compare(0, 77)).await.expect("txn").succeeded);
     assert!(raw.call(compare(-3, 77)).await.expect("txn").succeeded);
     raw.call(compare(77, 1)).await.expect("an answer, whatever it is");

@@ -12,7 +12,8 @@ use super::generate::Op;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Observation {
     Range(pb::RangeResponse),
-    /// Ranges in an order that leaves ties open: the ordered field, and the records as a set.
+    /// The answer to a range whose sort order allows ties. It is compared by the sequence of the sorted
+    /// field, and by the set of records.
     Ordered {
         header: i64,
         count: i64,
@@ -80,7 +81,7 @@ async fn attempt(raw: &Raw, op: Op) -> Result<Observation, Status> {
         Op::TimeToLive(request) => {
             let mut answer = raw.call(request).await?;
             mask(&mut answer.header);
-            // Time passes differently on the two servers, so only the granted time is compared.
+            // The remaining time differs between the two servers, so only its sign is compared.
             answer.ttl = answer.ttl.signum();
             answer.keys.sort();
             Observation::TimeToLive(answer)
@@ -127,7 +128,7 @@ fn range(request: pb::RangeRequest, mut answer: pb::RangeResponse) -> Observatio
         1 => kv.version.to_be_bytes().to_vec(),
         2 => kv.create_revision.to_be_bytes().to_vec(),
         3 => kv.mod_revision.to_be_bytes().to_vec(),
-        // With `keys_only`, the values that decided the order are not returned.
+        // Sorted by value. With `keys_only` the values are empty, so their order is not checked.
         _ => kv.value.to_vec(),
     };
     let fields = answer.kvs.iter().map(field).collect();

@@ -69,8 +69,8 @@ impl Generator {
         Bytes::from(vec![letter; length])
     }
 
-    /// Picks one of a few explicit lease ids, so that requests collide. One id is never granted, and none is
-    /// chosen by the server.
+    /// Picks one of a few fixed lease ids, so that requests often refer to the same lease. The id is never 0,
+    /// which would let the server choose one.
     fn lease(&mut self) -> i64 {
         self.pick(&[1, 2, 3, -7, i64::MAX])
     }
@@ -105,8 +105,8 @@ impl Generator {
         pb::DeleteRangeRequest { key: self.key(), range_end, prev_kv: self.random.percent(50) }
     }
 
-    /// Generates a range request. In a transaction it has only the natural order, because comparing answers
-    /// with several valid orders needs the request.
+    /// Generates a range request. Inside a transaction it sorts only by key. Other sort targets allow ties,
+    /// and the comparison of answers handles ties only for a range outside a transaction.
     fn range(&mut self, in_txn: bool) -> pb::RangeRequest {
         let mut range = pb::RangeRequest { key: self.key(), range_end: self.end(), ..Default::default() };
         if self.random.percent(30) {

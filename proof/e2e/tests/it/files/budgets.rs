@@ -80,7 +80,7 @@ fn form(fields: &[(&str, &str)], file_bytes: usize) -> String {
     fields.iter().map(field).collect::<String>() + file + &"f".repeat(file_bytes)
 }
 
-/// Returns the partial requests that unknown clients send before they stall.
+/// Returns the beginnings of requests. Anonymous clients send these, and then stall.
 fn openings() -> Vec<String> {
     let filler = " ".repeat(3 * BLOCK_BYTES);
     vec![
@@ -121,7 +121,7 @@ fn strangers_cost_a_member_little_and_other_clients_nothing() {
     }
     let (before, large, openings) = (member.memory_bytes(), content("large", LARGE_BYTES), openings());
     let (mut open, mut peak) = (Vec::new(), 0);
-    // The last rounds add no connections, and so show how much the remaining connections hold.
+    // The last rounds open no new connections. They show how much memory the open connections keep using.
     for round in 0..scaled(3, 30) {
         let arriving = (open.len()..strangers).take(scaled(200, 100));
         open.extend(arriving.map(|at| send(cluster.s3_port(0), openings[at % openings.len()].as_bytes())));
@@ -209,7 +209,7 @@ fn a_member_that_stops_waits_for_transfers_and_for_nothing_else() {
     ];
     let opening = head("PUT /public/new", 50 * 1024).replacen("\r\n", "\r\nExpect: 100-continue\r\n", 1);
     let mut upload = send(port, opening.as_bytes());
-    // Until the member has read the request, the connection is an idle one to it.
+    // Wait until the member has read the request. Before that, it treats the connection as idle.
     expect(&mut upload, "100 Continue");
     store.cluster.member(0).signal(Signal::TERM);
     // The upload lasts longer than a request to a keyspace may take.

@@ -12,14 +12,14 @@ quorate_harness::under_each_protocol!(each_contested_key_has_one_winner, a_count
 
 const WRITERS: usize = 8;
 
-/// Returns a body padded with spaces, so that half of the writers' objects are too large for their records.
+/// Returns `text` padded with spaces. Every second writer gets a body that is too large to be stored inline.
 fn body(writer: usize, text: &str) -> Vec<u8> {
     let mut body = text.as_bytes().to_vec();
     body.resize(100 + writer % 2 * INLINE_BYTES, b' ');
     body
 }
 
-/// Returns true if the key is this writer's.
+/// Creates the key unless it exists. Returns true if this writer was the one that created it.
 fn put_if_absent(roaming: &mut Roaming, writer: usize, key: &str) -> bool {
     let (own, mut may_have_won) = (body(writer, &writer.to_string()), false);
     let has_won = roaming.retry(|client| match client.put_if(BUCKET, key, &own, Condition::Absent) {

@@ -18,8 +18,8 @@ fn a_long_copy_begins_its_answer_before_it_has_a_result() {
     let data = content("source", 16 * BLOCK_BYTES);
     store.cluster.s3(0).put(BUCKET, "source", &data).expect("a put");
     let request = Request::new("PUT", "/other/copy").header("x-amz-copy-source", &format!("{BUCKET}/source"));
-    // The member is paused in the middle of the copy. If the pause misses the copy, the answer is an ordinary
-    // one with a length, and the next delay is tried.
+    // Pause the member during the copy, so that it begins its answer early, without `Content-Length`. If the
+    // answer has that header, the pause has missed the copy, and the next delay is tried.
     let mut answers = [20, 5, 80, 10, 40, 160, 320, 640].into_iter().map(|delay_ms| {
         scope(|scope| {
             let copy = scope.spawn(|| store.cluster.s3(0).send(&request).expect("a copy"));

@@ -9,7 +9,8 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use super::space::{RESERVE_BYTES, used_bytes};
 use super::store::{BUCKET, Store, content, scaled, small_blobs};
 
-/// Starts three members, of which the last has less free space than its reserve. Drop the disk first.
+/// Starts three members, of which the last has less free space than its reserve. The caller must drop the
+/// `Tmpfs` before the `Store`.
 fn with_a_full_member() -> Option<(Store, Tmpfs)> {
     let mut cluster = Cluster::prepare(Store::setup(3, "raft").flag("--strict-reconfig-check=false"));
     let disk = Tmpfs::mount(&cluster.data_dir(2), 256 << 20)?;
@@ -89,7 +90,7 @@ fn a_member_that_hangs_is_left_out_and_catches_up() {
     assert_eq!(roaming.retry(|client| client.list_all(BUCKET, Default::default())).len(), 2 * count);
 }
 
-/// Each leadership transfer to that member would stop the group's writes for an election timeout.
+/// Each leadership transfer to a member that hangs would stop the group's writes for an election timeout.
 #[test]
 fn no_leadership_is_given_back_to_a_member_that_hangs() {
     let store = Store::start("raft");
@@ -118,8 +119,8 @@ fn no_leadership_is_given_back_to_a_member_that_hangs() {
     wait_until!(transfers() > before, TIMEOUT, "it gets no leadership back");
 }
 
-/// A quiescent group sends no heartbeats. It must still replace a leader that hangs before the connections
-/// time out, or the next request would have to wait for an election.
+/// A quiescent group sends no heartbeats. If its leader hangs, the group must still elect another one before
+/// the connections time out. Otherwise the next request would have to wait for an election.
 #[test]
 fn resting_buckets_elect_another_leader_when_theirs_hangs() {
     let store = Store::start("raft");
@@ -131,8 +132,8 @@ fn resting_buckets_elect_another_leader_when_theirs_hangs() {
         roles.iter().filter(|(_, role)| role.starts_with("role=Leader")).map(|(id, _)| (*id).into()).collect()
     };
     let has_woken = |at| store.cluster.log(at).contains("the leader of a resting group does not answer");
-    // Groups become quiescent after 2 s and do not report it. On a busy machine an attempt may come too
-    // early.
+    // A group becomes quiescent after 2 s, but does not report it. On a busy machine the leader may be paused
+    // before that, so the test makes several attempts.
     for _ in 0..5 {
         wait_until!(leaderships(2).iter().any(|group| group != "1"), TIMEOUT, "it leads no bucket");
         std::thread::sleep(Duration::from_secs(4));

@@ -26,7 +26,7 @@ fn kills_during_uploads_lose_nothing_acknowledged(protocol: &str) {
             let (key, size) = (format!("{writer}/{}", puts.len()), sizes[writer]);
             let result = roaming.once(|client| client.put(BUCKET, &key, &content(&key, size)));
             puts.push((key, size, result.map(|_| Instant::now())));
-            // Everything that is written here is read again.
+            // Limit the amount of data, because the test reads all of it back.
             std::thread::sleep(Duration::from_millis(30));
         }
         puts
@@ -52,7 +52,8 @@ fn kills_during_uploads_lose_nothing_acknowledged(protocol: &str) {
     println!("{} PUTs acknowledged, {unknown} unknown; at most {gap:.2?} between two successes", times.len());
     store.verify(0, BUCKET, &objects);
 
-    // Every member gets the blocks that it has missed. Garbage is among them until it is swept.
+    // Every member must get the blocks that it has missed. Sweep first, so that the blocks of failed uploads
+    // are not counted.
     (0..2).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
     let blocks = block_count(&objects);
     assert_eq!(store.await_copies(blocks).len(), blocks);
@@ -110,7 +111,8 @@ fn everything_is_there_after_a_restart_of_all_members(protocol: &str) {
 
         (0..3).for_each(|at| end(&mut store.cluster, at));
         store.cluster.start_all();
-        // No sweep may free data that the restarted members have not been told about again.
+        // A sweep right after the restart must not free the blocks of the objects or of the
+        // unfinished upload.
         (0..2).for_each(|_| _ = store.cluster.retry(&[0], &["files", "sweep"], TIMEOUT));
         upload.complete(&mut roaming);
         let across = BLOCK_BYTES - 3..BLOCK_BYTES + 3;

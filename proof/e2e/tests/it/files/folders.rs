@@ -36,8 +36,8 @@ fn assert_refused(store: &mut Store, at: usize, of: usize, words: &[&str]) {
     assert_eq!(packs::blocks(&folder(store, of)).len(), before);
 }
 
-/// Returns a store in which each member has all blocks in a folder outside its data directory, whose label
-/// names the store.
+/// Returns a store in which each member has all blocks in a folder outside its data directory. The `label`
+/// file of each folder already has the store's id.
 fn filled(members: usize) -> (Store, Objects) {
     let mut store = Store { cluster: Cluster::prepare(Store::setup(members, "raft")) };
     (0..members).for_each(|at| launch(&mut store, at, at, &[]));

@@ -160,8 +160,9 @@ impl History {
         read.unwrap_or_else(|failure| assert!(failure.is_transient(), "{failure}"));
     }
 
-    /// Turns listed ETags into values. An ETag that no answer has named must be that of a PUT whose outcome
-    /// is unknown.
+    /// Returns the history, with each ETag in a listing converted into a read of its value. An ETag
+    /// that appears in no answer has no known value. It is accepted only if its key had a write with
+    /// an unknown outcome.
     fn finish(self) -> Vec<Transaction> {
         let values = self.values_by_etag.into_inner().expect("a map");
         let recorded = self.transactions.into_inner().expect("a history");
@@ -180,7 +181,8 @@ impl History {
     }
 }
 
-/// Returns a read, after everything else, of a value that was acknowledged and then overwritten.
+/// Builds a stale read, which the checker must reject. It comes after all other operations, and returns a
+/// value that was overwritten.
 fn stale_read(history: &[Transaction]) -> Transaction {
     let acknowledged = history.iter().filter(|transaction| transaction.status == Status::Committed);
     let mut first = BTreeMap::new();

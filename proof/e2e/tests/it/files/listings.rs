@@ -23,8 +23,8 @@ fn a_hundred_pages_show_one_revision_while_the_bucket_is_written_to() {
         listed.extend(page.objects);
         token = page.next;
         assert_eq!(token.is_none(), number == PAGES - 1, "page {number}");
-        // Change keys within the next page. With these three requests, every page is requested from another
-        // member.
+        // Change keys that belong to the next page. These are three requests, so the client's rotation sends
+        // the request for the next page to a different member.
         let next = (number + 1) * page_keys;
         roaming.retry(|client| client.delete(BUCKET, &key(next)));
         roaming.retry(|client| client.put(BUCKET, &key(next + 1), b"overwritten"));

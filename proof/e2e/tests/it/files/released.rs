@@ -42,7 +42,7 @@ fn get(client: &mut Client, path: &str, query: &[(&str, &str)]) -> Response {
     answer.unwrap_or_else(|failure| panic!("{path}: {failure}"))
 }
 
-/// Returns the contents of the elements with this name, which have children.
+/// Returns the raw content of each XML element with this name, including its child elements.
 fn sections<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
     let (opening, closing) = (format!("<{name}>"), format!("</{name}>"));
     xml.split(&opening).skip(1).filter_map(|rest| Some(rest.split_once(&closing)?.0)).collect()
@@ -112,7 +112,8 @@ fn levels(table: &str) -> Vec<&str> {
     rows.filter_map(|row| row.split_whitespace().nth_back(1)).collect()
 }
 
-/// The second start reads what this release has written, at its own level.
+/// The cluster is started twice. The first start raises its level, so the second reads data that the current
+/// release has written at the new level.
 #[test]
 fn the_data_of_release_0_3_open_whole() {
     let Some(release) = release() else { return };
@@ -139,8 +140,8 @@ fn the_data_of_release_0_3_open_whole() {
     }
 }
 
-/// Writes and reads objects of all sizes, and gives a key numbered and null versions in turn. Returns the
-/// objects.
+/// Writes and reads objects of all sizes, and returns them. Meanwhile it changes one key of another bucket,
+/// whose versioning it enables and suspends in turn. That key gets both numbered and null versions.
 fn load(writer: usize, mut roaming: Roaming, rounds: &AtomicUsize, is_enough: &AtomicBool) -> Objects {
     let mut objects = Objects::new();
     for round in (0..).take_while(|_| !is_enough.load(Ordering::SeqCst)) {
@@ -203,7 +204,8 @@ fn members_of_release_0_3_are_upgraded_and_go_back_while_clients_write() {
         writers.into_iter().flat_map(|writer| writer.join().expect("it succeeds")).collect()
     });
     (0..3).for_each(|at| store.verify(at, BUCKET, &objects));
-    // Each member reads its own replica, and a version's id depends on every change before it.
+    // Each member lists the versions from its own replica. A version id depends on all earlier changes, so
+    // equal ids show that the replicas have applied the same changes.
     let versions = [0, 1, 2].map(|at| {
         let listing = get(&mut store.cluster.s3(at), &format!("/{VERSIONED}"), &[("versions", "")]);
         elements(&listing.text(), "VersionId")

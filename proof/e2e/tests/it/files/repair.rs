@@ -45,7 +45,8 @@ fn damaged_blocks_are_never_read_and_one_scrub_repairs_them() {
     store.verify(0, BUCKET, &objects);
     assert_eq!(store.report(0)["damaged"], damaged, "it reads its own blocks first");
 
-    // Only the scrub reads these blocks: the first member is repaired beforehand.
+    // Repair member 0 first, and then damage the blocks of member 1. No client reads them, so only the scrub
+    // can find that damage.
     store.cluster.ok(0, &["files", "scrub"]);
     let (damaged, begun) = (damage_all(&store, 1), Instant::now());
     store.cluster.ok(0, &["files", "scrub"]);

@@ -71,7 +71,8 @@ fn state_bytes(data_dir: &Path) -> u64 {
     files.flat_map(|file| file.metadata()).map(|file| file.blocks() * 512).sum()
 }
 
-/// The bytes of small objects are in the bucket's state file, and its history is kept for two sweeps.
+/// Small objects are stored inline, in the bucket's state file. A deleted object stays in the bucket's
+/// history for two sweeps, so only the third sweep frees its space.
 #[test]
 fn three_sweeps_free_the_space_of_small_objects() {
     let store = Store::start("raft");

@@ -20,7 +20,7 @@ pub const BUCKET: &str = "bucket";
 pub const INLINE_BYTES: usize = 8 << 10;
 pub const BLOCK_BYTES: usize = 1 << 20;
 
-/// The sizes of objects by their keys, which [`content`] turns into their bytes.
+/// The size of each object, by key. [`content`] computes an object's bytes from its key and size.
 pub type Objects = BTreeMap<String, usize>;
 
 pub fn scaled<T>(small: T, full: T) -> T {
@@ -29,7 +29,8 @@ pub fn scaled<T>(small: T, full: T) -> T {
 
 /// Returns bytes that differ from key to key and from block to block.
 pub fn content(key: &str, size: usize) -> Vec<u8> {
-    // A prime, so that the period divides no block.
+    // The bytes repeat with this period. It is a prime, so that consecutive blocks begin at different points
+    // of the pattern.
     const PERIOD_WORDS: usize = 251;
     let mut random = Random::new(quorate_checker::digest(key.as_bytes()));
     let period: Vec<u8> = (0..PERIOD_WORDS).flat_map(|_| random.next_u64().to_le_bytes()).collect();

@@ -164,7 +164,8 @@ impl Connection {
             self.window -= now as i64 * size;
             self.send(&one.repeat(now))?;
             left -= now;
-            // The answers must not pile up on the way either.
+            // Read the answers between writes, so that they do not fill the socket's buffers. If the windows
+            // are full, wait until the server enlarges one.
             let timeout = if now == 0 { TIMEOUT } else { Duration::from_millis(1) };
             let (before, has_room) = (self.window, now > 0);
             self.read_until(timeout, |this| {

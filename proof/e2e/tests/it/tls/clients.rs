@@ -67,8 +67,9 @@ fn certificates_decide_who_is_served_and_are_renewed_without_a_restart() {
     });
 }
 
-/// Returns the error of a refused client. With TLS 1.3 the client has sent requests by then; if that write
-/// fails, many clients never read the refusal.
+/// Connects with settings that the server refuses, and returns the error that the client reads. With TLS 1.3
+/// a client sends requests before it learns of the refusal. These writes must succeed, because many clients
+/// never read the refusal after a failed write.
 async fn told(port: u16, settings: ClientSettings) -> String {
     let mut stream = secure(port, settings).await.expect("its half of a handshake");
     for _ in 0..3 {

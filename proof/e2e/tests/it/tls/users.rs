@@ -100,7 +100,8 @@ async fn post(port: u16, settings: ClientSettings, token: &str) -> String {
     .await
 }
 
-/// Turns authentication on at a member, where certificates name users or do not, and calls it.
+/// Turns authentication on at a member, and checks its answers against [`ANSWERS`]. `names_users` is true if
+/// the member takes a certificate's common name as the user.
 async fn check(office: &Office, port: u16, names_users: bool, is_genuine: bool, who: &str) {
     let alice = office.trusting(Some(&office.client("alice")));
     let first = raw::Raw::new(channel(port, alice.clone()).await.expect("a connection"));
@@ -111,7 +112,7 @@ async fn check(office: &Office, port: u16, names_users: bool, is_genuine: bool, 
         let token = token(&raw, token_of).await;
         let due = if names_users || !token.is_empty() { due } else { [EMPTY; 5] };
         let mut got = calls(&raw, &token, format!("b{at}")).await;
-        // Release 3.5.1 says this of every refused watch.
+        // etcd 3.5.1 reports "permission denied" for every refused watch, whatever the reason.
         if is_genuine && due[3] != "ok" && got[3] == DENIED {
             due[3].clone_into(&mut got[3]);
         }

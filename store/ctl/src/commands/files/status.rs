@@ -24,7 +24,8 @@ pub(in crate::commands) fn total(
     reports.map(figure).fold(0, u64::saturating_add)
 }
 
-/// The limit on a member's clock offset: far more than the error of any synchronised clock.
+/// The status warns of a member whose clock is off by more than this. A synchronised clock is
+/// far more accurate.
 const MAX_CLOCK_OFFSET_MS: u64 = 60_000;
 
 /// Returns the sum of a figure over the members that report their health.

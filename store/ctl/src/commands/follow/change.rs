@@ -282,8 +282,8 @@ mod tests {
                 for (reached, state) in states.iter().enumerate() {
                     let guards = change.transaction(Some(mark.clone())).compare;
                     let applied = state.clone().apply(change, &guards);
-                    // Later states are reached only after the revision was applied. Its own guard may then
-                    // hold again, but its transaction is no longer sent.
+                    // The check leaves out the states after `at + 1`. The guards may hold again there, but
+                    // this transaction is no longer sent once its revision is applied.
                     assert!(
                         reached > at + 1 || applied == (reached == at),
                         "{changes:?} {change:?} in state {reached}"

@@ -170,8 +170,9 @@ impl Writer {
         if done == 0 { self.skip().await } else { Ok(()) }
     }
 
-    /// Sends a batch from the front of the waiting revisions, each with the guard of the one before. Returns
-    /// the revision that each became at the target, or `None` if its guards failed.
+    /// Sends a batch of the oldest waiting revisions. Each transaction is guarded, so that it takes effect
+    /// only after its predecessor. For each one, returns the revision that it created at the target, or
+    /// `None` if its guards failed.
     async fn guarded(&self) -> Vec<Result<Option<i64>, Status>> {
         let mut calls = Vec::new();
         let mut before = None;

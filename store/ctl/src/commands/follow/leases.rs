@@ -70,7 +70,7 @@ async fn look(
 }
 
 impl Leases {
-    /// Renews the target's leases before any of them can expire.
+    /// Starts tracking the leases that the target already has, and renews them at once, so that none expires.
     pub(super) async fn take_over(source: &Client, target: &Client) -> Result<Arc<Leases>, ClientError> {
         let leases = Leases { source: source.clone(), target: target.clone(), known: Mutex::default() };
         let mut known = leases.known.lock().await;
@@ -140,8 +140,8 @@ impl Leases {
         let mut answers = connection.converse(&request(*id)).await.map_err(refused)?;
         let mut current = Some((id, renewal));
         while let Some((id, renewal)) = current {
-            // An etcd that is closed by the alarm `CORRUPT` cannot revoke an expired lease, and would wait
-            // for that revocation before answering. So a timeout means that the lease has expired.
+            // A timeout means that the lease has expired. etcd answers the renewal of an expired lease only
+            // after revoking it, and cannot revoke it while the alarm `CORRUPT` is raised.
             let answer =
                 tokio::time::timeout(ANSWER_TIMEOUT, answers.next()).await.map_err(|_| ended(*id))?;
             if answer.map_err(refused)?.is_none_or(|answer| answer.ttl <= 0) {
