@@ -5,8 +5,9 @@
 //! sync of the open pack holds the turn, so that a failed sync fails all blocks that it may have affected.
 //! The unsynced data is bounded by the size of a pack.
 //!
-//! After a failure, only what was never acknowledged is freed. A copy in doubt is freed once the one that
-//! replaces it is durable.
+//! After a failed write or sync, only the space of blocks that were never acknowledged is freed. If a block
+//! [in doubt](crate#nothing-is-freed-on-a-guess) is written again, its old copy is freed once the new copy is
+//! durable.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -72,7 +73,8 @@ impl<D: Disk> OpenPack<D> {
         let (slot, offset, length) = (self.next_slot, self.next_offset, data.len() as u32);
         let location = Location { pack: self.pack.name.number, slot, offset, length };
         let written = self.pack.file.write_at(&[data], offset.into()).and_then(|()| {
-            // From here on a slot may refer to this space, even if its write fails.
+            // Advance the offset before writing the slot. A write that reports failure may still reach the
+            // disk, so no other block may use this space.
             self.next_offset = location.extent().end as u32;
             self.pack.write_slot(slot, Slot::Block { key, offset, length, checksums })
         });

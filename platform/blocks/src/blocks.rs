@@ -44,8 +44,8 @@ pub struct Blocks<D: Disk> {
     pub(crate) has_room: Box<dyn Fn() -> bool + Send + Sync>,
     pub(crate) turn: SyncTurn,
     pub(crate) tail: Mutex<Tail<D>>,
-    /// Held while a closed pack is synced, so that a failure is reported to the thread whose writes it
-    /// concerns.
+    /// Held while a thread changes and syncs a closed pack. Without it, one thread's sync could receive the
+    /// error for another thread's writes.
     pub(crate) reclaiming: Mutex<()>,
     index: Mutex<Index>,
     /// The packs that could not be loaded, in ascending order; `None` until the disk has been listed.

@@ -81,8 +81,8 @@ impl<D: Disk> Pack<D> {
         Ok(Bytes::from_owner(data).slice(start - from..end - from))
     }
 
-    /// Rewrites in place a block that has passed its check, and its slot: after a failed sync the page cache
-    /// can hold what the disk does not.
+    /// Writes a verified block and its slot again, in place. After a failed sync, they may be in the page
+    /// cache only, and the next sync would skip them unless they are written again.
     pub fn rewrite(&self, location: Location, data: Bytes) -> io::Result<()> {
         let slot = self.read_slot(location.slot)?.ok_or(io::ErrorKind::InvalidData)?;
         let written = self.file.write_at(&[data], location.offset.into());

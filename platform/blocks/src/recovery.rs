@@ -140,8 +140,8 @@ impl<D: Disk> Blocks<D> {
         found
     }
 
-    /// Adds a copy of a block to the index, unless the index has an equally good copy already.
-    /// Returns true if it did.
+    /// Adds a copy of a block to the index, unless the index has an equally good copy already. Returns true
+    /// if the copy was added.
     fn list(&self, pack: &Pack<D>, (key, location, doubt): Found) -> bool {
         let mut index = self.index();
         if index.get(&key).is_none() {

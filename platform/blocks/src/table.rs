@@ -65,7 +65,7 @@ impl Table {
 
     fn add<D: Disk>(&mut self, pack: &Pack<D>, slot: u32, bytes: &SlotBytes) {
         if slot >= self.durable && *bytes == [0; SLOT_BYTES] {
-            // The slot was never written, or a crash has kept only a later slot.
+            // The slot is all zeros. Either it was never written, or its write was lost in a crash.
             self.dead.extend((slot < self.end).then_some(slot));
             return;
         }

@@ -90,7 +90,8 @@ pub struct Placement {
     pub replicas: Vec<u64>,
 }
 
-/// A move of a group's replicas, identified by the generation that it gave the entry.
+/// Identifies a move of a group's replicas. `generation` is the entry's counter of moves, as this move set
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
     pub id: u32,

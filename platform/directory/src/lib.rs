@@ -107,8 +107,8 @@ pub struct Directory {
     store_id: Option<u64>,
 }
 
-/// Omits the store id if there is none. The recorded encodings of levels below 6 contain this `Debug` output,
-/// so it must not change for them.
+/// Omits `store_id` if it is `None`. Tests compare this `Debug` output with recordings from cluster levels
+/// below 6, which did not have that field.
 impl fmt::Debug for Directory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Directory");

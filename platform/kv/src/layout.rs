@@ -14,8 +14,8 @@ use quorate_protocol::layout;
 
 use crate::*;
 
-/// The maximum nesting of transactions; the outermost has depth 1. A protobuf decoder with the usual limit of
-/// 100 messages stops at half of that, so no request over gRPC comes close.
+/// The maximum nesting of transactions; the outermost has depth 1. No request over gRPC reaches it: protobuf
+/// decoders usually allow 100 nested messages, and each nested transaction takes two.
 pub const MAX_TXN_DEPTH: usize = 64;
 
 layout!(enum Command "command: unknown kind" {

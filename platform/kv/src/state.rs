@@ -98,8 +98,8 @@ impl<S: Storage> State<S> {
     }
 
     /// Creates the initial state of a cluster in an empty storage: [`Meta::founding`]. All initial members
-    /// that are given the same values have identical states. If the storage was not made durable, create it
-    /// again.
+    /// that are given the same values have identical states. So a member that crashes before the state is
+    /// durable can simply create it again.
     ///
     /// # Panics
     /// The storage contains a state already.
@@ -135,8 +135,8 @@ impl<S: Storage> State<S> {
         applied
     }
 
-    /// Executes a command as a part of log entry `index`, which has other commands too. [`State::apply_noop`]
-    /// ends the entry.
+    /// Executes one of several commands in log entry `index`. After the last of them, call
+    /// [`State::apply_noop`] to mark the entry as applied.
     pub fn execute_by(&mut self, principal: &Principal, index: u64, command: &Command) -> Applied {
         let mut change = Change::after(self.meta.revision);
         let permitted = self.check_command(principal, command);

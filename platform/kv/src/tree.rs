@@ -413,7 +413,8 @@ impl<V: Weigh> Inner<V> {
         if size <= FANOUT {
             return None;
         }
-        // For a split at the end, two children go to the right, because a single child would have no bound.
+        // If the new child is the last one, keep this node nearly full and move only two children to the new
+        // node. An inner node needs at least two.
         Some(self.cut(if at + 2 == size { size - 2 } else { size / 2 }))
     }
 

@@ -102,8 +102,8 @@ fn present(range: &KeyRange) -> Result<(), Error> {
     if range.key.is_empty() { Err(Error::EmptyKey) } else { Ok(()) }
 }
 
-/// Checks the size and the operations of a transaction. A nested transaction may use the part of the limit
-/// that the enclosing one leaves.
+/// Checks the size and the operations of a transaction. `most` is the maximum number of operations. The limit
+/// of a nested transaction is `most` minus the size of this one.
 fn check_txn(txn: &Txn, most: usize, depth: usize) -> Result<(), Error> {
     let ops = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
     if ops > most || depth > MAX_DEPTH {

@@ -216,9 +216,11 @@ impl Hub {
         );
     }
 
-    /// Handles a progress request. It is answered only if all watchers of the stream are synced, and none
-    /// starts after the next revision: a client that resumed such a watcher from the response would receive
-    /// changes from before its start. Otherwise nothing is sent, and the client repeats the request.
+    /// Answers a progress request with the published revision, if the stream is not full and all its watchers
+    /// are synced. Otherwise nothing is sent, and the client repeats the request.
+    ///
+    /// Nothing is sent either if a watcher starts later than the next revision. After a reconnect, the client
+    /// would resume that watcher from the reported revision, and receive changes from before its start.
     pub fn progress(&mut self, stream: StreamId) {
         let Some(on) = self.streams.get(&stream) else { return };
         let reached = |watcher: &Watcher| watcher.is_dead() || watcher.has_reached(self.published);

@@ -27,7 +27,8 @@ use crate::tally::{Kind, Tally};
 pub struct Checkpoint {
     pub(crate) db: Arc<Db>,
     pub(crate) layer: Arc<Layer>,
-    /// The counts and checksum sum of the file's content before this checkpoint.
+    /// The tally of the file before this checkpoint: the number of records and leases, and the sum of their
+    /// checksums.
     pub(crate) tally: Tally,
 }
 

@@ -217,7 +217,8 @@ pub(crate) fn guarded<T>(
     work: impl FnOnce() -> Result<T, StorageError>,
 ) -> Result<T, StorageError> {
     let was_guarded = IS_GUARDED.replace(true);
-    // The value being opened is dropped by the panic, so its state is never used.
+    // `AssertUnwindSafe` is justified: a panic drops the database that `work` is opening, so nothing sees it
+    // in an inconsistent state.
     let result = catch_unwind(AssertUnwindSafe(work));
     IS_GUARDED.set(was_guarded);
     result.unwrap_or_else(|panic| {
@@ -251,7 +252,7 @@ pub(crate) struct Reading {
     pub(crate) records: ReadOnlyTable<u128, &'static [u8]>,
     pub(crate) leases: ReadOnlyTable<LeaseId, &'static [u8]>,
     pub(crate) meta: Meta,
-    /// The counts and checksum sum that the records and leases must add up to.
+    /// The stored tally: the expected number of records and leases, and the sum of their checksums.
     pub(crate) tally: Tally,
     /// The file's length at that commit.
     pub(crate) total: u64,

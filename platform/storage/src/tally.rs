@@ -52,8 +52,8 @@ impl Tally {
         self.sum = self.sum.wrapping_add(mixed(kind, key, seal));
     }
 
-    /// Removes a stored value. The count cannot underflow, since the value was added once; if the file is
-    /// damaged in that very place, the sum no longer matches and the next check reports it.
+    /// Subtracts a stored value from the tally. If the file is damaged and the value differs from the one
+    /// that was added, the sum becomes wrong, and the next comparison reports the damage.
     pub(crate) fn remove(&mut self, kind: Kind, key: u128, seal: u32, bytes: u64) {
         let count = self.count(kind);
         *count = count.saturating_sub(1);

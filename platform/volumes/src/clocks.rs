@@ -78,8 +78,8 @@ struct Round {
 /// A member's knowledge of the voters' clocks.
 #[derive(Debug, Default)]
 pub struct Clocks {
-    /// The last reading of each voter. The reading of a voter that is down still breaks the tie between two
-    /// clocks that differ.
+    /// The last reading of each voter's clock. It is kept while the voter is down, because it can still
+    /// decide between two other clocks that disagree.
     bases: Bases,
     voters: usize,
     last: Option<Round>,
@@ -142,8 +142,9 @@ impl Clocks {
         let is_recent = |last: &Round| now.monotonic_ms.abs_diff(last.ended.monotonic_ms) <= MAX_AGE_MS;
         let last = self.last.filter(|last| is_recent(last) && self.jump_ms(now).is_none())?;
         let (wall_ms, ahead_ms) = (now.wall_us / 1000, self.offset_ms(now)?);
-        // If no majority answered in the last round, the offset rests on old readings. It may then make a
-        // timestamp later, which only delays expiry, but never earlier.
+        // Use this member's own clock if it is close to the cluster's time. Also use it if it is ahead and no
+        // majority answered in the last round. The offset may then be outdated, and a timestamp that is too
+        // late is the safe error: it only delays expiry.
         let is_own_used = ahead_ms.unsigned_abs() <= TOLERANCE_MS || (ahead_ms > 0 && !last.has_majority);
         Some(if is_own_used { wall_ms } else { wall_ms.saturating_sub_signed(ahead_ms) })
     }

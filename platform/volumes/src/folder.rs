@@ -85,8 +85,8 @@ pub struct Facts<'a> {
     pub consent: Consent,
     /// The data directory's copy of the label.
     pub remembered: Option<Label>,
-    /// The folder's label. `None` if it is missing or damaged. After an I/O error, `judge`
-    /// is not called at all.
+    /// The folder's label; `None` if it is missing or damaged. `None` never stands for an I/O error: if the
+    /// label cannot be read, the host does not call `judge`.
     pub label: Option<Label>,
     pub has_packs: bool,
     /// The id of the object store, as far as the member knows.
@@ -178,8 +178,9 @@ fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
             Verdict::Refuse(Refusal::OtherStore)
         }
         _ if label.member == facts.member => Verdict::Refuse(Refusal::Newer),
-        // The label has no store id, so trust the operator's claim that this member replaces the former one.
-        // A member that has run before without a copy of the label made that replacement under release 0.3.
+        // The label has no store id to compare, so trust the operator's claim that this member replaces the
+        // label's former member. `Restarted` covers a replacement that was made under release 0.3, which kept
+        // no copy of the label.
         None if is_former
             && matches!(facts.origin, Origin::Replaced | Origin::Restarted { has_volumes: true }) =>
         {

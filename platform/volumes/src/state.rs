@@ -36,8 +36,8 @@ pub struct MemberState {
     /// The volume whose blocks this member is about to remove. Meanwhile it confirms none of
     /// them to other members.
     pub(crate) handing_over: Option<u32>,
-    /// Attempts to remove this member from the cluster, each with its deadline. Until then it confirms no
-    /// blocks to other members.
+    /// The current attempts to remove this member from the cluster: attempt id to deadline. Until the last
+    /// deadline, this member confirms no blocks to other members.
     pub(crate) removals: BTreeMap<u64, u64>,
     /// Members with a full disk, and when they said so.
     pub(crate) full: BTreeMap<u64, (FreeSpace, u64)>,

@@ -4,16 +4,16 @@
 //! A group's log has one of two forms ([`Form`]). *Appended* (Raft, Zab): dense, truncated and extended at
 //! its end. *Put* (Paxos): slots, each written on its own, with holes. A log without entries may take either.
 //!
-//! Invariants of a [`GroupLog`]: 1. `base.index <= last`; 2. the log's entries have indexes from
-//! `base.index + 1` to `last`, without holes if it is appended, and each entry is the last one written at its
-//! index; 3. `held` is not before any of them, and decreases only by [`WriteOp::Truncate`] of a log that ends
-//! with it; 4. `held_before_damage` never decreases. [`GroupLog::check`] enforces them.
+//! Invariants of a [`GroupLog`], which [`GroupLog::check`] enforces:
+//! 1. `base.index <= last`, and `held_before_damage` never decreases.
+//! 2. The entries have indexes from `base.index + 1` to `last`, without holes in an appended log. Each entry
+//!    is the last one written at its index.
+//! 3. No entry is greater than `held`. Only a [`WriteOp::Truncate`] of a log that ends at `held` lowers it.
 //!
 //! Every frame carries a summary of these states. After a *gap* (lost frames), recovery must know which
-//! earlier entries a lost frame may have replaced. For an appended log, `last_truncation` and
-//! `lowest_truncated` tell that; see [`GroupLog::surviving_before`]. A put log drops nothing, since an older
-//! acceptance did happen, but `held_before_damage` records that there may have been a newer one; see
-//! [`GroupLog::possible_loss`].
+//! earlier entries a lost frame may have replaced. An appended log drops those entries; see
+//! [`GroupLog::surviving_before`]. A put log keeps them, because the acceptor did accept them. It records in
+//! `held_before_damage` that newer entries may be lost; see [`GroupLog::possible_loss`].
 
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::{Ballot, Entry, Index, LogId, WriteOp};
@@ -47,7 +47,7 @@ pub struct GroupLog {
     /// removed. Put: the greatest ballot and, independently, the greatest index that it ever had.
     pub held: LogId,
     pub form: Form,
-    /// Put: `held` when damage was last found or the log was reset to an earlier index; zero before that.
+    /// For a put log: the value of `held` at the last damage or backward reset; zero if there was none.
     pub held_before_damage: LogId,
     /// The sequence number of the last frame that replaced or removed entries. If a recovery removed them, it
     /// is the first frame after the recovery. In a put log, every frame that put entries counts.
@@ -55,7 +55,7 @@ pub struct GroupLog {
     /// The lowest index at which entries were replaced or removed in this segment. In a start frame's
     /// summary, it refers to the previous segment.
     pub lowest_truncated: Index,
-    /// If a recovery made the last truncation: the first frame since which the kept entries are unchanged.
+    /// If a recovery made the last truncation: the first frame of the last gap that it read around.
     pub unchanged_since: u64,
     /// The sequence number of the last frame that reset the log.
     pub last_reset: u64,
@@ -265,8 +265,8 @@ impl GroupLog {
         }
     }
 
-    /// Lowers `held` to `last` when the entries after it, up to `end`, are truncated: no peer relies on them.
-    /// If `held` is beyond `end`, the disk has lost entries, and `held` stays, since those still count.
+    /// Lowers `held` to `last` when a log that ends at `end` is truncated to `last`. If `held` is beyond
+    /// `end`, damage has destroyed entries that peers may rely on, so `held` is not lowered.
     fn record_truncation(&mut self, last: LogId, end: LogId) {
         if rank(end) >= rank(self.held) {
             self.held = last;
@@ -318,7 +318,7 @@ impl GroupLog {
             return NO_TRUNCATION;
         }
         match covered {
-            // A recovery has read around this gap, or one that began earlier.
+            // An earlier recovery has handled this gap, so all the entries that it kept are valid.
             _ if self.last_truncation == sequence && self.unchanged_since <= gap => {
                 Index(self.last.0.saturating_add(1))
             }

@@ -19,7 +19,8 @@ type Sector = [u8; SECTOR];
 pub(crate) struct Inode {
     bytes: Vec<u8>,
     durable_size: u64,
-    /// For each sector written since the last sync: its content then, and after each write but the last.
+    /// For each sector written since the last sync: its earlier contents, oldest first. The first is its
+    /// content at that sync. The current content is not included.
     unsynced: BTreeMap<u64, Vec<Sector>>,
     /// After a failed sync: these sectors look clean, but the disk still has the old content.
     dropped: BTreeMap<u64, Sector>,

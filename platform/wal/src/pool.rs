@@ -75,8 +75,8 @@ impl<D: Disk> Preparer<D> {
     /// Prepares the next segment, if it is not ready, and removes unneeded ones. This is slow.
     ///
     /// After [`WalError::NoSpace`] the rest of the current segment can still be used, and the next call tries
-    /// again (unless names were changed and the disk is too full to make that durable: that failure is
-    /// final). After any other error the host must end the process, as after a failed commit.
+    /// again. The exception is a disk too full to sync the directory after a rename or removal: that failure
+    /// is final. After any other error the host must end the process, as after a failed commit.
     pub fn prepare_next(&self) -> Result<(), WalError> {
         let _work = lock(&self.work);
         while let Some(job) = self.pick(true) {

@@ -30,7 +30,7 @@ pub struct RecoveredLog<D: Disk> {
     pub tip: Tip,
     pub segments: VecDeque<Segment>,
     pub file: D::File,
-    /// The offset of the last frame; that of the tip if the last frame is lost.
+    /// The offset of the last frame in its segment. If that frame is lost, this equals `tip.offset`.
     pub last: u64,
     pub logs: GroupLogs,
     pub recovered: BTreeMap<GroupId, Recovered>,
@@ -98,7 +98,8 @@ pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &RecoveredLog<D>) -> Re
     let mut summary = Summary::all(&found.logs);
     let size = found.segments.back().map_or(0, |segment| segment.size);
     if found.tip.offset + span(summary.to_bytes().len() as u64) > size {
-        // The space reserved for a seal fits only a brief summary, so write one that covers no group.
+        // The summary of all groups does not fit into the rest of the segment, so write one that covers no
+        // group.
         summary = Summary { since: found.tip.sequence, logs: GroupLogs::new() };
     }
     write(&seal(salt, found.tip, &summary), found.tip.offset)?;

@@ -57,7 +57,8 @@ pub struct Gap {
     pub from: u64,
     /// The first frame after the gap.
     pub to: u64,
-    /// Whether the gap lies in the segment that `lowest_truncated` in the next summary refers to.
+    /// True if `lowest_truncated` in the first summary after the gap accounts for all lost frames. That field
+    /// describes only one segment, so the gap must lie within that segment.
     pub covered: bool,
 }
 
@@ -123,8 +124,9 @@ impl Replay {
         (self.possible_loss, self.new) = Default::default();
     }
 
-    /// Adopts `told`, the group's state in the next frame's summary. Returns false if it contradicts what was
-    /// read: without a gap, only an earlier recovery can have made the log shorter.
+    /// Adopts `told`, the group's state in the next frame's summary. Returns false if there is no gap and
+    /// `told` contradicts the frames read so far. A shorter log is not a contradiction, because an earlier
+    /// recovery may have dropped entries.
     pub fn apply_summary(&mut self, told: GroupLog, gap: Option<Gap>) -> bool {
         match gap {
             None if !told.may_follow(&self.log, self.held_is_uncertain) => return false,
@@ -244,8 +246,9 @@ impl Replay {
 
     /// Finishes a put log: keeps all entries, and records the possible loss.
     fn finish_put(&mut self, group: GroupId, applied: LogId, sequence: u64) -> Option<Missing> {
-        // A replica does not compare applied entries with the chosen ones again. So entries up to `applied`,
-        // which may be outdated, are dropped: the state machine no longer needs them.
+        // If a lost frame may have overwritten slots, the entries that were read may be outdated. The replica
+        // would never correct an entry that it has applied already. So drop the entries up to `applied`,
+        // which the state machine no longer needs.
         if self.last_possible_loss() > self.log.base.index && applied.index > self.log.base.index {
             self.apply(WriteOp::Purge { id: applied }, sequence);
         }

@@ -14,9 +14,10 @@ use crate::wal::Wal;
 
 impl<D: Disk> Wal<D> {
     /// Empties a group's log, durably, so that it begins at index 0 again. [`Recovered::held`] still covers
-    /// the entries it had. This is for a replica that has lost its state machine while the log begins at a
-    /// later index: the rest of the log is useless without the state, and earlier entries from peers would be
-    /// refused.
+    /// the entries it had.
+    ///
+    /// This is for a replica that has lost its state machine after the start of its log was purged. The
+    /// remaining entries cannot rebuild the state, and the log would refuse the earlier entries from peers.
     pub fn start_over(&mut self, group: GroupId) -> Result<Recovered, WalError> {
         self.append(group, &[WriteOp::Reset { id: LogId::default() }])?;
         self.commit()?;
@@ -38,8 +39,8 @@ impl<D: Disk> Wal<D> {
     ///
     /// After [`WalError::Refused`] the log is unchanged.
     pub fn rewrite(&mut self, group: GroupId, entries: Vec<Entry>) -> Result<(), WalError> {
-        // Keep buffered truncations out of the rewrite's frame: to replay one, recovery needs the entries of
-        // the older segments, which the rewrite frees.
+        // Commit buffered operations in a frame of their own. They may include a truncation. To replay it,
+        // recovery would need entries from the older segments, which the rewrite frees.
         self.commit()?;
         let (Some(log), Some(ballots)) = (self.pending.get(&group), self.ballots.get(&group)) else {
             return Ok(());

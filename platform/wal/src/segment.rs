@@ -91,8 +91,8 @@ pub struct Extent {
 }
 
 impl Extent {
-    /// Returns the segment at which reading begins. If a superblock copy is lost and all older segments are
-    /// purged, it may be `newest + 1`, which only the lost copy referred to.
+    /// Returns the oldest existing segment, at which reading begins. Fails if there is none up to `newest`.
+    /// If a superblock copy is lost, `newest + 1` is accepted too, because the lost copy may have named it.
     pub fn oldest<D: Disk>(&self, disk: &D) -> Result<u64, WalError> {
         let newest = self.newest.saturating_add(u64::from(self.doubtful));
         let oldest = self.numbers.first().copied().filter(|oldest| *oldest <= newest);

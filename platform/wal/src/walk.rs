@@ -380,8 +380,8 @@ impl<'a, D: Disk> Walk<'a, D> {
         if let Some(short) = &self.short {
             return Err(self.refuse(short.why.clone()));
         }
-        // The start frame, which has the file's proper length, may be lost. A file that was cut short still
-        // shows: there is always space for one more seal, and no frame extends beyond the file.
+        // The start frame records the file's proper length, but it may be lost. So also check that the file
+        // is long enough for the unreadable frame or, if that frame's length is unknown, for a seal.
         let (size, needed) = (self.window.size(), lost.next.map_or(offset + SECTOR, |(next, _)| next));
         if size < needed {
             return Err(self.refuse(format!("the file has {size} bytes and should have {needed} at least")));

@@ -30,7 +30,8 @@ struct Model {
     acknowledged: BTreeSet<u8>,
     possible: BTreeSet<u8>,
     pending: Vec<(u8, Appended)>,
-    /// After a failed operation, a block that was written twice can outlive its removal.
+    /// True once a fault has been injected. From then on, a removed block may reappear: if it was written
+    /// twice, the store may have failed to free the old copy.
     has_failed: bool,
 }
 

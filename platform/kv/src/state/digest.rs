@@ -37,10 +37,10 @@ impl<S: Storage> State<S> {
     /// Returns the checksum of all records up to a revision. It is equal on members with equal contents, and
     /// in an etcd with the same history (`docs/etcd/reference.md`, Maintenance).
     ///
-    /// It includes all records after the compact revision, and of earlier ones those that a compaction at the
-    /// *hashed* revision would keep. If no key was live at that revision, it includes the earlier records
-    /// that the actual compaction kept; this is etcd's behaviour. Tombstones up to the compact revision are
-    /// never included.
+    /// The checksum includes all records after the compact revision. A record up to the compact revision is
+    /// included only if it was its key's live record at the *hashed* revision. As in etcd, there is an
+    /// exception: if no key was live at the hashed revision, all records that the compaction kept are
+    /// included. Tombstones up to the compact revision are never included.
     ///
     /// Revision 0 is the newest. As in etcd, a negative one returns the checksum of no records.
     ///

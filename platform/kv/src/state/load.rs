@@ -1,9 +1,10 @@
 //! Loading a snapshot into a store that has never been written.
 //!
-//! Until a load is finished, its records are in the storage and in an index of their own, where no read looks
-//! for them. The storage needs no flag for an unfinished load: an empty store is at revision 1 and has no
-//! records, so records of a store at revision 1 are those of an unfinished load. Any other write to the store
-//! ends the load, and the load's records are discarded.
+//! Until a load is finished, its records are in the storage and in a separate index, which reads do not use.
+//! Any other write to the store aborts the load and discards its records.
+//!
+//! An unfinished load needs no flag in the storage. A store that was never written is at revision 1 and has
+//! no records. So if a store at revision 1 does have records, they belong to an unfinished load.
 
 use alloc::vec::Vec;
 

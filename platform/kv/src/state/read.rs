@@ -139,8 +139,9 @@ impl<S: Storage> State<S> {
         live - are + were
     }
 
-    /// Returns the records of a query before sorting, in key order (descending only if sorted so by key).
-    /// Stops one beyond the limit, which shows that there are more.
+    /// Collects the records that match a query, in key order. The order is descending only if the query sorts
+    /// by descending key. If the limit applies before sorting, this stops at one record more than the limit,
+    /// so that the caller can tell that there are more.
     fn find<'a>(&'a self, query: &Range, span: Span<'_>, at: i64) -> Vec<RangeHit<'a>> {
         let by_key = query.sort_target == SortTarget::Key;
         let filters = Filters::of(query);
@@ -252,7 +253,8 @@ impl<S: Storage> State<S> {
     }
 }
 
-/// The accessors require `head` or `record`, which `sort` has loaded.
+/// These methods read the fields to sort by. They need `head` or `record` to be present, which `sort`
+/// ensures.
 impl RangeHit<'_> {
     fn create(&self) -> i64 {
         let fetched = || self.record.as_ref().map_or(0, |kv| kv.create_revision);

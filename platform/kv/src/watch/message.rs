@@ -48,7 +48,7 @@ pub enum CancelReason {
     DuplicateId,
     /// The range ends before it starts.
     EmptyRange,
-    /// The start revision is negative.
+    /// The start revision is negative. Clients get the error for a compacted revision.
     Compacted,
     /// A reason that the host gives.
     Host(String),

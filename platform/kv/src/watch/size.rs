@@ -86,11 +86,12 @@ mod tests {
         };
         let revision = Revision { main: 300, sub: 0 };
         let put = Event { revision, record: Record::Put(kv.clone()) };
-        // key 5, create 2, mod 3, version 2, value 7: 19; then two bytes around each of the two messages.
+        // The fields take 19 bytes: key 5, create 2, mod 3, version 2, value 7. The record and the event each
+        // add two bytes for tag and length.
         assert_eq!(of_event(&(put.clone(), None)), 23);
         assert_eq!(of_event(&(put, Some(kv))), 44);
         let delete = Event { revision, record: Record::Tombstone { key } };
-        // type 2, then key 5 and mod 3.
+        // The fields take 10 bytes: event type 2, key 5, mod 3. Tags and lengths add four.
         assert_eq!(of_event(&(delete, None)), 14);
     }
 }

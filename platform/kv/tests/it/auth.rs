@@ -80,7 +80,7 @@ fn a_command_is_checked_when_it_is_applied() {
     assert_eq!(world.apply(&Principal::Anonymous, Command::Put(put("k/1"))), Err(Error::UserNameEmpty));
     assert!(world.apply(&root, Command::Put(put("z"))).is_ok());
     assert!(world.apply(&Principal::Node, Command::Put(put("z"))).is_ok());
-    // The permission is revoked before the put in the log.
+    // The user was identified earlier, but the log has the revocation of its role before its put.
     world.auth(AuthChange::UserRevokeRole { user: "u".into(), role: "r".into() }).unwrap();
     assert_eq!(world.apply(&user, Command::Put(put("k/1"))), Err(Error::AuthRevisionOld));
     assert_eq!(world.apply(&world.user("u"), Command::Put(put("k/1"))), Err(Error::PermissionDenied));

@@ -17,9 +17,9 @@ fn seen(store: &Store, range: &KeyRange, from: i64, to: i64) -> Vec<Revision> {
     history.events.iter().map(|event| event.revision).collect()
 }
 
-/// A key deleted and put again in one revision: the deletion is superseded at once, and a compaction to that
-/// revision removes it, even for a watcher that starts there, whether or not it has been physically removed
-/// yet.
+/// A key is deleted and put again in one revision, so the put supersedes the deletion. After a compaction to
+/// that revision, not even a watcher that starts at it sees the deletion. That holds both before and after
+/// the record is physically removed.
 #[test]
 fn versions_superseded_within_one_revision() {
     let mut store = Store::new();

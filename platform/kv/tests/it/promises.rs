@@ -19,7 +19,7 @@ enum Step {
     Remove(usize),
     Open(u64, usize),
     Close(u64),
-    /// The start revision is this many below the published one, or absolute if negative.
+    /// Create a watcher on the stream with this number.
     Create(u64, WatchCreate),
     Cancel(u64, i64),
     Progress(u64),

@@ -287,7 +287,8 @@ fn a_closed_stream_gets_no_messages() {
     assert_eq!(on.create(watch("k", "")), [created(0, 29)], "ids begin anew");
 }
 
-/// A position in the queue of blocked watchers belongs to the watcher, not to its id.
+/// A watcher is cancelled while it waits for space in its stream. A new watcher with the same id must not
+/// inherit its place among the waiting watchers.
 #[test]
 fn an_id_used_again_while_its_stream_is_full() {
     let mut on = Watching::new();

@@ -66,7 +66,7 @@ fn a_flipped_bit_after_a_crash_does_not_restore_an_old_commit() {
     let expected = contents(&store);
     let good = disk.after_power_cut(|| false).bytes();
     let mut noticed = 0;
-    // Bits of the header, and some of the pages where they are not empty.
+    // Flip a sample of the header's bits, and one bit in a sample of the pages' non-zero bytes.
     let header = (0..320).step_by(3).flat_map(|at| (0..8).map(move |bit| (at, bit)));
     let used = (4096..good.len()).filter(|at| good[*at] != 0).step_by(997).map(|at| (at, at % 8));
     for (at, bit) in header.chain(used) {

@@ -23,10 +23,11 @@ impl Volumes {
         answers.into_iter().map(|(member, answer)| (member, report_in(answer))).collect()
     }
 
-    /// Returns the report and the health of every voter, by id. Below level 6 other members can only
-    /// send a report. Waits at most `limit_ms`, if given, for a member. [`Health::is_counted`] is
-    /// cleared for a member that uploads have skipped and that has not been told yet, since its count
-    /// of missing blocks is too low.
+    /// Returns the report and the health of every voter, by id. Below level 6, other members send only a
+    /// report. If `limit_ms` is given, it limits the wait for each member.
+    ///
+    /// If uploads have skipped a member and it has not been told yet, its count of missing blocks is too low.
+    /// [`Health::is_counted`] is set to false for such a member.
     pub async fn survey_members(&self, limit_ms: Option<u64>) -> Vec<(u64, Option<Report>, Option<Health>)> {
         let request =
             if self.host.level() < 6 { Request::Report } else { Request::Heartbeat { missed: Vec::new() } };

@@ -134,8 +134,8 @@ impl Volumes {
             (
                 member != own || !has_own,
                 silent.contains(&member) || self.is_suspected(member),
-                // Without a sound local copy, this member comes late but is still asked: a copy whose read
-                // has failed may be the last one, and may be readable again.
+                // If this member has no sound copy, it is asked late, but it is still asked. It may have a
+                // copy that failed an earlier read, and that copy may be the last one.
                 member == own,
                 !volume.is_held_by(member),
                 volume.joining.contains(&member),
@@ -146,8 +146,8 @@ impl Volumes {
     }
 
     async fn read_anywhere(&self, section: Section, silent: &mut BTreeSet<u64>) -> Result<Bytes, Error> {
-        // Two passes: the block may have moved from a member that is asked late to one that was asked early.
-        // The second pass waits even for members that are suspected to hang.
+        // Ask all members twice. During the first pass, the block may move to a member that has been asked
+        // already. The second pass waits even for members that are suspected to hang.
         for is_last_pass in [false, true] {
             for member in self.sources(section.block, silent) {
                 let call = self.host.call(member, section.request());

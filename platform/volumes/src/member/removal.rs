@@ -121,7 +121,8 @@ impl Volumes {
     async fn secure_own_blocks(&self) -> Result<(), Error> {
         self.host.confirm_directory().await?;
         let disk = self.host.disk();
-        // A failing disk may also have more blocks than it lists.
+        // A disk that has failed may hold blocks that it does not list, so treat it like one that reports
+        // unlisted blocks.
         let has_unlisted = disk.has_unlisted || disk.failure.is_some();
         if has_unlisted && self.count_without_copy(self.host.member()).await != Some(0) {
             return Err(Error::Unconfirmed);
@@ -153,9 +154,9 @@ impl Volumes {
         Err(Error::Unconfirmed)
     }
 
-    /// Returns true if the others have a copy of each block, and either the member has no blocks or a new
-    /// round of repair finds none missing at the others. This is used below level 6, where a member cannot be
-    /// asked to prepare.
+    /// Checks whether `member` can be removed below level 6, where it cannot be asked to prepare. Returns
+    /// true if each block that the owners list in its volumes has a copy on another member. Unless `member`
+    /// has no blocks, the other members must also report no missing blocks after a new round of repair.
     async fn are_others_complete(&self, member: u64) -> bool {
         self.repair_all().await;
         let reports = self.reports().await;
@@ -163,7 +164,7 @@ impl Volumes {
             .iter()
             .any(|(id, report)| *id == member && report.as_ref().is_some_and(|it| it.blocks == 0));
         let mut others = reports.iter().filter(|(id, _)| *id != member);
-        // A member that reports no blocks may have packs that it could not load.
+        // Count the copies even if `member` reports no blocks: it may have pack files that it could not load.
         (is_empty || others.all(|(_, report)| report.as_ref().is_some_and(|report| report.missing == 0)))
             && self.count_without_copy(member).await == Some(0)
     }
@@ -193,8 +194,8 @@ impl Volumes {
     async fn unconfirmed(&self, mut blocks: Vec<BlockId>, but: u64) -> Vec<BlockId> {
         let volume = blocks.first().and_then(|block| self.volume(block.volume)).unwrap_or_default();
         let staying: Vec<u64> = volume.replicas.into_iter().filter(|member| *member != but).collect();
-        // If only one replica stays, verify its copies. As long as `but` is alive, its copy can still replace
-        // one with undetected damage.
+        // If only one replica stays, read its copies to detect damage. That is useful only while member `but`
+        // is alive, and so can still supply a sound copy.
         if let [last] = staying[..]
             && self.is_alive(but)
             && self.verify_at(last, &blocks).await.is_err()

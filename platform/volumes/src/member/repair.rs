@@ -142,7 +142,8 @@ impl Volumes {
         let mut before = core::mem::take(&mut rounds.owners);
         let mut asked = Vec::new();
         for owner in self.known_owners() {
-            // A new owner starts as complete: if an upload skips this member, the uploader sends it a hint.
+            // Assume that no blocks of a new owner are missing here. If an upload skips this member, the
+            // uploader sends it a hint.
             let new = || Known { is_filled: true, ..Known::default() };
             let mut known = before.remove(&owner.id).unwrap_or_else(new);
             known.is_filled &= !stale.is_everything && !stale.owners.contains(&owner.id);
@@ -219,10 +220,11 @@ impl Known {
 }
 
 impl Rounds {
-    /// Records that these owners have been examined for garbage. A blob that an unfinished upload has
-    /// reserved becomes garbage when the reservation expires, `FENCE_EPOCHS` epochs later, and that does
-    /// not count as a change of the owner. So an owner is clean only once that many epochs have passed
-    /// since its last change.
+    /// Records that these owners have been examined for garbage, and marks as clean those that need not be
+    /// examined again.
+    ///
+    /// An owner becomes clean only `FENCE_EPOCHS` epochs after its last change. Until then, the reservation
+    /// of an unfinished upload can expire. That turns its blob into garbage without counting as a change.
     fn set_clean(&mut self, examined: &[u32]) {
         let has_unlisted: BTreeSet<u32> = self.unlisted.keys().map(|(owner, _)| *owner).collect();
         for id in examined.iter().filter(|id| !has_unlisted.contains(id)) {

@@ -37,8 +37,8 @@ impl Volumes {
             let (turn, into_ms) = (self.wall_ms() / turn_ms, self.wall_ms() % turn_ms);
             let mut position = resume(saved, turn, volumes.len() as u64);
             if position.turn <= turn && !volumes.is_empty() && !self.is_scrub_asked() {
-                // The member's id offsets the order, so the replicas of a volume scrub it in different turns,
-                // and some copy of it is read more often.
+                // Add the member's id, so that the replicas of a volume tend to scrub it in different turns.
+                // That spreads the checks of the volume's copies over time.
                 let at = position.turn.wrapping_add(self.host.member()) % volumes.len() as u64;
                 self.scrub_slowly(volumes[at as usize], &mut position).await;
                 saved = Some(position);
@@ -119,8 +119,9 @@ impl Volumes {
     }
 }
 
-/// Returns the position at which to resume in this turn. At most one missed turn per volume is made up for,
-/// and a clock that was ahead causes no turn to be skipped.
+/// Returns the position at which the scrub resumes, given the current `turn`. It catches up on missed turns,
+/// but goes back at most one cycle through all volumes. A saved position beyond the next turn is ignored,
+/// because it comes from a clock that was ahead.
 fn resume(saved: Option<ScrubPosition>, turn: u64, volumes: u64) -> ScrubPosition {
     let beginning = |turn| ScrubPosition { turn, next: BlockId::default() };
     let earliest = (turn + 1).saturating_sub(volumes.max(1));

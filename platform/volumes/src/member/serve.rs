@@ -87,9 +87,11 @@ impl Volumes {
         if self.missing_of([block].into())?.is_empty() { Ok(()) } else { Err(Error::NotHere) }
     }
 
-    /// Returns those of `blocks`, all of one volume, that this member lacks; the caller takes the others as
-    /// confirmed. Fails unless this member is keeping the volume. That is checked before the disk, so every
-    /// confirmed block was confirmed before a hand-over of it began.
+    /// Returns the blocks among `blocks` that this member lacks. All must be of one volume. The caller takes
+    /// the other blocks as confirmed, and may remove its own copies.
+    ///
+    /// Fails with `NotHere` unless `is_keeping` is true for the volume. So this member confirms no block
+    /// while it is itself handing the volume over.
     fn missing_of(&self, mut blocks: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
         if !blocks.first().is_none_or(|block| self.is_keeping(block.volume)) {
             return Err(Error::NotHere);

@@ -27,8 +27,8 @@ const WINDOW: usize = 4;
 /// The maximum number of blocks that a writer holds in memory.
 pub const MAX_WRITER_BLOCKS: usize = WINDOW + 1;
 
-/// A block that too few replicas have accepted is resent once, or up to this many times if its volume keeps
-/// moving.
+/// The maximum number of resends of a block that too few replicas have accepted. More than one resend happens
+/// only if the block's volume keeps moving.
 const MAX_RESENDS: u32 = 8;
 
 /// How long an upload waits for the remaining replicas once a majority has stored a block.

@@ -33,8 +33,9 @@ fn promises_and_held_survive_any_run_of_lost_frames() {
                 Completeness::Less => less += 1,
             }
         }
-        // If the last frame is lost too, no summary remains, so the log is refused. But if all lost frames
-        // follow the newest segment's start frame, nothing proves that they existed, and the log opens.
+        // Now damage all frames from `from` to the end, so that no later summary remains. The log is refused,
+        // unless the damage begins after the start frame of the newest segment (number 4). In that case
+        // nothing proves that the lost frames ever existed.
         let copy = disk.duplicate();
         frames[from..].iter().for_each(|(file, offset)| assert!(copy.flip(file, offset + 16, 1)));
         match open(&copy) {
@@ -226,8 +227,8 @@ fn a_file_that_ends_where_a_frame_was_is_too_short_even_without_its_start_frame(
     assert_eq!((wal.position().segment, wal.position().offset), (2, 7 * 512));
     drop(wal);
     let file = SECOND;
-    // Truncate before the last frame, in it, and in the one before, which begins at the second sector and
-    // fills five.
+    // Cut the file at the start of the last frame (sector 6), inside that frame, and at two places inside the
+    // previous frame (sectors 1 to 5).
     for size in [6 * 512, 6 * 512 + 12, 6 * 512 - 1, 3 * 512] {
         for start in [true, false] {
             let copy = disk.duplicate();
@@ -331,7 +332,8 @@ fn with_many_groups_one_lost_frame_is_covered_and_two_only_by_a_start_frame() {
     let newest = wal.position().segment;
     drop(wal);
     assert!(newest > 3, "{newest}");
-    // Damage the frames of steps near the end of the newest segment, and in the middle of the previous one.
+    // Damage one or two frames, either near the end of the newest segment or in the middle of the previous
+    // segment.
     let before = offsets.iter().position(|(segment, _)| *segment == newest - 1).unwrap();
     for (first, count, told) in
         [(107, 1, true), (106, 2, false), (before + 3, 1, true), (before + 3, 2, true)]

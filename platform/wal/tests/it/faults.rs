@@ -79,7 +79,8 @@ fn survives(operation: Operation, nth: u64, injection: Injection, pick: fn(u64) 
     let disk = MemoryDisk::new();
     let (mut durable, mut ahead) = (Model::new(), Model::new());
     if (operation, injection) == (Operation::Read, Injection::IoError) {
-        // A sector that is readable at the second attempt is not a failure.
+        // Fail every read from the `nth` on. A single failed read would not be enough, because the log reads
+        // the sectors again.
         let mut left = nth;
         disk.set_hook(move |seen, _, _| match (seen, left) {
             (Operation::Read, 0) => Injection::IoError,

@@ -111,8 +111,9 @@ fn a_lost_start_frame_of_an_empty_last_segment_is_damage() {
     assert_eq!((file.as_str(), offset), ("memory/wal-0000000000000002.log", 0), "{why}");
 }
 
-/// Raft, seed 615327: the superblock copy that referred to the segment was lost, and the segment was
-/// considered unused, although files are never created empty.
+/// Regression (Raft, seed 615327): a segment file was emptied, and the superblock copy that named it was
+/// lost. Recovery took the segment for unused. But a segment file is never created empty, so an empty one
+/// must count as damage.
 #[test]
 fn an_emptied_segment_is_damage() {
     let (disk, model) = just_begun();
@@ -203,8 +204,8 @@ fn another_releases_log_is_refused() {
     assert!(matches!(error, WalError::Level { found: 2, known: 6, .. }), "{error}");
 }
 
-/// Both superblock copies matter: an earlier release checks the level of each, and the newer copy
-/// gives the log's level.
+/// Raising the level writes only one superblock copy, which is enough. The newer copy gives the log's level,
+/// and an earlier release refuses the log if either copy has a level that it does not know.
 #[test]
 fn a_log_keeps_its_level() {
     let (disk, _) = small_log(1, true);

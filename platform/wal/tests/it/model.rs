@@ -187,8 +187,9 @@ impl World {
     }
 }
 
-/// Returns the model with `held` cleared where it is not beyond the base. There it does not matter, and it
-/// may be too great: recovery cannot lower it for a truncation whose entries it can no longer read.
+/// Returns a copy of the model in which `held` is zero for each group whose `held` is not beyond its base.
+/// Such a value has no effect, and recovery may report it too high. To lower `held` for a truncation,
+/// recovery needs the truncated entries, whose segment may be gone.
 fn known(model: &Model) -> Model {
     let mut known = model.clone();
     for state in known.values_mut() {

@@ -88,7 +88,8 @@ impl World {
                 put(round, (0..count).map(|nth| first + nth * step), bytes)
             }
             3 if choices.below(4) == 0 => reset(round, last + choices.below(5)),
-            // Fetched entries may be older than the preceding ones; no protocol truncates such a log.
+            // Truncate only a log whose ballots ascend, as in a real protocol. In this test, a fetched entry
+            // can have a lower ballot than the entry before it.
             6 if choices.below(3) == 0 && state.entries.is_sorted_by_key(|entry| entry.id.ballot) => {
                 truncate(base + choices.below(last + 2 - base))
             }
@@ -131,8 +132,10 @@ impl World {
 
     fn rewrite(&mut self) {
         let group = GROUPS[self.choices.below(GROUPS.len() as u64) as usize];
-        // Skip logs of slots while there is damage: a slot's newer entry that is unreadable now would
-        // reappear if the rewritten frame were damaged and the entry's own frame became readable again.
+        // Do not rewrite a Paxos log (one written with `Put`) while the disk has flipped bits. The damage may
+        // hide the newest entry of a slot, and the rewrite would store the older entry instead. Later steps
+        // can repair the hidden entry's frame and damage the rewritten frame. Recovery would then return an
+        // entry that is newer than the model's, which `judge_slots` rejects.
         if is_put(group) && !self.scars.is_empty() {
             return;
         }
@@ -231,7 +234,7 @@ impl World {
             let unchanged = self.sector(&file, byte).is_some_and(|now| now == sector);
             self.healed += u64::from(unchanged && self.disk.flip(&file, byte, bit));
         }
-        // Slots that are readable again have newer entries, all covered by `held`.
+        // The repaired frames may reveal newer entries for some slots. `held` must cover all of them.
         let (wal, found) = open(&self.disk.duplicate()).unwrap();
         drop(wal);
         for (group, seen) in found.iter().filter(|(group, _)| is_put(**group)) {
@@ -303,9 +306,9 @@ impl World {
     }
 }
 
-/// Returns true if `held` is as expected. Without new damage it is unchanged, except in a log of slots that
-/// has lost entries before. Once an older segment of such a log is retired, recovery cannot rule out that it
-/// had lost entries too, so `held` may grow.
+/// Returns true if `held` has a value that is allowed after a restart without new damage. Normally it must be
+/// unchanged. It may grow only in a log of slots that has lost entries before: once an old segment is
+/// retired, recovery must assume that entries were lost in that segment too.
 fn same_held(seen: &Recovered, had: &Recovered) -> bool {
     let (now, before) = (seen.held, had.held);
     let grew = now.ballot >= before.ballot && now.index >= before.index;

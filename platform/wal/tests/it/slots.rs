@@ -90,7 +90,7 @@ fn a_log_has_one_form_at_a_time() {
 
 #[test]
 fn held_covers_lost_puts_permanently() {
-    // One frame to a sector: the start frame, then these.
+    // Each frame takes one sector. The start frame is in sector 0, and these follow from sector 1 on.
     let frames = [put(1, [1, 2, 3], 20), put(5, [2, 9], 20), put(3, [4], 20), joins(8, 7)];
     let (disk, model) = log(&frames);
     assert!(disk.flip(FIRST, 2 * 512 + 200, 0));
@@ -106,8 +106,8 @@ fn held_covers_lost_puts_permanently() {
         "of entries 1 to 9 of group 1000 some cannot be read, or only as they were before, and must come from its peers"
     );
     drop(wal);
-    // Every later start returns the same `held`, even after the lost entries were fetched and greater ones
-    // were put, over several segments.
+    // Every later start returns the same `held`. That is so even after the lost slots are put again, and
+    // several segments are filled with entries of higher ballots and indexes.
     let (mut wal, found) = open(&disk).unwrap();
     assert_eq!((&found[&PUT], wal.missing()), (&state, &[][..]));
     for round in 6..40 {
@@ -198,8 +198,8 @@ fn possibly_outdated_applied_entries_are_dropped() {
         assert_eq!(names(&open().1[&PUT]).len(), 6, "without damage nothing is dropped");
         assert!(disk.flip(FIRST, 2 * 512 + 200, 0));
         let (wal, found) = open();
-        // Slot 2's readable value may not be the chosen one, so a replica that has applied that
-        // slot must not get it.
+        // The lost frame overwrote slot 2, so the entry that can still be read may not be the chosen one.
+        // Recovery must not return it to a replica that has applied that slot.
         let left: Vec<_> =
             [(1, 1), (1, 2), (1, 3), (3, 4), (3, 7)].into_iter().filter(|name| name.1 > applied).collect();
         assert_eq!((names(&found[&PUT]), found[&PUT].base.index.0), (left, applied), "{applied}");
@@ -262,7 +262,8 @@ fn a_long_log_is_recovered_quickly() {
     let disk = MemoryDisk::new();
     let options = Options { segment_bytes: 1 << 20, spares: 1 };
     let (mut wal, _) = Wal::open(disk.clone(), options, &identity()).unwrap();
-    // Every slot out of order and twice, with late purges: quadratic work would take minutes.
+    // Put the slots out of order, half of them twice, and purge far behind the end. A recovery that needs
+    // quadratic time would take minutes.
     for step in 0..400u64 {
         let first = step * 400;
         wal.append(PUT, &[put(1, (first + 201)..=(first + 400), 4), put(1, (first + 1)..=(first + 400), 4)])

@@ -31,7 +31,8 @@ fn any_unreadable_sector_of_a_sealed_log_is_read_around() {
             let at = format!("{file} {offset}");
             let (wal, found) = match open(&copy) {
                 Ok(opened) => opened,
-                // Without its seal, the log may continue in that sector.
+                // The unreadable sector is the one after the last frame. Recovery cannot tell whether it held
+                // a seal or another frame, so it refuses the log.
                 Err(WalError::Damaged { why, .. }) => {
                     assert_eq!((offset, file.contains('3')), (1536, true), "{why} {at}");
                     assert_eq!(why, "the device cannot read what the log ends with");

@@ -24,8 +24,9 @@ impl Roster {
         all
     }
 
-    /// Returns etcd's `nmembers` and `nstarted`, added to the given initial values, and whether the started
-    /// ones form a quorum.
+    /// Counts the voters other than `but`, and the started ones among them (etcd's `nmembers` and
+    /// `nstarted`). The counts begin at `members` and `started`. Returns both, and whether the started voters
+    /// form a quorum.
     fn quorum(&self, mut members: usize, mut started: usize, but: u64) -> (usize, usize, bool) {
         for member in self.members.iter().filter(|member| !member.is_learner && member.id != but) {
             members += 1;

@@ -150,7 +150,8 @@ impl Disk {
     pub fn after_power_cut(&self, mut keep: impl FnMut() -> bool) -> Disk {
         let inner = self.inner();
         let mut bytes = inner.synced.clone();
-        // The file system journals changes of the length in order, but not pages.
+        // Changes of the file's length always survive, as on a journaling file system. Each write of data may
+        // be lost.
         for change in &inner.unsynced {
             if matches!(change, Change::Length(_)) || keep() {
                 apply(&mut bytes, change);
