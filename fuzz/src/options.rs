@@ -14,6 +14,10 @@ pub fn run(data: &[u8]) {
     let Some((&kind, content)) = data.split_first() else { return };
     let text = String::from_utf8_lossy(content);
     if kind == 0 {
+        // The input could name a pipe as its configuration file, and reading that would never end.
+        if text.contains("config-file") || text.contains("ETCD_CONFIG_FILE") {
+            return;
+        }
         let (variables, line): (Vec<&str>, Vec<&str>) =
             text.lines().partition(|line| line.starts_with("ETCD_"));
         let pairs = variables.iter().filter_map(|variable| variable.split_once('='));
@@ -28,12 +32,6 @@ pub fn run(data: &[u8]) {
 }
 
 fn check(line: &[String], environment: Vec<(String, String)>) {
-    // Skip inputs that name a configuration file of their own. That file might be a pipe, and reading it
-    // would never end.
-    let names_file = |text: &String| text.contains("config-file") && !text.contains("/tmp/");
-    if line.iter().chain(environment.iter().map(|(name, _)| name)).any(names_file) {
-        return;
-    }
     if let Ok(Parsed::Values(values)) = parse(line, environment)
         && let Ok(serve) = values.resolve()
     {
