@@ -38,7 +38,8 @@ fn through(command: &str, counts: Counts) -> Counts {
     })
 }
 
-/// Counts the words of each length, and their occurrences: two shuffles, one after the other.
+/// Returns, for each word length, the number of distinct words and the number of their occurrences. This
+/// takes two shuffles, one after the other.
 fn lengths(cx: &Context, parameters: &Parameters) -> Result<Totals<u64>, Error> {
     let words = through(&parameters.commands[1], words(cx, parameters));
     let lengths = words.map(|(word, count)| (word.len() as u64, (1, count)));
@@ -51,8 +52,8 @@ fn lengths(cx: &Context, parameters: &Parameters) -> Result<Totals<u64>, Error> 
     }))
 }
 
-/// Joins two shuffles: each word with its number of occurrences and the number of words with the same
-/// initial.
+/// Returns, for each word, how often it occurs and how many distinct words have the same first letter. This
+/// joins the outputs of two shuffles.
 fn initials(cx: &Context, parameters: &Parameters) -> Result<Totals<Text>, Error> {
     let initial = |word: &str| Text::new(&word[..word.chars().next().map_or(0, char::len_utf8)]);
     let words = words(cx, parameters);

@@ -3,7 +3,8 @@
 use quorate_cluster::{Error, RunTarget, absolute, keys};
 use quorate_dataset::{Context, Dataset, Text};
 
-/// Marks an input as a prefix of keys. When a job starts, the revision is inserted: `keys@7:`.
+/// The marker of an input that reads the store's keys instead of files: `keys:PREFIX`. When a job starts, the
+/// store's revision is inserted, as in `keys@7:PREFIX`.
 const KEYS: &str = "keys:";
 
 /// Pins an input for a job, so that it means the same wherever and whenever the job runs.
@@ -15,7 +16,8 @@ pub fn fixed(input: &str, place: &RunTarget) -> Result<String, Error> {
     }
 }
 
-/// Resolves a path or pattern of files, which other machines may have to read. `-` is the standard input.
+/// Returns a path or pattern of files in the form that a job needs. For a cluster it is made absolute, and
+/// pipes are refused. `-` means the standard input.
 pub fn path(path: &str, on_cluster: bool) -> Result<String, Error> {
     let path = if path == "-" { "/dev/stdin" } else { path };
     if on_cluster && is_pipe(path) {

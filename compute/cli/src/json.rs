@@ -37,7 +37,7 @@ impl TableWriter for Json {
     }
 }
 
-/// Writes NaN and infinity as Python does. The library would write null, which is another value.
+/// Writes NaN and infinity as Python does. Arrow's JSON writer would turn them into null.
 #[derive(Debug)]
 struct NotFinite;
 

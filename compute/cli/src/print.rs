@@ -158,7 +158,8 @@ impl TableWriter for Csv {
             if values.len() < 2 || values.iter().any(|value| !value.is_empty()) {
                 return Ok(lines.write_record(values)?);
             }
-            // Quote the first value: readers take a line of only separators for an empty spreadsheet row.
+            // All values of this row are empty. Write the first one as `""`, because CSV readers skip a line
+            // that has only separators.
             let before = std::mem::replace(&mut lines, csv::Writer::from_writer(vec![]));
             self.out.write_all(&before.into_inner().map_err(csv::IntoInnerError::into_error)?)?;
             writeln!(self.out, "\"\"{}", ",".repeat(values.len() - 1))

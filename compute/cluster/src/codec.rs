@@ -34,8 +34,8 @@ const READER: &[u8] = b"quorate reader\n";
 /// The encoding of the `sum` function of datasets.
 const SUM: &[u8] = b"quorate sum";
 
-/// The encoding of an operator that checks for overflow, or of `min` or `max` of datasets. The function's
-/// name tells which.
+/// The encoding of the other functions that `quorate_dataset` replaces: the overflow-checked operators, `min`
+/// and `max`. The decoder tells them apart by name.
 const CHECKED: &[u8] = b"quorate checked";
 
 /// The number of jobs whose stages are cached. Others are built again when a task needs them.

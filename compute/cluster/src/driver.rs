@@ -76,7 +76,7 @@ impl Driver {
                     "the cluster runs another build of this program, which makes other stages",
                 )));
             }
-            // The job can be cancelled meanwhile.
+            // Wait until there is an executor. If the job is cancelled meanwhile, this future is dropped.
             let _ = self.executors.clone().wait_for(|executors| !executors.is_empty()).await;
             held.record.attempts += 1;
             self.set(held, State::Running).await?;
@@ -102,8 +102,8 @@ impl Driver {
         let Files { folder, counters, lineage, warnings, .. } = files;
         let seconds = begun.elapsed().as_secs_f64();
         self.set(held, State::Done { records, seconds, counters, lineage, warnings }).await?;
-        // Remove the files only now: had this scheduler died before the job was done, the next one would have
-        // needed them to write the keys again.
+        // Remove the files only after the job is recorded as done. If this scheduler dies before that, the
+        // next one needs them to write the keys again.
         drop(Scratch(folder));
         Ok(Ok(()))
     }
@@ -244,7 +244,7 @@ impl Drop for Cancel {
     }
 }
 
-/// A folder that is removed unless it is kept.
+/// A folder that is removed when this value is dropped, unless `keep` was called.
 struct Scratch(PathBuf);
 
 impl Scratch {

@@ -131,8 +131,8 @@ pub fn leader(schedulers: &Keys) -> Option<(i64, Address)> {
     Some((oldest.created, serde_json::from_slice(&oldest.value).ok()?))
 }
 
-/// Waits until a scheduler other than `known` leads. Having no leader does not count: the old
-/// one may only be slow.
+/// Waits until a scheduler other than `known` leads. It keeps waiting while there is no leader at all,
+/// because the old leader may only be slow.
 async fn another(schedulers: &mut watch::Receiver<Keys>, known: &Option<(i64, Address)>) {
     let is_another = |now: &Keys| leader(now).is_some_and(|now| Some(now) != *known);
     if schedulers.wait_for(is_another).await.is_err() {

@@ -1,10 +1,11 @@
 //! Which task runs where, and what is computed again when an executor dies.
 //!
-//! A shuffle's data is stored on the executors that wrote it. When one of them dies, Ballista restarts the
-//! stages whose output it had. But the stage that reads them still lists what finished tasks left on *other*
-//! executors, and would read it twice: once from the first attempt and once from the second. So here a stage
-//! that starts over gets its finished tasks back, and only the lost partitions are computed again, as with
-//! the lineage of resilient distributed datasets (Zaharia et al., 2012, section 5.1).
+//! A shuffle's data is stored on the executors that wrote it. When one of them dies, Ballista restarts each
+//! stage whose output was on it. But the stage that reads this output still lists the files on the surviving
+//! executors. It would read their data twice: once from the first attempt and once from the second. To
+//! prevent that, this module marks the tasks with surviving output as finished in the restarted stage. Only
+//! the lost partitions are computed again, as with the lineage of resilient distributed datasets (Zaharia et
+//! al., 2012, section 5.1).
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -48,9 +49,9 @@ impl Lineage {
         Lineage { cluster, stages: Mutex::default() }
     }
 
-    /// Returns the finished tasks of a restarted stage, with the executors that have their output. These are
-    /// the tasks that the reading stage still lists. The last stage has no reader; for it, each partition's
-    /// latest output counts if its executor is alive.
+    /// Returns the tasks of a restarted stage whose output still exists, each with the executor that has it.
+    /// Usually these are the tasks that the next stage still lists as its inputs. For the last stage, they
+    /// are the tasks that wrote the latest output of each partition, if their executors are alive.
     fn finished(
         &self,
         graph: &ExecutionGraphBox,
@@ -142,8 +143,9 @@ impl DistributionPolicy for Lineage {
     }
 }
 
-/// Restores the finished tasks of a restarted stage. Task numbers continue: they name the files of the
-/// output, and a task of the earlier attempt may still be writing.
+/// Restores the finished tasks of a restarted stage. New tasks get new numbers instead of starting
+/// at 0 again, because output files are named by task number, and a task of the earlier attempt
+/// may still be writing.
 fn restore(stage: &mut RunningStage, tasks: &[TaskInfo], finished: &HashMap<usize, String>) {
     let mut is_done = vec![false; stage.partitions];
     stage.task_infos = tasks.to_vec();
@@ -208,7 +210,8 @@ fn next_task(
         session_id: session.into(),
         key: TaskKey { job_id: job.clone(), stage_id: stage.stage_id, task_id },
         stage_attempt_num: stage.stage_attempt_num,
-        // If an executor cannot decode a task, it reports this field as the stage's attempt number.
+        // Use the stage's attempt number here, too: an executor that cannot decode a task reports this field
+        // back as the stage's attempt number.
         task_attempt: stage.stage_attempt_num,
         global_input_partition_ids: partitions,
         vcores_consumed: 1,
@@ -218,7 +221,8 @@ fn next_task(
     Some((executor.executor_id.clone(), description))
 }
 
-/// Returns true if some operator of a stage has a single partition, however many its input has.
+/// Returns true if some operator of a stage outputs a single partition. One task must then read
+/// all input partitions.
 fn gathers(writer: &Plan) -> bool {
     let mut node = writer;
     while let [input] = node.children()[..] {

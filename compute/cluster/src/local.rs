@@ -48,8 +48,8 @@ pub async fn serve(options: &Options) -> Result<(), Error> {
     failed
 }
 
-/// Restarts a process whenever it dies, unless it exits by itself right after its start: it would do so
-/// again.
+/// Restarts a process whenever it dies. Returns an error instead if the process exits by itself right after
+/// its start, because a restart would fail in the same way.
 async fn keep_running(
     options: Options,
     is_executor: bool,

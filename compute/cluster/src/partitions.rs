@@ -12,8 +12,8 @@ use quorate_dataset::datafusion::physical_plan::replace_children_if_necessary;
 use quorate_dataset::datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use quorate_dataset::datafusion::physical_plan::union::UnionExec;
 
-/// Returns the plan for a task with some partitions. `None` means all partitions, as below an operator that
-/// merges them.
+/// Returns the plan for a task, with each stage set to the `partitions` that the task runs. `None` means all
+/// partitions, which applies to the inputs of an operator that merges partitions.
 pub fn with_partitions(plan: &Plan, partitions: Option<&[usize]>) -> Plan {
     let inputs = plan.children().into_iter().enumerate();
     let inputs: Vec<Plan> =
@@ -25,7 +25,7 @@ pub fn with_partitions(plan: &Plan, partitions: Option<&[usize]>) -> Plan {
         }
         None => plan.clone(),
     };
-    // An operator always accepts the same number of inputs that it had.
+    // This cannot fail, because the number of inputs is unchanged.
     replace_children_if_necessary(plan.clone(), inputs).unwrap_or(plan)
 }
 

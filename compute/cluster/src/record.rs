@@ -7,9 +7,9 @@
 //! | `/compute/scheduler/…` | [`Address`] | candidates, each under its lease, by etcd's election recipe |
 //! | `/compute/executors/ID` | [`Address`] | each executor, under its lease |
 //!
-//! With a [`Secret`], records and the addresses of executors are signed. A record's signature covers the
-//! revision at which its key was created and the key's version, which never occur together again in one
-//! store. So writing back an old value runs no job.
+//! With a [`Secret`], records and the addresses of executors are signed. A record's signature also covers its
+//! key's create revision and version. That pair never repeats in one store, so an attacker cannot rerun a job
+//! by writing back an old signed value.
 
 use std::collections::BTreeMap;
 use std::fmt;

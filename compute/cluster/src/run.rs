@@ -226,8 +226,8 @@ impl Run {
     }
 }
 
-/// Fetches the output by partition. If a partition appears twice, the later one wins: the earlier one may be
-/// gone.
+/// Fetches the output by partition. If a partition has several locations, the last one is used, because the
+/// earlier ones may be on executors that have died.
 async fn fetch(
     locations: Vec<PartitionLocation>,
     partitions: usize,

@@ -46,8 +46,8 @@ pub struct RunTarget {
 }
 
 impl RunTarget {
-    /// Returns a local context whose actions end at Ctrl-C and SIGTERM. At a prompt, SIGTERM ends the
-    /// process, as usual.
+    /// Returns a local context whose actions are cancelled by Ctrl-C or SIGTERM. With `is_prompt`, only
+    /// Ctrl-C cancels them, and SIGTERM ends the process.
     pub fn context(&self, is_prompt: bool) -> Result<Context, Error> {
         if is_in_bucket(&self.scratch()) {
             return Err(Error::new(

@@ -126,7 +126,8 @@ async fn lead(
         known.retain(|id, task: &mut tokio::task::AbortHandle| {
             match now.get(id).map(|(record, _)| &record.state) {
                 Some(state) if !state.has_ended() => return true,
-                // The job's own task has written this state, and still has files to remove.
+                // Do not abort the job's task: it has written this state itself, and still
+                // has files to remove.
                 Some(State::Done { .. }) => {}
                 _ => task.abort(),
             }
@@ -225,7 +226,8 @@ async fn start(
         bind_port: listener.local_addr()?.port(),
         // With push-based scheduling, a job hangs when one of its executors is killed.
         scheduling_policy: TaskSchedulingPolicy::PullStaged,
-        // Executors ask for work at least every 5 s. One whose lease has expired is removed at once.
+        // Executors ask for work at least every 5 s. This timeout is only a fallback: an executor whose lease
+        // has expired is removed at once.
         executor_timeout_seconds: 10,
         expire_dead_executor_interval_seconds: 2,
         executor_termination_grace_period: 0,

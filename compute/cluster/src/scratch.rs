@@ -22,8 +22,8 @@ impl Scratch {
     pub fn new(parent: &Path) -> io::Result<Self> {
         remove_abandoned(parent)?;
         let folder = Builder::new().prefix(PREFIX).tempdir_in(parent)?;
-        // The file gets its name once it is locked. An unlocked one would tell other executors to remove the
-        // folder.
+        // Lock the file first, and only then give it its final name. Another executor that found an unlocked
+        // lock file would take the folder for abandoned, and remove it.
         let unnamed = folder.path().join("new-lock");
         let lock = File::create(&unnamed)?;
         lock.lock()?;

@@ -19,7 +19,8 @@ use crate::secret::Secret;
 /// Seconds after which a silent process counts as dead.
 pub const LEASE_SECONDS: i64 = 5;
 
-/// Etcd closes connections that ping more often than every 5 s, or without a request.
+/// The interval of keep-alive pings. Etcd closes a connection that pings more often than every 5 s, or that
+/// pings while no request is open.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 
 /// The pause between two attempts to reach the store.

@@ -37,8 +37,8 @@ impl<T: Row> Dataset<T> {
         self.engine.explain(self.node())
     }
 
-    /// Returns the dataset as a table of DataFusion, with a name for each column. Tuples have the columns of
-    /// their parts.
+    /// Returns the dataset as a DataFusion table with these column names. A tuple is flattened: it has the
+    /// columns of all its elements.
     ///
     /// # Errors
     /// The number of names is wrong.

@@ -160,8 +160,8 @@ impl<T: 'static> Dataset<T> {
         self.map_as(Step::here("key_by"), move |record| (f(&record), record))
     }
 
-    /// Keeps each record with the probability `fraction`. The same seed keeps the same records, if they come
-    /// in the same order: from a source or after a sort.
+    /// Keeps each record with the probability `fraction`. The same seed keeps the same records if they arrive
+    /// in the same order, as they do directly from a source or after a sort.
     #[track_caller]
     pub fn sample(&self, fraction: f64, seed: u64) -> Dataset<T> {
         let (step, produce) = (Step::here("sample"), self.produce.clone());

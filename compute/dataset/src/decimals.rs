@@ -20,7 +20,8 @@ use datafusion::sql::sqlparser::ast::BinaryOperator::{Divide, Eq, Gt, GtEq, Lt, 
 
 use crate::checked::Checked;
 
-/// Converts decimals to doubles where they are divided, or compared with doubles, which may be NaN.
+/// Converts decimals to doubles in divisions, and in comparisons with doubles. The opposite conversion would
+/// fail for a double that is NaN.
 #[derive(Debug)]
 pub struct Decimals;
 

@@ -47,7 +47,8 @@ impl<'a, T: Row> Encoder<'a, T> {
     }
 }
 
-/// Returns the code of a stage that encodes the records it pushes, and emits them as batches.
+/// Returns the function that a stage runs: it calls `write`, and emits the records that `write`
+/// pushes as batches.
 pub fn encoded<T: Row>(
     write: impl Fn(&Task, &mut [Input], &mut Encoder<T>) -> Flow + Send + Sync + 'static,
 ) -> Run {

@@ -72,8 +72,9 @@ pub fn configuration(settings: &Settings) -> SessionConfig {
     let partitions = settings.partitions.max(1);
     // Each sorting partition reserves this much for its final merge. The default could exceed a low limit.
     let for_merging = (settings.memory_bytes / partitions / 8).min(10 << 20);
-    // A shuffle batches this many records whatever their size, and a sort holds several batches. So batches
-    // shrink with the limit: with records of 1 KiB, a batch is an eighth of a partition's memory.
+    // The engine sizes batches by rows, not by bytes, and a sort holds several batches at once. So a lower
+    // memory limit needs fewer rows per batch. With records of 1 KiB, this makes a batch an eighth of a
+    // partition's memory.
     let batch_rows = (settings.memory_bytes / partitions / (8 << 10)).clamp(64, BATCH_ROWS);
     SessionConfig::new()
         .with_target_partitions(partitions)
@@ -121,7 +122,8 @@ impl Engine {
             warnings.clone(),
         ));
         config = config.with_extension(inputs.clone());
-        // A stage's partition occupies a thread, and long chains of stages run at the same time.
+        // Allow many blocking threads: each partition of each stage occupies one, and all stages of a long
+        // chain run at the same time.
         let runtime = Builder::new_multi_thread().enable_all().max_blocking_threads(1 << 15).build();
         let environment = environment(settings);
         let failure = match (&runtime, &environment) {

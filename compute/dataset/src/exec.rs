@@ -138,8 +138,8 @@ impl ExecutionPlan for StageExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    /// Requires the order that the inputs have, so that no optimizer removes a sort: a stage may depend on
-    /// it.
+    /// Declares the existing order of each input as required. The stage may depend on that order, and an
+    /// optimizer could otherwise remove the sort that produces it.
     fn required_input_ordering(&self) -> Vec<Option<OrderingRequirements>> {
         let order =
             |input: &Arc<dyn ExecutionPlan>| input.properties().output_ordering().cloned().map(Into::into);

@@ -1,7 +1,7 @@
 //! `min` and `max` of floating-point numbers in groups.
 //!
-//! DataFusion's versions start from the largest finite number, and let the order of the rows decide on NaN.
-//! These agree with `ORDER BY`.
+//! DataFusion's versions start from the largest finite number, which is wrong for infinities. With NaN, their
+//! result depends on the order of the rows. The versions here order values as `ORDER BY` does.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -33,7 +33,8 @@ pub fn is_extreme(function: &AggregateUDF) -> bool {
     function.inner().is::<Extreme>()
 }
 
-/// DataFusion's function, and how a value must compare with the current one to replace it.
+/// Wraps DataFusion's `min` or `max`. A new value replaces the current one if their comparison
+/// gives this `Ordering`.
 #[derive(Debug, Eq, Hash, PartialEq)]
 struct Extreme(Arc<AggregateUDF>, Ordering);
 

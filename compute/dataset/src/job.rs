@@ -37,7 +37,7 @@ impl Job {
         stage
     }
 
-    /// Returns true if the stages are made for another process's plans.
+    /// Returns true if the stages are being rebuilt on an executor, to run the plans of another process.
     pub fn is_replay(&self) -> bool {
         self.kept.is_some()
     }

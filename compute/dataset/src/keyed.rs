@@ -152,7 +152,8 @@ fn sorted_by_key<K: Row>(input: Arc<Node>) -> Arc<Node> {
     Arc::new(Node::Sort { columns: 0..K::width(), input: by_key::<K>(input) })
 }
 
-/// Combines the partial results of the tasks before the shuffle.
+/// Runs after the shuffle: combines the partial results that the tasks of the previous stage
+/// sent for each key.
 fn merge<K: Key, V: Row>(
     task: &Task,
     input: &mut Input,

@@ -30,8 +30,8 @@ pub trait MapReduce: Send + Sync + 'static {
         out: &mut Out<Self::Output>,
     );
 
-    /// Adds `value` to `total`, so that less has to be shuffled. A returned value is sent uncombined. The
-    /// default implementation returns every value.
+    /// Combines `value` into `total` before the shuffle, so that less data is sent. Returns `None` if it did
+    /// so, or else `Some(value)`, which is then sent as it is. The default implementation combines nothing.
     fn combine(&self, _total: &mut Self::Value, value: Self::Value) -> Option<Self::Value> {
         Some(value)
     }
@@ -88,8 +88,8 @@ impl<T: 'static> Dataset<T> {
     }
 }
 
-/// Builds the first half of a job: pairs, combined as far as the job can, each with the number of its
-/// partition.
+/// Builds the map stage of a job. It calls `job.map`, combines the pairs where `job.combine` allows it, and
+/// tags each pair with the partition that will reduce it.
 fn map<J: MapReduce>(input: &Dataset<J::Input>, step: Step, job: Arc<J>) -> Arc<Node> {
     let produce = input.produce.clone();
     input.stage::<(u64, (J::Key, J::Value))>(Some(step), move |task, inputs, encoder| {

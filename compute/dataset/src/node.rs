@@ -180,7 +180,8 @@ impl Node {
         }
     }
 
-    /// Writes the stages that lead to this node, and returns the numbers of the last ones.
+    /// Appends the stages that lead to this node to `out`. Returns the numbers of the stages that produce
+    /// the node's output.
     fn write_lineage(self: &Arc<Self>, out: &mut Lineage) -> Vec<usize> {
         if let Some((_, stages)) = out.known.iter().find(|(node, _)| Arc::ptr_eq(node, self)) {
             return stages.clone();
@@ -210,6 +211,6 @@ impl Node {
 struct Lineage {
     text: String,
     stages: usize,
-    /// The nodes that have been written, and the stages that they end with.
+    /// The nodes that are already described, each with the numbers of the stages that produce its output.
     known: Vec<(Arc<Node>, Vec<usize>)>,
 }

@@ -36,7 +36,8 @@ impl Group {
 
     /// Waits for the command, and kills what it has left running.
     fn end(&self, child: &mut Child) -> io::Result<ExitStatus> {
-        // Until `child.wait()` the process id belongs to the command, and cannot mean another process.
+        // Wait without reaping the command. Its process id cannot be reused before `child.wait()`, so the
+        // kill below cannot hit an unrelated process group.
         let ended =
             waitid(WaitId::Pid(Pid::from_child(child)), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
         self.kill();
@@ -85,11 +86,11 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// Ends the input of the running command, and starts the next one. If the last command stops reading, the
-    /// stage ends.
+    /// Closes the input of the running command, and starts the next command. `is_last` means that no other
+    /// command will follow, so the stage may end as soon as this one stops reading.
     pub fn begin(&mut self, variables: Variables, is_last: bool) -> Flow {
         self.end()?;
-        // After a failure the thread that starts commands has dropped its ends of both channels.
+        // If a command has failed, both channels are closed, and the feeder only has to stop.
         self.requests.send(variables).map_err(|_| Halt::Enough)?;
         let input = self.inputs.recv().map_err(|_| Halt::Enough)?;
         self.input = Some(BufWriter::with_capacity(1 << 16, input));
@@ -153,7 +154,8 @@ impl Pipe<'_> {
                 if matches!(&fed, Err(halt) if matches!(**halt, Halt::Failed(_))) {
                     group.kill();
                 }
-                // This drops the rest of `lines`, which closes the command's input and ends the loop below.
+                // Returning drops the other fields of `lines`. That closes the command's input and the
+                // channel of requests, which ends the loop below.
                 (fed, lines.last)
             });
             let mut ended = Ok(Ok(()));
@@ -207,7 +209,8 @@ impl Pipe<'_> {
             }
             let read = self.step.contain(|| read_lines(stdout, sink, &failed));
             if read.is_err() {
-                // Avoid a deadlock: the command may block writing to us, and the feeder writing to it.
+                // Kill the command to avoid a deadlock. Its output is no longer read, so it could block
+                // writing, and the feeder thread would then block writing to the command.
                 group.kill();
             }
             (read, group.end(&mut child))

@@ -15,7 +15,8 @@ use crate::row::Row;
 
 /// Returns, for each partition, a number that hashes to it.
 pub fn routes(partitions: usize) -> Result<Vec<u64>> {
-    // The chance that none of these numbers hashes to some partition is less than 1 in 10^20.
+    // The number of candidates to try per partition. The chance that a given partition gets no candidate is
+    // less than 1 in 10^20.
     const NUMBERS: u64 = 64;
     let schema = u64::schema();
     let numbers = UInt64Array::from_iter_values(0..partitions as u64 * NUMBERS);

@@ -35,7 +35,7 @@ pub enum Halt {
     Failed(DataFusionError),
 }
 
-/// Whether a sink takes more records.
+/// The result of passing records on: `Ok` to continue, or the reason to stop.
 pub type Flow<T = ()> = Result<T, Box<Halt>>;
 
 impl From<DataFusionError> for Box<Halt> {
@@ -108,8 +108,8 @@ impl Step {
         result
     }
 
-    /// Runs a part of a stage. A panic becomes an error that names the step whose closure panicked, or else
-    /// this one.
+    /// Calls `run`, and turns a panic into an error. The error names the step whose closure panicked, or
+    /// `self` if the panic happened outside any step's closure.
     pub fn contain<R>(&self, run: impl FnOnce() -> Flow<R>) -> Flow<R> {
         BLAMED.take();
         RECORD.take();

@@ -50,8 +50,8 @@ impl Dataset<(Text, Text)> {
                 let mut current = None;
                 produce(task, inputs, &mut |(file, line)| {
                     if current.as_ref() != Some(&file) {
-                        // The command is known to be the last only if lines have no file: otherwise
-                        // another file may follow.
+                        // Lines without a file name all go to one command, which is therefore the last. Lines
+                        // with a file name may be followed by those of another file.
                         lines.begin(streaming.variables(task, &file), file.is_empty())?;
                         current = Some(file);
                     }

@@ -80,7 +80,8 @@ impl Reading {
             _ if self.fault.is_some() && (self.width == 1 || self.first > 0) => 0,
             _ if self.width > 1 && self.is_regular && self.first == 0 && self.fault.is_none() => 6,
             _ if self.width > 1 && self.is_regular && self.lines().has_title() => 5,
-            // A record has a field too many or too few. The reader will report which.
+            // The dialect fits, except that some record has too many or too few fields. Reading the file will
+            // report that record.
             _ if self.width > 1
                 && (self.first == 0
                     || self.lines().has_title() && self.lines().is_surely_header(self.first)) =>
@@ -88,7 +89,8 @@ impl Reading {
                 4
             }
             _ if self.width > 1 && self.dialect.separator == b',' => 3,
-            // A table with a header follows lines that are not a title. Reading the file will name the line.
+            // The dialect finds a table with a header, but the lines above it do not look like a title.
+            // Reading the file will report the offending line.
             _ if self.width > 1 && self.is_regular && self.lines().is_surely_header(self.first) => 3,
             _ if self.width > 1 => 1,
             _ => 2,
@@ -102,7 +104,8 @@ impl Reading {
 
 /// Returns the first record of the table, and the number of fields that most of its records have.
 fn table_in(records: &[Record]) -> (usize, usize) {
-    // A title can have more lines than a short table.
+    // Look for a title first. It can have more lines than a short table has rows, and then the most frequent
+    // number of fields would be that of the title.
     let notes = records.iter().take_while(|record| record.is_note()).count();
     let lines = Lines { records, first: notes, has_separators: true };
     let is_table = |pair: &[Record]| regular_from(pair) == 0 && pair[0].needed() > 1;

@@ -39,7 +39,7 @@ impl Record {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Heading {
-    /// The number of records that are left out.
+    /// The number of leading records that are skipped as a title or comments.
     pub title: usize,
     pub has_header: bool,
     /// Whether the header begins with `# `, as NumPy writes it.
@@ -122,7 +122,8 @@ impl Lines<'_> {
     }
 
     fn find_title(&self, heading: &mut Heading, options: &Options) {
-        // Spreadsheets pad titles with separators. Without a header, such lines could be values.
+        // Spreadsheets pad title lines with separators to the width of the table. If the file has no header,
+        // such lines could be rows, so they do not count as a title.
         let is_padded = |record: &&Record| {
             options.has_header != Some(false) && (record.needed() == 1 || record.values[0].starts_with("# "))
         };
@@ -157,7 +158,8 @@ impl Lines<'_> {
         let titles = above.iter().filter(|record| !record.is_comment()).count();
         let is_padded = end > self.first;
         if !above.iter().all(Record::is_note) {
-            // For example `Account;123` above a bank statement.
+            // Some line above has several fields. It can still be a title, such as `Account;123`
+            // above a bank statement.
             let has_rows = above.iter().any(|record| is_typed(&record.values[0]));
             return is_apart
                 && !has_rows
@@ -179,7 +181,8 @@ impl Lines<'_> {
         comment.is_comment() && has_all_names && !is_sentence && !self.is_surely_header(at + 1)
     }
 
-    /// Returns true if a record has names, and there are numbers or dates below one of them.
+    /// Returns true if the record at `at` consists of names, and in some column all values below it
+    /// are numbers or dates.
     pub fn is_surely_header(&self, at: usize) -> bool {
         let is_number = |value: &String| is_typed(value) || looks_like_number(value);
         let Some([header, rows @ ..]) = self.records.get(at..) else { return false };

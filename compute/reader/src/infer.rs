@@ -228,8 +228,8 @@ impl Sniffer<'_> {
         Ok(())
     }
 
-    /// Returns a checker for the values of a column whose type the user chose. If only a sample is examined,
-    /// there is none: the readers check instead, and report no line number.
+    /// Returns a checker for the values of a column whose type the user chose. Returns `None` if only a
+    /// sample is examined. The values are then checked while they are read, and errors have no line number.
     fn chosen(&self, seen: Option<&InferredType>) -> Option<Chosen> {
         let seen = seen.filter(|seen| self.depth == Depth::All && !seen.data_type().is_string())?;
         Some(Chosen { name: seen.type_name(), column: Column::new(seen, self.options.notation, true) })
@@ -310,7 +310,8 @@ impl Sniffer<'_> {
         let text = || file.coding.open(self.path).map_err(|error| self.error(None, error));
         let mut inferred = self.objects(Buffer::new(text()?), arrangement, &mut columns, true);
         if inferred.is_err() && arrangement == Arrangement::Lines {
-            // Line breaks within objects may first appear late in the file.
+            // The file seemed to have one object per line, but a later object may span several lines. Try
+            // again without that assumption.
             columns = Columns::default();
             let again = self.objects(Buffer::new(text()?), Arrangement::Values, &mut columns, true);
             if again.is_ok() {

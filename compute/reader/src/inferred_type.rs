@@ -175,7 +175,8 @@ impl InferredType {
         }
     }
 
-    /// Returns the same columns with text wherever a type was guessed.
+    /// Returns this type with every inferred scalar type replaced by text, also within lists and objects.
+    /// Stored and declared types stay as they are.
     pub fn as_text(self) -> Self {
         match self {
             InferredType::List(items) => InferredType::List(Box::new(items.as_text())),

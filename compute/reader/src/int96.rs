@@ -44,8 +44,8 @@ pub fn fits(
     }
 }
 
-/// Returns a field with microseconds in place of nanoseconds in some leaf columns. `leaf` counts the leaves
-/// that have been passed.
+/// Returns `field` with the unit of the leaf columns in `leaves` changed from nanoseconds to microseconds.
+/// `leaf` is the index of the field's first leaf column, and is advanced past its last one.
 pub fn in_microseconds(field: &FieldRef, leaves: &[usize], leaf: &mut usize) -> FieldRef {
     let mut inner = |field: &FieldRef| in_microseconds(field, leaves, leaf);
     let data_type = match field.data_type() {

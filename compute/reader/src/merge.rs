@@ -56,8 +56,9 @@ impl Columns {
         column.seen = merged;
     }
 
-    /// Returns this table's name for a column of another file, matching without regard to case: `ID` maps to
-    /// `Id`. If that file's columns, `others`, have several spellings of the name, it stays as it is.
+    /// Returns this table's spelling of a column name from another file, ignoring case: `ID` maps to `Id`.
+    /// `others` are the columns of that file. If several of them differ from `name` only in case, `name` is
+    /// returned unchanged.
     fn name_of(&self, name: &str, others: &[ColumnLayout]) -> String {
         let is_same = |column: &&ColumnLayout| column.name.eq_ignore_ascii_case(name);
         if self.known.contains_key(name) || others.iter().filter(is_same).count() > 1 {
@@ -107,8 +108,8 @@ impl Columns {
     }
 }
 
-/// Checks that a column's types in two files are compatible. Text can hold any value of a text file, but not
-/// every value of a Parquet file.
+/// Checks that a column's types in two files are compatible. Only stored types, as in Parquet files, can
+/// conflict: inferred types can always fall back to text.
 fn check_types(known: &ColumnLayout, new: &ColumnLayout, path: &Path) -> Result<(), Error> {
     match (&known.seen, &new.seen, &known.witness) {
         (InferredType::Given(a), InferredType::Given(b), Some(witness))

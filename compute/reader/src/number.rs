@@ -34,8 +34,9 @@ pub struct Shape {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum NumberType {
     Int64,
-    /// A floating-point number. `is_final` means that no further value can turn the column into a decimal. A
-    /// number with trailing zeros, which would otherwise call for a decimal, then fits as well.
+    /// A floating-point number. Normally a later value with trailing zeros, such as 5.50, turns the column
+    /// into a decimal. `is_final` means that the column already has a value that no decimal holds, so such
+    /// later values are read as floating-point numbers, too.
     Float64 {
         is_final: bool,
     },

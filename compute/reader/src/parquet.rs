@@ -78,8 +78,8 @@ fn cause(error: ParquetError) -> String {
     }
 }
 
-/// Returns the metadata with the types in which columns are decoded. `is_view` says, by position, whether a
-/// text column is `Utf8View`.
+/// Returns the metadata, extended by the Arrow type to which each column is decoded. `is_view` gets the
+/// position of a text column, and returns true to decode it as `Utf8View`.
 fn typed(
     metadata: Arc<ParquetMetaData>,
     nanoseconds: &[usize],

@@ -236,8 +236,8 @@ impl Part {
                     }
                     rows += 1;
                 } else if !file.has_empty_rows {
-                    // Fail, so that the layout is inferred again from the whole file, which
-                    // warns about this row.
+                    // Inference has not seen an empty row in this file. Fail, so that inference runs again on
+                    // the whole file and warns the user that the row is skipped.
                     return Err(failed("a row has no value".into()));
                 }
             }

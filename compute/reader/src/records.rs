@@ -42,7 +42,8 @@ impl Fault {
     }
 }
 
-/// The fields of one record: parts of the data, or of `unquoted` if a quote had to be removed from them.
+/// The fields of one record. Each is a byte range of the input or, if an escaped quote had to be
+/// decoded, of `unquoted`.
 #[derive(Default)]
 pub struct Fields {
     ranges: Vec<(usize, usize, bool)>,

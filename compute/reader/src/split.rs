@@ -125,8 +125,8 @@ fn closing_quote(window: &[u8], dialect: Dialect) -> Option<usize> {
     }
 }
 
-/// Returns true if all records of a window have the right number of fields, and no quote in the middle of
-/// one.
+/// Returns true if `data` parses as records that all have at least `width` fields, and no unquoted
+/// field contains a quote.
 fn are_records(mut data: &[u8], dialect: Dialect, width: usize) -> bool {
     let (mut fields, mut count) = (Fields::default(), 0);
     loop {

@@ -1,8 +1,8 @@
 //! Detects whether a text column was meant to have numbers or times. Users are warned when they order such a
 //! column, since it sorts as text.
 
-/// Up to this many different words, such as `NA` and `-`, can stand for missing values, however often they
-/// occur.
+/// A column with at most this many distinct non-numeric values, such as `NA` and `-`, still counts as mostly
+/// numbers, however often they occur. They are taken as placeholders for missing values.
 const PLACEHOLDERS: usize = 3;
 
 /// This many values of a text column are enough to decide.
@@ -12,7 +12,7 @@ const ENOUGH: u64 = 1000;
 pub struct Tally {
     numbers: u64,
     words: u64,
-    /// The first different words.
+    /// The first few distinct non-numeric values.
     examples: Vec<String>,
 }
 
@@ -48,8 +48,8 @@ impl Tally {
 }
 
 /// Returns true if a person would take a text for a number or a date: `1,5`, `$9.50`, `12 %`, `1e-400`,
-/// `31.12.2026`. Codes such as `007`, months such as `2026-01` and times of day are not, since they sort well
-/// as text.
+/// `31.12.2026`. Returns false for codes such as `007`, months such as `2026-01` and times of day, since
+/// these sort correctly as text.
 pub fn looks_like_number(text: &str) -> bool {
     const SIGNS: &str = " +-$€£¥%()";
     let inner = text.trim_matches(|character| SIGNS.contains(character));

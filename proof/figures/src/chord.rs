@@ -161,7 +161,8 @@ fn sudden_failures(effort: Effort, report: &mut Report) {
         let (lost, wrong) = failures(nodes, percent, lookups, percent);
         let share = percent as f64 / 100.0;
         points.push((percent as f64, 100.0 * lost));
-        // Four standard deviations: the failed nodes, their keys and the looked-up keys are random.
+        // Allow four standard deviations. The variance has three sources: which nodes fail, how many keys
+        // they own, and which keys are looked up.
         let band = 4.0 * (share * (1.0 - share) * (2.0 / nodes as f64 + 1.0 / lookups as f64)).sqrt();
         report.rows.push(Row {
             agrees: Some((lost - share).abs() <= band && wrong <= 0.002),

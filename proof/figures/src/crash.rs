@@ -118,7 +118,8 @@ fn downtimes(timeouts: Timeouts, variant: Variant, arrival: Time, n: u64) -> Tim
     Times::new(trials(n, trial))
 }
 
-/// Returns the median of the worst downtimes of batches of a thousand trials.
+/// Returns the median of the maximum downtime in a batch of a thousand trials. For a batch of n, that is the
+/// quantile 0.5^(1/n) of single trials.
 fn worst_of_a_batch(times: &Times) -> Option<f64> {
     times.quantile(0.5_f64.powf(1.0 / BATCH as f64))
 }

@@ -30,7 +30,7 @@ pub(crate) struct Election {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ElectionResult {
-    /// The time of the election, unless the time limit passed before.
+    /// The time at which a leader was elected; `None` if none was elected within the time limit.
     pub elected: Option<Time>,
     /// True if the first new term had no leader.
     pub split: bool,

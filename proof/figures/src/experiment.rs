@@ -1,10 +1,10 @@
-//! The experiments' requirements of a core, whatever its protocol.
+//! What the experiments need from a core, whatever its protocol.
 
 use quorate_protocol::{
     Ballot, Config, Consensus, Entry, EntryKind, Index, LogId, NodeId, Random, Recovered,
 };
 
-/// The experiments' requirements of a core besides the contract.
+/// What the experiments need from a core in addition to [`Consensus`].
 pub(crate) trait ExperimentCore: Consensus {
     /// Returns the heartbeat that the leader of round 1 sends.
     fn heartbeat() -> Self::Message;

@@ -33,8 +33,8 @@ use crate::stats::trials;
 use crate::svg::{Axis, Chart, Line, Stroke};
 use crate::world::{Delay, Time};
 
-/// The range of the timeouts and the shortest one, in ticks. The ticks of each node have a random phase, so
-/// timeouts are uniform over the range although each is a whole number of ticks.
+/// The shortest timeout in ticks, and also the width of the range of timeouts. Each timeout is a whole number
+/// of ticks, but the ticks of each node have a random phase, so timeouts are uniform over the range.
 const RANGE: u32 = 100;
 
 /// The length of a tick. It determines only the resolution of the phases.
@@ -129,8 +129,8 @@ mod tests {
         }
     }
 
-    /// Estimates the share of split votes if each follower campaigns at its fixed turn at the latest. It
-    /// draws timeouts, and runs no nodes.
+    /// Estimates the share of split votes for the shipped core, in which each follower campaigns at its
+    /// random timeout or at its fixed turn, whichever comes first. It only draws timeouts, and runs no nodes.
     fn expected_in_turn(up: u64, missable: u64, ratio: f64) -> f64 {
         const DRAWS: u64 = 50_000;
         let mut random = Random::new(1);
@@ -145,9 +145,9 @@ mod tests {
         (0..DRAWS).filter(|_| is_split()).count() as f64 / DRAWS as f64
     }
 
-    /// With 2,000 trials the standard deviation is 0.9 points at 18 % and 1.1 at 49 %; the tolerances are
-    /// five standard deviations. Twice the range of timeouts would give 5 % and 27 %, half the range 52 % and
-    /// 78 %.
+    /// With 2,000 trials, a share of 18 % has a standard deviation of 0.9 percentage points, and a share of
+    /// 49 % has one of 1.1. The tolerances are five standard deviations. They still catch a wrong range of
+    /// timeouts: twice the range would give shares of 5 % and 27 %, and half the range 52 % and 78 %.
     #[test]
     fn votes_are_split_as_often_as_calculated() {
         for variant in [Variant::Basic, Variant::PreVote] {

@@ -83,8 +83,8 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
 mod tests {
     use super::*;
 
-    /// With 1,000 trials the standard deviation of the means is about 5 and 11 ms. Twice the range of
-    /// timeouts would add about 55 and 30 ms.
+    /// With 1,000 trials, the mean has a standard deviation of about 5 ms with one node down, and 11 ms with
+    /// two. Doubling the range of timeouts would add about 55 ms and 30 ms to these means.
     #[test]
     fn elections_take_as_long_as_published() {
         for (down, mean, band) in [(1, 473.0, 30.0), (2, 645.0, 60.0)] {

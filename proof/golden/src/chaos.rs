@@ -46,8 +46,8 @@ struct Faults {
     crashes: u64,
     cuts: u64,
     unsynced: u64,
-    /// How often a leader crashes just after it has been elected or has committed something, as in figure 8
-    /// of the paper.
+    /// How often a leader is crashed or isolated just after an election or a commit, as in figure 8
+    /// of the Raft paper.
     flaps: u64,
     changes: u64,
     transfers: u64,
@@ -336,8 +336,8 @@ impl<D: CoreAdapter> Run<D> {
         self.transfers += usize::from(leads && self.cluster.nodes[&leader].follows.is_none());
     }
 
-    /// Makes a log unreadable from some entry on. It is repaired before the next is damaged: with more than a
-    /// minority damaged at once, committed entries may be lost everywhere.
+    /// Makes one replica's log unreadable from some entry on. Does nothing until the previously damaged log
+    /// is repaired: if a majority of logs were damaged at once, committed entries could be lost.
     fn damage(&mut self) {
         let status = |id| self.cluster.status(id);
         let repaired = |id| status(id).is_some_and(|status| status.held == status.last);

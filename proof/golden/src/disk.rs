@@ -77,8 +77,8 @@ impl LogView {
         Ok(())
     }
 
-    /// Stores a promise. Within a round a promise may change only from no node to the round's leader, in
-    /// protocols with one leader per round.
+    /// Stores a promise and the joined ballot. Fails if either goes back, or if the joined round is later
+    /// than the promised one. Sparse logs compare promises by whole ballot, and dense logs by round only.
     fn promise(&mut self, promised: Ballot, joined: Ballot) -> Result<(), String> {
         let back = if self.sparse { promised < self.promised } else { promised.round < self.promised.round };
         if back {
@@ -167,7 +167,7 @@ pub struct Disk {
     pub checkpoint: Image,
     /// The last entry of the log before it was damaged.
     pub held: LogId,
-    /// Entries that cannot be read any more; [`Disk::held`] still covers them.
+    /// The entries that damage has made unreadable. [`Disk::held`] is at or after all of them.
     pub damaged: BTreeSet<LogId>,
 }
 
@@ -184,7 +184,8 @@ impl Disk {
         }
     }
 
-    /// Returns the last entry that the disk is known to have held. A sparse log knows this only after damage.
+    /// Returns the last entry that the disk is known to have held. For a sparse log, this is recorded only
+    /// when the log is damaged, and is the default id until then.
     fn last_held(&self) -> LogId {
         let (last, held) = (self.log.last(), self.held);
         let later = (last.ballot.round, last.index) > (held.ballot.round, held.index);
@@ -203,8 +204,8 @@ impl Disk {
         self.damaged.extend(self.log.entries.drain(keep..).map(|entry| entry.id));
     }
 
-    /// Returns true if an entry survives a crash here, in the log or in the checkpoint, or did until it was
-    /// damaged.
+    /// Returns true if an entry is durable here, in the log or in the checkpoint. An entry that was lost to
+    /// damage still counts.
     pub fn holds(&self, entry: &Entry) -> bool {
         let applied = entry.id.index.0.checked_sub(1).and_then(|at| self.checkpoint.entries.get(at as usize));
         self.log.covers(entry) || applied == Some(entry) || self.damaged.contains(&entry.id)

@@ -95,8 +95,8 @@ fn says_more(len: usize, other: usize) -> bool {
     if other > LONG { len < other } else { len > other && len <= LONG }
 }
 
-/// Returns the variant of an enum, with the variant of its content: `Member(Add` of
-/// `Member(Add { id: 7, … })`.
+/// Returns the name of an enum's variant, followed by that of a nested variant if there is one. For
+/// `Member(Add { id: 7, … })` it returns `Member(Add`.
 pub fn variant(value: &impl Debug) -> String {
     let text = format!("{value:?}");
     let names = text.split([':', '"', '[', ' ']).next().unwrap_or_default();

@@ -76,9 +76,9 @@ use quorate_protocol::{Ballot, Consensus, Index, LogId, NodeId};
 pub struct Claims {
     /// The sender's disk holds this promise, or one of a later round (for sparse logs: any later one).
     pub promised: Option<Ballot>,
-    /// The promise is a vote: no other node may ever be named by the same sender in the same round.
+    /// Whether the promise is a vote. If so, the sender must never vote for another node in the same round.
     pub vote: bool,
-    /// The sender has durably taken over the history of the leader of this round, or of a later one.
+    /// The sender has durably adopted the history of this round's leader, or that of a later leader.
     pub joined: Option<u64>,
     /// The sender's disk holds the log up to here.
     pub holds: Option<Index>,

@@ -21,8 +21,8 @@ use crate::slots::Slots;
 #[derive(Clone, Debug)]
 pub struct Committed {
     pub entry: Entry,
-    /// In a dense log, the round of the node that first committed the entry, at that time. In a sparse log,
-    /// the ballot at which it was chosen.
+    /// In a dense log, the round that the first node to commit the entry was in when it did so. In a sparse
+    /// log, the ballot at which the entry was chosen.
     pub at: Ballot,
 }
 
@@ -128,9 +128,9 @@ impl Observer {
         Ok(news)
     }
 
-    /// Checks that a newly committed entry is on the disks of a quorum of `membership`, which is that of the
-    /// committing node, and in the log of every current leader of a later round. For dense logs, `held`
-    /// returns true if a node's disk has the entry.
+    /// Checks two properties of a newly committed entry. It must be on the disks of a quorum of `membership`,
+    /// the committing node's membership. It must also be in the log of every current leader of a later round.
+    /// `held` returns true if a node's disk has the entry, and is used only for dense logs.
     pub fn holds<'a>(
         &mut self,
         entry: &Entry,

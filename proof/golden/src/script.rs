@@ -169,8 +169,8 @@ fn time<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(), Fai
     Ok(())
 }
 
-/// Campaigns until elected. Between attempts time passes for the others too, or they would continue to follow
-/// a leader that has just crashed.
+/// Lets a node campaign until it is elected. Between attempts the other nodes get ticks, too. Otherwise they
+/// would still follow a leader that has just crashed, and refuse their votes.
 fn elect<D: CoreAdapter>(cluster: &mut Cluster<D>, id: NodeId) {
     let live = cluster.live();
     for _ in 0..ELECT_WITHIN {

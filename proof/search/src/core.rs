@@ -4,8 +4,8 @@
 //! one of its rules, and exists only here; a bug of the host is implemented by the minimal host of this
 //! crate.
 
-/// Defines the rules of a searched core: the published ones without randomness, except for the one that a bug
-/// breaks.
+/// Defines `SearchedRules`: the published rules, but with fixed timeouts. Each entry of the macro names a
+/// `Bug`, and gives the broken rule that applies while that bug is planted.
 macro_rules! searched_rules {
     ($($bug:ident: fn $rule:ident($($argument:ident: $type:ty),*) -> $answer:ty { $broken:expr })*) => {
         #[derive(Clone, Copy, Debug)]

@@ -31,15 +31,16 @@ pub(crate) struct View {
     pub accepted: Vec<(u64, u64, EntryNumber)>,
     /// The log on disk.
     pub disk: Vec<EntryNumber>,
-    /// The round that the node leads, or the rank of the ballot.
+    /// If the node is a leader, the [rank](crate::node::rank) of its ballot, which for dense
+    /// logs is the round.
     pub leads: Option<u64>,
     /// Whether the node acts as a leader, although its own vote may not be durable yet.
     pub acts_as_leader: bool,
-    /// The present round, or the rank of the ballot.
+    /// The [rank](crate::node::rank) of the node's current ballot, which for dense logs is the round.
     pub round: u64,
-    /// The present round, never a rank.
+    /// The node's current round, also for sparse logs.
     pub round_number: u64,
-    /// The voters of each configuration in force, as bits.
+    /// The voters as a bit set. During a joint membership there is a second set, for the outgoing voters.
     pub quorums: Vec<u32>,
     /// The number of writes that are not durable.
     pub pending: usize,

@@ -22,15 +22,16 @@ use quorate_protocol::{
 
 /// A core that can be searched.
 pub trait Core: Consensus + Clone + Hash {
-    /// Whether nodes differ only in their numbers and no rule compares these, so that renamed states are
-    /// equivalent.
+    /// Whether swapping node ids turns a state into an equivalent one. This holds if no rule of the
+    /// protocol compares ids.
     const SYMMETRIC: bool;
 
     /// Returns the round that a message belongs to or requests votes for.
     fn round(message: &Self::Message) -> u64;
 
-    /// Returns the message's count of an action that a node may repeat without bound, such as Zab's requests
-    /// for synchronization. The search skips steps that exceed a small limit, to keep the state space finite.
+    /// Returns a counter in the message that a node could raise without bound, such as the number of Zab's
+    /// synchronization session. The search skips steps in which it exceeds a small limit, to keep the
+    /// state space finite.
     fn repetitions(_message: &Self::Message) -> u64 {
         0
     }
@@ -107,7 +108,7 @@ impl Disk {
             promised: self.promised,
             joined: self.joined,
             entries: self.entries.clone(),
-            // A dense log always reports its last entry here. A sparse log does so only after damage, which
+            // For a dense log, `held` is always its last entry. A sparse log sets it only after damage, which
             // the search does not model.
             held: if sparse { LogId::default() } else { last },
             ..Recovered::default()

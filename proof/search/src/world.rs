@@ -133,11 +133,11 @@ pub(crate) enum Action {
     Tick,
     Deliver(u32),
     Sync,
-    /// The number of the command.
+    /// Proposes the command with this number.
     Propose(u8),
-    /// The index of the target membership.
+    /// Requests the membership with this index in `Limits::targets`.
     Change(u8),
-    /// The number of pending writes that survive.
+    /// Crashes and restarts the node. This many of its pending writes survive.
     Crash(u8),
 }
 

@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use crate::data::{below, folder, names};
 use crate::examples::{compute, printed};
 
-/// Times in nanoseconds, eight of which are more than a BIGINT holds.
+/// Eight times in nanoseconds, whose sum does not fit into a BIGINT.
 const TIMES: &str = "at,place\n1767571200000000000,a\n1767571200000000001,a\n1767571200000000002,b\n1767571200000000003,a\n\
     1767571200000000004,a\n1767571200000000005,b\n1767571200000000006,a\n1767571200000000007,a\n";
 
@@ -44,7 +44,7 @@ fn a_sum_that_does_not_fit_is_an_error() {
     assert!(exact.contains("| 14140569600000000028 |"), "{exact}");
 }
 
-/// The sum keeps its type even if an intermediate sum did not fit, and however the rows are partitioned.
+/// A sum that fits keeps its type, even if an intermediate sum overflows that type.
 #[test]
 fn a_sum_that_fits_keeps_its_type() {
     let rows = "(9223372036854775807), (1), (NULL), (-9)".to_owned();
@@ -61,7 +61,7 @@ fn a_sum_that_fits_keeps_its_type() {
     let found = printed(&["sql", groups, "--format", "csv"]);
     let (_, sums) = found.split_once('\n').unwrap();
     assert_eq!(sums, "1,9223372036854775800,-9\n2,-9223372036854775800,-9223372036854775808\n3,,\n");
-    // So many groups that rows are not added before they are shuffled.
+    // With this many groups, the engine skips partial aggregation and shuffles the rows as they are.
     let many = "SELECT count(*), count(s), sum(s) FROM (SELECT v, sum(v) FILTER (WHERE v % 2 = 0) AS s FROM generate_series(1, 300000) AS t(v) GROUP BY v)";
     assert!(printed(&["sql", many, "--format", "csv"]).ends_with("\n300000,150000,22500150000\n"));
     for distinct in ["", "DISTINCT "] {
@@ -159,7 +159,7 @@ fn clusters_answer_alike() {
         cluster.printed(&[&sorted[..], &["--cluster", "--format", "csv"]].concat())
             == format!("n\n{numbers}")
     );
-    // The store has the text itself.
+    // Keys and values are written to the store without escaping.
     for place in [&["--partitions", "3"][..], &["--cluster"]] {
         let ask = [
             "sql",

@@ -89,9 +89,9 @@ fn put_empty(runtime: &Runtime, url: &str) {
 /// What a proxy does to requests.
 #[derive(Clone, Copy)]
 pub enum Fault {
-    /// Answers each rename with this status, and does nothing.
+    /// Answers each rename with this status, without forwarding it.
     AnswersRenames(&'static str),
-    /// The first request with this text takes effect, but its connection ends in place of an answer.
+    /// Forwards the first request that contains this text, but closes the connection instead of answering.
     LosesAnswerTo(&'static str),
     /// Refuses renames, and answers each copy with a failure in the body of a 200.
     FailsCopies,
@@ -101,7 +101,8 @@ pub enum Fault {
     IsBusyUntil(Instant),
 }
 
-/// Makes the cluster's commands reach S3 through a proxy. Returns whether the fault has occurred.
+/// Makes the cluster's commands reach S3 through a proxy that injects `fault`. Returns a flag that is set
+/// once the fault has occurred.
 pub fn disturb(cluster: &mut Cluster, fault: Fault) -> Arc<AtomicBool> {
     let (listener, port) = (TcpListener::bind("127.0.0.1:0").unwrap(), cluster.s3_port);
     cluster.variables.push(("AWS_ENDPOINT_URL", format!("http://{}", listener.local_addr().unwrap())));

@@ -199,8 +199,8 @@ impl Drop for Cluster {
     }
 }
 
-/// Starts the store, and returns its ports for clients and for S3. The port after the first is the peer port,
-/// which may already be in use.
+/// Starts the store, and returns its client port and its S3 port. The store also needs the client port plus 1
+/// for its peers. That port may be in use, so a failed start is retried with other ports.
 fn start_store(folder: &Path) -> (u16, u16, Process) {
     for _ in 0..20 {
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
@@ -241,7 +241,8 @@ impl Gate {
         Gate(folder(&[]))
     }
 
-    /// Returns the command. The first `free` tasks do not wait, and no task waits for a test that has ended.
+    /// Returns the gate's shell command. The first `free` tasks pass without waiting. The others also stop
+    /// waiting when the gate is dropped, so that none outlives the test.
     pub fn command(&self, free: usize) -> String {
         let gate = self.0.path().display();
         format!(

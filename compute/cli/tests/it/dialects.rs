@@ -1,4 +1,4 @@
-//! One table, written in every way that people and programs write tables, is one table when it is read.
+//! Writes one table in many dialects and formats, and checks that each is read back as the same table.
 
 use std::fs;
 use std::path::Path;
@@ -15,8 +15,8 @@ const COLUMNS: [&str; 8] = ["id", "amount", "code", "big", "day", "at", "note", 
 type Row =
     (i64, Option<f64>, Option<Text>, Option<Text>, Option<Text>, Option<Text>, Option<Text>, Option<bool>);
 
-/// Generates rows whose types only show late: the first three quarters have no fractions, no leading zeros
-/// and no large numbers.
+/// Generates rows from whose beginning the wrong column types would be inferred: the first three quarters
+/// have no fractions, no leading zeros and no large numbers.
 fn rows(seed: u64, count: i64, padding: usize) -> Vec<Row> {
     let mut random = Random(seed);
     let notes = [
@@ -55,7 +55,7 @@ fn rows(seed: u64, count: i64, padding: usize) -> Vec<Row> {
     (0..count).map(row).collect()
 }
 
-/// Returns the values of a row as they are written. `Err` is text.
+/// Returns the values of a row as strings: `Ok` for numbers and booleans, `Err` for text, `None` for null.
 fn values(row: &Row) -> [Option<Result<String, String>>; 8] {
     let (id, amount, code, big, day, at, note, flag) = row;
     let text = |value: &Option<Text>| value.as_ref().map(|text| Err(text.to_string()));
@@ -209,7 +209,7 @@ fn difference<'a>(found: &'a [Row], expected: &'a [Row]) -> Option<(&'a Row, &'a
     found.iter().zip(expected).find(|(a, b)| a != b)
 }
 
-/// With a sample alone, these files have other types.
+/// These files are longer than the sample, and the types inferred from the sample do not fit later rows.
 #[test]
 fn one_answer_for_long_files() {
     let rows = rows(7, 3000, 100);

@@ -7,8 +7,9 @@ use crate::bucket::Bucket;
 use crate::cluster::Cluster;
 use crate::data::folder;
 
-/// The script's preamble. Long-running commands run in the background instead of in other terminals. Cargo's
-/// commands would build the program and start a store, and both exist already.
+/// Shell code that runs before the documented commands. It starts `quorate-compute cluster` in the
+/// background, where a user would open another terminal. It also turns `cargo` into a no-op, because the test
+/// has already built the program and started a store.
 const READER: &str = r#"
 set -eu
 quorate-compute() {
@@ -50,7 +51,7 @@ fn commands_run_as_documented() {
     let output = reader.output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{script}\n{printed}\n{}", String::from_utf8_lossy(&output.stderr));
-    // The query, and the words that were counted on the cluster.
+    // The output has the answer to the query, and the word counts from the cluster.
     assert!(printed.contains('2') && printed.contains("two\t2\n"), "{printed}");
     let counts = fs::read_dir(folder.path().join("counts")).unwrap();
     assert!(counts.count() > 0);

@@ -13,7 +13,7 @@ fn error_of(data: &Dataset<Text>) -> String {
     let saved = data.save_as_text(below(&folder, "out")).unwrap_err();
     assert_eq!(names(folder.path()), [""; 0]);
     let collected = data.collect().unwrap_err().to_string();
-    // The first of several partitions to fail may be another one.
+    // Compare only the beginnings of the messages: a different partition may fail first in each run.
     assert_eq!(saved.to_string().split(':').next(), collected.split(':').next());
     collected
 }
@@ -75,7 +75,7 @@ fn closures_that_panic() {
         let error = parsed.count().unwrap_err().to_string();
         assert_tells(&error, "map", line, &["panicked: a number", "at the record \"three xxx", "…"]);
 
-        // After a shuffle the record is what the stage reads.
+        // Errors in the steps after a shuffle name their step, too.
         let line = line!() + 1;
         let summed = cx.parallelize([(7u64, 1u64), (7, 2)]).group_by_key().map(|(key, _)| 100 / (key - 7));
         assert_tells(&summed.collect().unwrap_err().to_string(), "map", line, &["divide by zero"]);

@@ -34,8 +34,8 @@ fn sorted(text: &str) -> Vec<&str> {
     lines
 }
 
-/// A job with a gate in its first stage, so that each executor has a part of that stage's output, and one in
-/// a later stage.
+/// A cluster that runs a job with two [`Gate`]s. The first gate holds the first stage until every executor
+/// has a task, so that each gets a part of that stage's output. The second gate holds a later stage.
 struct Scene {
     cluster: Cluster,
     job: &'static str,
@@ -101,13 +101,14 @@ impl Scene {
         let found = String::from_utf8(output.stdout).unwrap();
         assert_eq!(sorted(&found), sorted(&expected));
         assert!(expected.lines().count() > 3);
-        // Only the lost work is repeated. The whole job would run again if records had been counted twice.
+        // The scheduler must not have rerun the whole job, which it does if records were lost or read twice.
         assert!(!self.cluster.says("scheduler-0", "it runs again"));
         self.cluster.printed(&["lineage", &format!("{}-1", self.job)])
     }
 }
 
-/// Kills an executor with a task that waits in a stage, after `done` tasks of that stage.
+/// Lets `done` tasks of `stage` finish, kills the executor of the next task, and checks
+/// that the job recovers.
 #[track_caller]
 fn killed(job: &'static str, stage: usize, done: usize) {
     let mut scene = Scene::new(job);

@@ -9,7 +9,7 @@ use crate::data::{Random, below, folder};
 const MEMORY_BYTES: usize = 4 << 20;
 const RECORDS: u64 = 150_000;
 
-/// Returns more than 20 MB of pairs with as many keys, each twice.
+/// Returns more than 20 MB of pairs, in which each of `RECORDS` keys occurs twice.
 fn pairs(cx: &Context) -> Dataset<(Text, u64)> {
     cx.parallelize(0..2 * RECORDS).map(|number| {
         let key = Random(number % RECORDS).below(u64::MAX);
@@ -21,7 +21,7 @@ fn limited(scratch: &Path) -> Context {
     Context::with(&Settings { partitions: 2, memory_bytes: MEMORY_BYTES, scratch: Some(scratch.to_owned()) })
 }
 
-/// Runs a job that must succeed with a disk, and that needs it.
+/// Asserts that a job spills to disk: it must succeed with a scratch folder, and fail without one.
 #[track_caller]
 fn spills(job: impl Fn(&Context) -> Result<(), Error>) {
     let scratch = folder(&[]);
@@ -71,7 +71,8 @@ fn sorting() {
     });
 }
 
-/// Eight thousand of these records, a usual batch of the engine, are eight times the limit.
+/// The records are so long that a batch of the default size, 8,192 records, would be eight
+/// times the memory limit.
 #[test]
 fn long_records() {
     const RECORDS: u64 = 20_000;

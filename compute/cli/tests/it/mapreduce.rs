@@ -66,7 +66,7 @@ fn reduces_all_values_of_a_key() {
     }
 }
 
-/// Takes the first two of the values, and chooses the partitions.
+/// A job that reads only the first two values of each key, and has its own partitioner.
 struct Firsts;
 
 impl MapReduce for Firsts {

@@ -16,12 +16,13 @@ use crate::data::{below, folder};
 struct Proxy {
     url: String,
     pings: Mutex<Vec<Instant>>,
-    /// Counts the messages that were not the first of their stream. Only renewals of leases are such.
+    /// The number of lease renewals. They are recognized as the only messages that are not the first of
+    /// their HTTP/2 stream.
     renewals: AtomicUsize,
     connections: AtomicUsize,
     /// Whether the proxy behaves like a machine without power: connections stay, and nothing comes back.
     is_gone: AtomicBool,
-    /// Whether pings still reach the store when the proxy is gone.
+    /// Whether pings are still forwarded while `is_gone` is set.
     passes_pings: AtomicBool,
 }
 
@@ -86,7 +87,8 @@ fn a_client_that_waits_pings_seldom() {
     wait_until("the client notices when the store is gone", || proxy.pings.lock().unwrap().len() >= 3);
     client.kill().unwrap();
     client.wait().unwrap();
-    // The proxy may see a ping late, which would shorten the next gap. So times count from the start.
+    // Measure each ping from the start of the client, not from the previous ping: if the proxy sees one ping
+    // late, the gap to the next one looks too short.
     let times: Vec<Duration> = proxy.pings.lock().unwrap().iter().map(|ping| *ping - begun).collect();
     assert!(times.iter().zip(1..).all(|(time, nth)| *time > Duration::from_secs(5 * nth)), "{times:?}");
 }
@@ -101,18 +103,20 @@ fn an_executor_outlives_one_of_the_stores_machines() {
     let busy = usize::from(renewals(1) > renewals(0));
     let before = renewals(1 - busy);
     proxies[busy].is_gone.store(true, Ordering::Relaxed);
-    // These renewals take longer than a lease lasts, and than pings need to end the old connection.
+    // Wait for six renewals. By then, a lease without renewals would have expired, and unanswered pings have
+    // closed the old connection.
     wait_until("the lease is renewed through the other proxy", || renewals(1 - busy) >= before + 6);
     assert!(!cluster.says("executor-0", "lost the connection"));
     assert!(!cluster.says("scheduler-0", "is gone"));
-    // Without any reachable store there is no lease. Pings are still answered, so the executor can notice
-    // that only by the time of its lease.
+    // Block the second proxy, too, so that the lease cannot be renewed. Pings still pass, so the connection
+    // looks healthy, and the executor must notice by itself that its lease has run out.
     let last = &proxies[1 - busy];
     let before = last.connections.load(Ordering::Relaxed);
     last.passes_pings.store(true, Ordering::Relaxed);
     last.is_gone.store(true, Ordering::Relaxed);
     wait_until("the executor has noticed", || cluster.says("executor-0", "lost the connection"));
-    // It dials at most once in 1.75 s, and the lease lasts 5 s. A slow machine dials less often.
+    // The executor reconnects at most once in 1.75 s, and its lease lasts 5 s. A slow machine only lowers the
+    // number of attempts.
     let attempts = last.connections.load(Ordering::Relaxed) - before;
     assert!(attempts <= 4, "it dialled {attempts} times before it gave up its lease");
 }

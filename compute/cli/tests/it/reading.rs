@@ -207,7 +207,7 @@ fn sql_can_say_how_a_file_is_written() {
     assert_eq!(answer(&cx, "SELECT sum(amount) FROM u").unwrap(), ["3"]);
 }
 
-/// Only the last value of a long file does not fit what its beginning shows.
+/// The `id` column of a long file has only integers, except in its last row.
 #[test]
 fn late_values_run_a_query_again() {
     let rows: String = (0..40_000).map(|id| format!("{id},{}\n", "x".repeat(40))).collect();

@@ -21,7 +21,8 @@ fn start() -> (Cluster, Bucket) {
     (cluster, bucket)
 }
 
-/// Starts a scheduler and executors. Their folder for temporary files cannot exist, so they share none.
+/// Starts a scheduler and executors. Their `TMPDIR` is a path that cannot exist, so that they cannot exchange
+/// data through a local temporary folder.
 fn add_processes(cluster: &mut Cluster, scheduler_flags: &[&str], executors: usize) {
     cluster.variables.push(("TMPDIR", "/dev/null/none".into()));
     cluster.start_scheduler(scheduler_flags);
@@ -117,7 +118,7 @@ fn patterns_mean_what_they_mean_on_a_disk() {
             "{pattern}"
         );
     }
-    // Each file matches by itself and through its folder.
+    // The pattern matches the file twice, directly and through its folder, but the file is read once.
     for root in ["s3://data/in", folder.path().to_str().unwrap()] {
         assert_eq!(read(root, "j/**/*").0, "j/k/l\t1");
     }
@@ -169,7 +170,7 @@ fn a_cluster_needs_no_common_folder() {
     assert!(!expected.is_empty());
 }
 
-/// Another output takes the name while a job's tasks wait.
+/// While a job's tasks wait, another writer creates a folder with the name of the job's output.
 #[test]
 fn an_output_is_hidden_until_the_end_and_replaces_nothing() {
     for fault in [None, Some(Fault::AnswersRenames("501 Not Implemented"))] {
@@ -194,7 +195,8 @@ fn an_output_is_hidden_until_the_end_and_replaces_nothing() {
     }
 }
 
-/// A scheduler has died half-way. A task has run twice.
+/// Sets up the state that a scheduler leaves if it dies while publishing an output. One task has run twice,
+/// and has left two files.
 #[test]
 fn the_next_scheduler_completes_an_output() {
     for is_copied in [false, true] {
@@ -221,7 +223,8 @@ fn the_next_scheduler_completes_an_output() {
         });
         let expected: BTreeMap<String, String> =
             expected.into_iter().map(|(name, text)| (name.into(), text.into())).collect();
-        // The second time, all was done but the record.
+        // The second round simulates a scheduler that died after publishing the output, but before
+        // updating the job's record.
         for _ in 0..2 {
             cluster.store(&["put", "/compute/jobs/x-1", &record.to_string()]);
             let job = || cluster.store(&["get", "/compute/jobs/x-1"]);
@@ -288,7 +291,7 @@ fn errors_name_their_cause() {
         check(&cluster, &["s3://data/in", "--output", output], cause);
     }
     check(&cluster, &["s3://data/in", "--output", "s3://data/in/", "--cluster"], "it exists already");
-    // Some of this job's tasks may have written their files.
+    // A failed job leaves no files, although some of its tasks may have written theirs.
     let job = ["mapreduce", "--input", "s3://data/in", "--map", "cat", "--reduce", "exit 3"];
     cluster.error(&[&job[..], &["--output", "s3://data/in/out"]].concat());
     assert_eq!(bucket.names("in"), ["a"]);
@@ -307,7 +310,8 @@ fn errors_name_their_cause() {
     }
 }
 
-/// The scheduler may see the job's end in the store before its own write of it is answered.
+/// Covers a race: the scheduler's watch may report the job as done before the write of that state has
+/// returned. The job's temporary files must still be removed.
 #[test]
 fn jobs_that_write_keys_leave_no_files() {
     let (mut cluster, bucket) = start();

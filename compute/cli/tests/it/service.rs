@@ -114,8 +114,8 @@ fn different_builds_do_not_meet() {
     let mut cluster = Cluster::start(program(), 0);
     let folder = folder(&[("in", b"x\n" as &[u8])]);
     let other = folder.path().join("other-build");
-    // This process does not write the copy: a child that another test starts meanwhile would hold the file
-    // open, and it could not be run.
+    // Copy the program in a subprocess. If this process wrote the copy, a child forked by another test could
+    // inherit the open file, and running the copy would fail with "text file busy".
     let mut copy = Command::new("sh");
     copy.args(["-c", r#"cp "$0" "$1" && printf ! >>"$1""#]).arg(program()).arg(&other);
     assert!(copy.status().unwrap().success());
@@ -172,7 +172,8 @@ fn cancelling_a_job_kills_its_commands() {
     assert!(!client.wait().unwrap().success());
 }
 
-/// A scheduler has died when a job's files were complete, before they had their names or after.
+/// Simulates a scheduler that died after a job's files were complete: once before it renamed any of them, and
+/// once after it renamed the first.
 #[test]
 fn the_next_scheduler_completes_an_output() {
     let cluster = Cluster::start(program(), 1);

@@ -37,7 +37,7 @@ fn a_map_command_starts_for_each_file() {
     let found = printed(&arguments);
     let found: Vec<&str> = sorted(&found).into_iter().filter(|line| !line.ends_with('x')).collect();
     assert_eq!(found, expected);
-    // The second of three fails.
+    // The map command fails for the second of the three files.
     let map = r#"cat >/dev/null; case $mapreduce_map_input_file in */b) exit 3; esac"#;
     let output = compute(&["mapreduce", "--input", &below(&folder, ""), "--map", map, "--reduce", "cat"]);
     let error = text(output.stderr);
@@ -106,7 +106,7 @@ fn variables_and_counters_on_a_cluster() {
     assert!(said.ends_with("words.long: 3\n"), "{said}");
 }
 
-/// `script` provides a terminal for the command.
+/// The Unix tool `script` runs the command on a pseudo-terminal.
 #[test]
 fn a_terminal_shows_how_a_job_gets_on() {
     let folder = folder(&[("a", b"x\n" as &[u8])]);

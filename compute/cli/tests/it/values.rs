@@ -1,4 +1,5 @@
-//! Text files give the answer that a careful person gets, or a message that names the cause.
+//! Queries over text files either interpret the values as a careful person would, or print a message that
+//! says what is wrong.
 
 use crate::shell::Shell;
 

@@ -87,12 +87,13 @@ impl Random {
 
 struct Executor {
     metadata: ExecutorMetadata,
-    /// False once the executor is killed, and while it is frozen.
+    /// False once the executor is killed. A frozen executor is still up, but not awake.
     is_up: bool,
     is_awake: bool,
     /// Whether the scheduler considers the executor alive.
     is_known: bool,
-    /// The running tasks, with the outcome of those that read their input at the start.
+    /// The running tasks. A task that has read its input at its start already has its outcome; for the
+    /// others, the outcome is decided when they end.
     running: Vec<(TaskDescription, Option<Status>)>,
     statuses: Vec<TaskStatus>,
 }
@@ -106,7 +107,8 @@ impl Executor {
 /// What a task has written.
 struct File {
     read: Vec<usize>,
-    /// The number of partitions of the stage's input, if the task has divided its output among all readers.
+    /// `Some` if the task has repartitioned its output for a shuffle. The value is the number of partitions
+    /// of the stage's input.
     divided: Option<usize>,
 }
 
@@ -358,8 +360,8 @@ fn collect_readers(plan: &Plan, readers: &mut Vec<ShuffleReaderExec>) {
     plan.children().into_iter().for_each(|input| collect_readers(input, readers));
 }
 
-/// Returns the status of a task whose sender is down: some tasks cannot connect, and for others the data ends
-/// early.
+/// Returns the status of a task whose input is on an executor that is down. Half of such tasks fail to
+/// connect; the other half see the transfer break off.
 fn broken(task: &TaskDescription, reader: &ShuffleReaderExec, executor: &str, partition: usize) -> Status {
     let (retryable, reason) = if task.key.task_id % 2 == 1 {
         (true, FailedReason::IoError(IoError {}))

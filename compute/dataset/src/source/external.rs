@@ -27,7 +27,8 @@ const FOUND_OUT: [&str; 4] =
 #[derive(Debug)]
 struct Factory {
     format: Format,
-    /// The engine's own factory, which handles writes, and reads with options that the reader lacks.
+    /// The engine's own factory. It handles all writes, and those reads that use an option which
+    /// `quorate_reader` lacks.
     other: Arc<dyn TableProviderFactory>,
 }
 
@@ -115,7 +116,7 @@ impl TableProviderFactory for Factory {
     }
 }
 
-/// A table with fixed columns. Its files are looked for by each query, since `INSERT` adds some.
+/// A table with fixed columns. Each query lists its files anew, since `INSERT` may have added some.
 #[derive(Debug)]
 struct Declared {
     pattern: String,

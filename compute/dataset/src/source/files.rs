@@ -88,9 +88,9 @@ pub struct FileTable {
     pub layouts: Arc<FileLayouts>,
     /// The layouts of the same files read as lines, if they are named `.tsv`.
     lines: Option<Arc<FileLayouts>>,
-    /// The reason why `.tsv` files can only be read as lines, if that is so.
+    /// The error that prevented reading `.tsv` files as columns, if any. They can then be read only as lines.
     pub without_columns: Option<String>,
-    /// Columns without any value that are typed as numbers, not as text.
+    /// The names of the empty columns that get a numeric type instead of the default, text.
     empty_numbers: Vec<String>,
 }
 

@@ -106,8 +106,9 @@ impl Failed {
         Ok(None)
     }
 
-    /// Turns each empty column back into text if the statement does not need it as a number. Typing it as a
-    /// number would make the engine cast to numbers any text that it is compared or combined with.
+    /// Turns each empty column back into text if the statement can still be planned that way. A
+    /// needless numeric type does harm: the engine casts to a number any text that is compared or
+    /// combined with the column.
     async fn plan_with_fewer_numbers(&self, mut plan: LogicalPlan, mut numbers: Vec<String>) -> LogicalPlan {
         for name in numbers.clone() {
             let fewer: Vec<String> = numbers.iter().filter(|other| **other != name).cloned().collect();

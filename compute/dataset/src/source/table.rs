@@ -36,7 +36,8 @@ pub struct Rows {
 
 pub enum Table {
     Frame(Box<DataFrame>),
-    /// A query. The session may have this dataset as a table, so the reference to the session is weak.
+    /// A query and its session. The reference is weak to avoid a cycle: this dataset may itself be registered
+    /// as a table of the session.
     Query(String, Weak<RwLock<SessionState>>),
 }
 
@@ -67,7 +68,8 @@ impl Source for Rows {
         self.table.describe()
     }
 
-    /// Returns false: a query may have shuffles of its own, so its errors must pass unchanged.
+    /// Returns false, because a query may contain shuffles. Their errors must not be wrapped as errors of a
+    /// step, since a cluster's recovery depends on their types.
     fn is_leaf(&self) -> bool {
         false
     }

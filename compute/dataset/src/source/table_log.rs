@@ -6,7 +6,7 @@ use std::path::Path;
 
 use quorate_filesystem::{Matches, below, concurrently, names_in};
 
-/// Refuses files that belong to such a table, unless the pattern names a single file.
+/// Refuses files that belong to a Delta Lake, Iceberg or Hudi table, unless the pattern names a single file.
 pub fn check(found: &Matches) -> Result<(), String> {
     if matches!(&found.files[..], [file] if below(&file.path, &found.root).is_some_and(|names| names.is_empty()))
     {

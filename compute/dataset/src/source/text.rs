@@ -150,8 +150,8 @@ impl Lines {
             let file = BufReader::with_capacity(Self::BUFFER_BYTES, coding.open(path)?);
             return Ok(Lines { file, at: 0, to, long: vec![], used: 0 });
         }
-        // A line that began earlier belongs to the previous split. The byte at `from - 1` shows whether there
-        // is one.
+        // A line that begins before `from` belongs to the previous split. So start at `from - 1`, and skip
+        // past the first line break. If a line begins exactly at `from`, this skips only that one byte.
         let file = coding.open_part(path, from.saturating_sub(1), u64::MAX)?;
         let mut file = BufReader::with_capacity(Self::BUFFER_BYTES, file);
         let at = if from > 0 { from - 1 + file.skip_until(b'\n')? as u64 } else { coding.mark_bytes() };

@@ -24,7 +24,7 @@ type Large = HashMap<usize, i128, RandomState>;
 
 struct Sums<N> {
     small: Vec<N>,
-    /// The part of each group's sum that has overflowed `small`. The sum is that of both parts.
+    /// For each group whose sum has overflowed `small`, the excess. The group's sum is `small` plus `large`.
     large: Large,
 }
 

@@ -116,8 +116,9 @@ fn by_renaming(partial: &Location, names: &[Names], output: &Location) -> io::Re
     }
 }
 
-/// Returns true if the files have become the output already: an answer was lost, or another process was
-/// faster. The folders are checked in the order in which the files pass through them.
+/// Returns true if the rename to `output` has already happened, because its answer was lost or another
+/// process was faster. Files move from `partial` to its subfolder [`COMPLETE`] and then to `output`. These
+/// are checked in the same order, so that a concurrent move cannot hide a file.
 fn was_renamed(partial: &Location, names: &[Names], output: &Location) -> io::Result<bool> {
     let is_left = |file: &Location| names.iter().any(|(name, _)| name == file.name());
     Ok(!partial.list()?.files.iter().any(is_left) && !partial.join(COMPLETE)?.exists()? && output.exists()?)

@@ -122,9 +122,9 @@ impl Server {
         Ok(builder.build()?)
     }
 
-    /// Sends a request without a body that `object_store` has no function for, and returns the status and the
-    /// text of the answer. `target` is `/BUCKET/KEY?QUERY`, escaped. The request may take effect and be
-    /// repeated, if an answer is lost.
+    /// Sends a request for which `object_store` has no function, and returns the status and the text of the
+    /// answer. The request has no body. `target` is `/BUCKET/KEY?QUERY`, escaped. If an answer is lost, the
+    /// request is sent again, although it may already have taken effect.
     pub async fn send(
         &self,
         method: Method,

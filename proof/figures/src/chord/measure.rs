@@ -20,7 +20,7 @@ use quorate_chord::{
 };
 use quorate_protocol::{NodeId, Random};
 
-/// The lookups of the paper.
+/// The rules of the paper: lookups use fingers only, and never retry.
 #[derive(Clone, Debug)]
 pub struct Paper;
 

@@ -39,10 +39,11 @@ pub(crate) enum Partition {
 /// The result of a trial.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Availability {
-    /// The time until an entry is committed that was proposed after the links failed, in election timeouts.
+    /// The time from the failure of the links until a newly proposed entry is committed, in
+    /// election timeouts.
     recovery: Option<f64>,
     elections: u64,
-    /// The share of the time since then in which entries were committed.
+    /// The share of the time after the recovery in which entries were committed.
     availability: f64,
 }
 

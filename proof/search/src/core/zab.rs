@@ -33,15 +33,15 @@ const PLANTS: [Plant; 3] = [
 impl<R: Rules + Clone> Core for Zab<R> {
     const SYMMETRIC: bool = false;
 
-    /// Returns the epoch that the sender has accepted, also for messages that do not name one. So in
-    /// scenarios that drop messages of old rounds, a candidate that is behind cannot reach nodes that have
-    /// accepted a later epoch. Otherwise the number of states would be unlimited.
+    /// Returns the epoch that the sender has accepted, whatever the kind of message. This keeps the number of
+    /// states finite. As a side effect, in scenarios that drop messages of old rounds, a candidate that is
+    /// behind cannot reach nodes that have accepted a later epoch.
     fn round(message: &Message) -> u64 {
         message.epoch
     }
 
-    /// Returns the number of the synchronization session, since a follower may request synchronization again
-    /// at any time.
+    /// Returns the number of the message's synchronization session. It must be limited, because a follower
+    /// may request a new session at any time.
     fn repetitions(message: &Message) -> u64 {
         match &message.body {
             Body::Sync { session, .. } | Body::Snapshot { session, .. } => *session,
