@@ -3,13 +3,13 @@
 //! one ring, in order, and every member leads to it.
 //!
 //! Source: Zave, "Reasoning about Identifier Spaces: How to Make Chord Correct" (IEEE Transactions on
-//! Software Engineering 2017). The invariant is her theorem's; its consequences are checked separately, so
-//! that a mistake in either shows. It holds as long as no live node is considered dead, and no node leaves or
-//! fails that would break it: see [`may_go`].
+//! Software Engineering 2017). The invariant is that of her theorem. Its consequences are checked separately,
+//! so that a mistake in either check is noticed. The theorem has two assumptions: no live node is considered
+//! dead, and a node leaves or fails only if the invariant holds without it. See [`may_go`].
 //!
 //! Positions are numbers on a circle. A node changes its pointers when an answer arrives, and does not reveal
-//! them while it waits. So with answers in flight, pass the nodes in the states that they will have once
-//! these have arrived.
+//! them while it waits. So if an answer is in flight, pass its receiver in the state that it will have after
+//! the answer has arrived.
 
 use crate::Violation;
 use alloc::collections::BTreeMap;
@@ -125,8 +125,8 @@ fn skips(node: &Node, id: u64) -> bool {
     })
 }
 
-/// Describes the fault unless there is one ring that goes around once, in order, and every member leads to
-/// it.
+/// Returns `None` if the successors in `next` form exactly one ring that goes around the circle once, and
+/// every member leads to that ring. Otherwise returns a description of the fault.
 fn ring_wrong(next: &BTreeMap<u64, u64>) -> Option<String> {
     let step = |at: u64| next.get(&at).copied().unwrap_or(at);
     // After as many steps as there are members, every walk is in a cycle.

@@ -3,7 +3,8 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-/// A round, and the node of its ballot where several nodes may use the same round (Paxos); otherwise 0.
+/// A round and a node. `node` is set only if several nodes may use the same round (Paxos), and is 0
+/// otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ballot {
     /// Raft's term, Paxos' round, Zab's epoch.

@@ -18,7 +18,8 @@ const PROPERTY: &str = "PromiseKept";
 /// A node's promise, and the leader whose history it adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Promise {
-    /// The promised ballot. Its `node` is the node that received the promise, or 0 if none has in this round.
+    /// The promised ballot. Its `node` is the node to which the promise was made, or 0 if no promise has been
+    /// made to any node in this round.
     pub promised: Ballot,
     /// Zab's currentEpoch; round 0 elsewhere.
     pub joined: Ballot,

@@ -166,7 +166,8 @@ fn many(args: &SimArgs, options: Options) -> u8 {
     });
     progress.end();
     let seconds = began.elapsed().as_secs_f64();
-    // Worlds that had started were run to their end, so the lowest failing seed is among the failures.
+    // Worlds start in the order of their seeds, and each one that started has run to its end. So `failures`
+    // contains the lowest seed that fails.
     failures.sort_by_key(|failure| failure.seed);
     if let Some(failure) = failures.first() {
         failed::tell(failure, args.effort());

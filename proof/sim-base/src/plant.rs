@@ -103,8 +103,8 @@ pub use store::{begin_checkpoint, outdated_image, persists_image};
 pub use table::Plant;
 pub use watch::{resume_from, serve_from};
 
-/// Returns the state that a node recovers from its log: `found`, less the vote or promise that the planted
-/// bug forgets.
+/// Returns the state that a node recovers from its log. This is `found`, unless the planted bug makes the
+/// node forget its vote or its promise.
 pub fn recovered(plant: Option<Plant>, found: Recovered) -> Recovered {
     match plant {
         Some(Plant::ForgetVoteOnRestart) => raft::without_vote(found),

@@ -29,7 +29,8 @@ const REQUEST_MS: u64 = 600_000;
 /// After this time, the other members must have noticed that a member hangs.
 const NOTICED_MS: u64 = 2_000;
 
-/// The bound on an upload's duration: more than all its messages and syncs take, and less than any timeout.
+/// The time within which an upload must finish although another member hangs. It is longer than the upload's
+/// messages and syncs take, and shorter than any timeout. So an upload that waits for a timeout exceeds it.
 const PROMPT_MS: u64 = 450;
 
 /// Sends requests until the faults end.

@@ -50,8 +50,9 @@ impl World {
         self.fewest_replicas.get(&block.volume).map_or(1, |replicas| 2.min(*replicas))
     }
 
-    /// Checks that each of these blocks has at least one intact copy, and a majority if the copies that
-    /// faults have destroyed are counted too. Blocks that no record refers to are skipped.
+    /// Checks two things for each of these blocks. It must have at least one intact copy. And its intact
+    /// copies, together with those that faults have destroyed, must make a majority of its volume. Blocks
+    /// that no record refers to are skipped.
     pub fn check_copies(&mut self, property: &'static str, blocks: impl IntoIterator<Item = BlockId>) {
         for block in blocks {
             let (holders, losses, majority) =
@@ -128,8 +129,8 @@ impl World {
         Some(blocks)
     }
 
-    /// Returns true if a fault may destroy one more copy of the block: a volume with three replicas must be
-    /// able to tolerate that loss.
+    /// Returns true if a fault may destroy one more copy of the block. That is allowed only if a volume with
+    /// three replicas is required to tolerate the loss.
     pub fn can_lose_copy(&self, block: BlockId) -> bool {
         let is_first_of_upload = self.losses_of(block) == 0 && !self.is_named(block);
         let has_spare = self.holders(block).len() >= 2

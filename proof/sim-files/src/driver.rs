@@ -49,7 +49,8 @@ pub struct FilesWorld<C: Consensus> {
     director: Option<Task<'static, ()>>,
     /// The times in milliseconds for which an [`Event::Timer`] is scheduled.
     timers: BTreeSet<u64>,
-    /// The network's cut counter at the current partition, and whether the members notice that partition.
+    /// The value of the network's counter `cuts`, which identifies the current partition, and whether the
+    /// members notice that partition.
     partition: (u64, bool),
     has_recovered: bool,
 }
@@ -183,8 +184,8 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Runs a member with another data directory beside its old blocks, in a separate world, and checks that
-    /// it loses none of them. Returns `None` if the member has no blocks or cannot be crashed now.
+    /// Starts a member in a separate world, with its own blocks but with another data directory. Checks that
+    /// it loses none of these blocks. Returns `None` if the member has no blocks or cannot be crashed now.
     fn refound(&mut self, id: u64) -> Option<()> {
         let place = place_of(NodeId(id));
         let Base { env, nodes } = &mut self.cluster.base;

@@ -22,8 +22,8 @@ const TOLERANCE_MS: u64 = 60_000;
 /// The number of days after which an upload expires if no rule applies to it.
 const UPLOAD_DAYS: u32 = 7;
 
-/// Returns the earliest write time of these versions. It need not be the oldest version's: a delayed command
-/// gives a newer version an earlier time.
+/// Returns the earliest write time of these versions. This need not be the time of the oldest version: if a
+/// command is delayed, the version that it creates can have an earlier time than its predecessor.
 fn earliest(versions: &[Version]) -> u64 {
     versions.iter().map(|version| version.written_ms).min().unwrap_or(u64::MAX)
 }
@@ -54,8 +54,11 @@ impl Lifecycle<'_> {
     }
 
     /// Returns true if the version at the index `rank` is due to expire. `versions` are the key's versions,
-    /// the newest first. `since` returns the time from which an age counts; it receives the newest versions,
-    /// up to the one whose write started that age.
+    /// the newest first.
+    ///
+    /// The age of the current version counts from its own write. The age of an older version counts from the
+    /// write that replaced it. `since` returns an early or a late bound on the time of that write. It
+    /// receives `versions` up to and including the version that this write created.
     fn is_due(&self, key: &str, versions: &[Version], rank: usize, since: fn(&[Version]) -> u64) -> bool {
         let version = &versions[rank];
         let size = version.summary.size;

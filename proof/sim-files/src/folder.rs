@@ -16,7 +16,7 @@ pub const CHECK_MS: u64 = 1_000;
 #[derive(Clone, Debug, Default)]
 pub struct Folder {
     pub label: Option<Label>,
-    /// The data directory's copy of the label.
+    /// The data directory's copy of `label`. The label identifies the folder of blocks.
     pub remembered: Option<Label>,
     /// How the data directory was created. It is known only until the first start.
     pub origin: Option<Origin>,
@@ -27,7 +27,8 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// Begins a new generation of the label, unless this process has already begun one.
+    /// Raises the generation in the folder's label and in the data directory's copy. This happens only before
+    /// the first write of each process.
     pub fn begin_write(&mut self, store: Option<u64>) {
         if let Some(label) = self.unrecorded.take() {
             let label = Label { generation: label.generation + 1, store: label.store.or(store), ..label };

@@ -329,7 +329,8 @@ impl Sim {
 }
 
 impl World {
-    /// Returns the command that renames the first object of a folder, if the operation renames several.
+    /// Implements [`Plant::RenameInSteps`]. If `operation` renames a folder with several objects, returns a
+    /// command that renames only the first of them.
     fn rename_one(&mut self, id: u32, operation: &Operation) -> Option<Command> {
         let Operation::RenameFolder { from, to, .. } = operation else { return None };
         let list = Query::Objects(List { prefix: from.clone(), limit: 2, ..List::default() });

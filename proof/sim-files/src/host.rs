@@ -23,7 +23,8 @@ use crate::plant::Plant;
 /// The longest time that an operation of a slow disk takes.
 const SLOW_DISK_MS: u64 = 1_000;
 
-/// The text by which a violation of Available is recognized as a member's refusal to start on its folder.
+/// The text in a violation of the property Available which says that a member has refused to start with its
+/// folder of blocks. The driver looks for it where such a refusal is allowed.
 pub const NO_START: &str = "does not start";
 
 type Reply = Result<Response, Error>;

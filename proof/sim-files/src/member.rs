@@ -20,8 +20,8 @@ pub struct Member {
     /// The running object store. This and `blocks` are `None` while the member's process is down.
     pub files: Option<ObjectStore>,
     pub blocks: Option<Blocks<MemoryDisk>>,
-    /// The logical timestamp of the member's last start. `agreed_at` is the one at which it last agreed to
-    /// its removal.
+    /// The logical timestamp of the member's last start. `agreed_at` is the timestamp at which the member
+    /// last answered a `PrepareRemoval` request with success.
     pub started_at: u64,
     pub agreed_at: u64,
     pub disk: MemoryDisk,
@@ -101,8 +101,7 @@ impl Member {
         all.into_iter().collect()
     }
 
-    /// Returns true if the member's process knows of the block, even if the block is in doubt after a failed
-    /// read.
+    /// Returns true if the member's process knows of the block, even if a read of the block has failed.
     pub fn lists(&self, block: BlockId) -> bool {
         self.blocks.as_ref().is_some_and(|blocks| blocks.locate(block.to_key()).is_some())
     }
@@ -122,8 +121,9 @@ impl Member {
         self.lists(block) || self.dormant.contains_key(&block)
     }
 
-    /// Returns true if the member has the block, but it is torn or has a flipped bit. A block that a process
-    /// confirms is never torn.
+    /// Returns true if the member has the block, but it is torn or has a flipped bit. A block that the
+    /// process [considers intact](Self::confirms) is never torn, so it is compared only if a bit was flipped
+    /// in it.
     pub fn has_damaged(&self, block: BlockId) -> bool {
         let may_differ = self.flipped.contains(&block) || !self.confirms(block);
         may_differ && self.has(block) && self.raw(block).as_ref() != self.written.get(&block)

@@ -72,8 +72,9 @@ impl Sim {
         self.later(move |sim| members.into_iter().for_each(|id| sim.world().mend_disk(id, fault)));
     }
 
-    /// Makes a member's clock wrong for a while, or until the faults end. The clocks that have ever been
-    /// wrong must stay a minority, because a member may still use an old reading of another's clock.
+    /// Makes a member's clock wrong for a while, or until the faults end. Only a minority of the members may
+    /// ever get a wrong clock. Corrected clocks count too, because another member may still use an old
+    /// reading.
     fn set_clock(&self, id: u64) -> Option<()> {
         let mut world = self.world();
         let count = world.wrong_clocks.len() + usize::from(!world.wrong_clocks.contains(&id));

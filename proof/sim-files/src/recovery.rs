@@ -131,8 +131,8 @@ async fn administer<F: Future<Output = Result<(), Error>> + Send + 'static>(
     }
 }
 
-/// Sweeps twice, and checks that no garbage remains. The blob of an abandoned upload is not garbage before
-/// its reservation has run out, which takes two sweeps itself.
+/// Sweeps twice, and checks that no garbage remains. Blobs that are still reserved at the start are exempt:
+/// the reservation of an abandoned upload takes two sweeps to run out, and only then is its blob garbage.
 async fn sweep_twice(sim: &Sim) -> Verdict {
     let reserved = sim.with(|world| {
         world.stored().map(|(_, block)| block).filter(|block| world.is_listed(*block)).collect()

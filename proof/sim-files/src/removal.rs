@@ -64,8 +64,9 @@ impl Sim {
         let blocks = world.discard(id, &lost)?;
         world.change_members(Order::Remove(id));
         world.count("members removed");
-        // The guard has counted the remaining replicas in some view of the directory since the request. It is
-        // unknown which, so require only the majority of the smallest.
+        // The removal guard has counted the remaining replicas in one of the directory's states since the
+        // request, but it is unknown in which. So for each volume, assume the state with the fewest remaining
+        // replicas. The checks then require only a majority of that number.
         let World { views, fewest_replicas, .. } = &mut *world;
         for view in &views[began.view..] {
             for (_, volume) in view.directory.of_kind(GroupKind::Volume) {

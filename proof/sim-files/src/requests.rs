@@ -49,8 +49,8 @@ impl World {
         }
     }
 
-    /// Returns true if the replica that took a command may never learn its outcome. A replica that stops or
-    /// leaves is not told what commits.
+    /// Returns true if the replica that took a command may never learn its outcome. That is so if the replica
+    /// has since stopped or left its group, or if the bucket is closed.
     pub fn may_stay_undecided(&self, Sent { origin, group, stamp }: Sent) -> bool {
         let has_left = self.absent_until.get(&(group, origin)).is_some_and(|until| *until > stamp);
         let has_ended = self.ended_at.get(&(group, origin)).is_some_and(|at| *at > stamp);

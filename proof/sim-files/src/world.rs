@@ -150,8 +150,8 @@ pub struct World {
     pub proposed_ms: BTreeMap<u64, u64>,
     /// The clients' requests in progress, by the number of their task.
     pub requests: BTreeMap<usize, Progress>,
-    /// The logical timestamp at which a member that had lost its replica of a bucket last got one again, by
-    /// bucket and member; `u64::MAX` while it has none.
+    /// By bucket and member, for members that have lost their replica of the bucket: the logical timestamp at
+    /// which the member got a replica again, or `u64::MAX` while it has none.
     pub absent_until: BTreeMap<(u32, u64), u64>,
     /// The logical timestamp at which a replica last ended with a command in progress, by bucket and member.
     pub ended_at: BTreeMap<(u32, u64), u64>,
@@ -169,8 +169,8 @@ pub struct World {
     pub joined: BTreeMap<(u32, u64), u64>,
     /// The logical timestamp at which a member last left a volume, by volume and member.
     pub left: BTreeMap<(u32, u64), u64>,
-    /// The logical timestamp at which a replica last refused a block because it was still handing over a
-    /// volume that had returned to it.
+    /// The logical timestamp at which a member last refused a block of one of its own volumes. This happens
+    /// if a volume moves away and back while the member is still handing it over.
     pub refused_at: u64,
     /// The sum of the leaps by which true time has been advanced, so that days pass in a short run.
     pub leapt_ms: u64,

@@ -136,8 +136,9 @@ impl<R: Rules + Clone> ChordWorld<R> {
         self.check_ring(node);
     }
 
-    /// Stops requiring the keys that are lost with this node, because no other node holds them. This includes
-    /// keys that it has just received: their sender may still get the acknowledgement and delete them.
+    /// Removes the keys that only the node `lost` holds from the set of keys that must survive. A key that
+    /// another node is offering to `lost` is removed too, because that node may still get the acknowledgement
+    /// and delete its copy.
     fn forget_keys_of(&mut self, lost: usize) {
         let others = self.base.nodes.iter().filter(|node| node.place() != lost);
         let others: BTreeSet<u64> = others.flat_map(|node| node.keys_not_offered_to(node_id(lost))).collect();

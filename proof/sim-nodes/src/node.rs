@@ -58,7 +58,8 @@ use durable::Durable;
 use host::Host;
 use ids::node_id;
 
-/// A bit flip that is aimed at recent entries hits within this many bytes before the log's last frame.
+/// A bit flip that is meant to damage recent entries is placed at most this many bytes before the log's last
+/// frame.
 const RECENT_BYTES: u64 = 4096;
 
 /// See the [module](self).

@@ -15,7 +15,7 @@ const PROPERTY: &str = "AC4";
 #[derive(Clone, Debug, Default)]
 pub struct NonTriviality {
     polls: Polls,
-    /// The transactions in `polls` that no failure excuses.
+    /// The transactions in `polls` that were never open during a failure. Only these are required to commit.
     unexcused: BTreeSet<Txn>,
     aborted: BTreeMap<Txn, u64>,
     broken: bool,

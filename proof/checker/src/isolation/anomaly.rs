@@ -24,8 +24,8 @@ pub enum Kind {
     G1b,
     /// Adya's G1c, circular information flow: a cycle of ww and wr edges.
     G1c,
-    /// Two transactions read the same version of a key and both wrote it: one did not see the other. A case
-    /// of G-single.
+    /// Two transactions read the same version of a key, and both wrote that key. So neither saw the other's
+    /// write. This is a case of G-single.
     LostUpdate,
     /// Adya's G-single, read skew: a cycle with exactly one rw edge.
     GSingle,

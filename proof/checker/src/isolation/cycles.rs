@@ -1,10 +1,11 @@
 //! Cycles, and their kinds.
 //!
-//! All cycles of a graph are within its strongly connected components (Tarjan 1972); those of a correct
-//! history have one node each. In each component the most severe kind is searched first, with fewer kinds of
-//! edges: ww alone is G0; with wr, G1c; with exactly one rw, G-single; with several that are never adjacent,
-//! a long fork; anything else is G2-item. Edges of time are left out at first, so a reported cycle has them
-//! only if it needs them. For each kind a short cycle is reported, by breadth-first search.
+//! All cycles of a graph are within its strongly connected components (Tarjan 1972); in a correct history,
+//! each component has only one node. Each component is searched for the most severe kind of cycle first. A
+//! cycle of only ww edges is G0, and one of ww and wr edges is G1c. A cycle with exactly one rw edge is
+//! G-single. One with several rw edges that are never adjacent is a long fork. Any other cycle is G2-item.
+//! The edges of process order and of real time are left out at first, so a reported cycle has them only if it
+//! needs them. For each kind a short cycle is reported, by breadth-first search.
 //!
 //! Every component with a cycle is reported, but the work of classifying it is limited. If the limit is
 //! reached, a component whose cycles all have rw edges is reported as G2-item, the weakest claim.
@@ -57,8 +58,8 @@ pub(super) fn find(graph: &Graph, time: Mask) -> Vec<Cycle> {
 struct Search<'g> {
     graph: &'g Graph,
     inside: Vec<bool>,
-    /// For each node, the number of the search that last reached it. `from` holds its predecessor in that
-    /// search, and the edge.
+    /// For each node, the number of the search that last reached it. For the same node, `from` holds the node
+    /// and the edge by which that search reached it.
     stamp: Vec<u32>,
     now: u32,
     from: Vec<(u32, u32)>,
@@ -164,8 +165,9 @@ impl Search<'_> {
     /// Finds a path that has no adjacent rw edges, neither starts nor ends with one, and visits no node
     /// twice.
     ///
-    /// The search is breadth-first over pairs of a node and whether it was reached by an rw edge. Such a
-    /// search may find a walk that visits a node both ways; that is not a cycle, and is rejected.
+    /// The search is breadth-first over pairs of a node and whether it was reached by an rw edge. So it may
+    /// find a walk that visits a node twice, once by an rw edge and once by another edge. Such a walk is
+    /// rejected.
     fn apart(&mut self, from: u32, to: u32, others: Mask) -> Option<Steps> {
         let mut reached: BTreeMap<State, Option<(State, Edge)>> = [((from, true), None)].into();
         let mut queue = VecDeque::from([(from, true)]);

@@ -1,7 +1,7 @@
 //! Derives edges between transactions from the versions of keys.
 //!
-//! Every edge holds in every order of the transactions that explains the reads, so a cycle proves that there
-//! is none:
+//! Every edge holds in every order of the transactions that explains the reads, so a cycle proves that no
+//! such order exists. The edges follow from these facts:
 //!
 //! - the versions of a key whose order is known (its *chain*) were written in that order;
 //! - a transaction that reads a version and writes the key makes the *next* one, since nothing comes between
@@ -95,7 +95,8 @@ impl KeyEdges<'_, '_> {
         known.windows(2).for_each(|pair| self.ww(pair[0], pair[1]));
     }
 
-    /// Returns the version that precedes all versions of unknown position.
+    /// Returns the latest version that is known to precede all writes whose position is unknown. For a list
+    /// this is the end of its longest read. For a register it is the initial version.
     fn floor(&self) -> Version {
         self.key.chain.last().copied().filter(|_| self.key.list)
     }
@@ -116,8 +117,8 @@ impl KeyEdges<'_, '_> {
             others.iter().for_each(|(_, value)| self.ww(base, *value));
         }
         if let Some(floor) = floor {
-            // An append by a transaction that read the list first has a known predecessor. If the append is
-            // not in the longest read, it also comes after that read.
+            // This handles the transactions that read the list and then appended to it. If the longest read
+            // does not contain such an append, the append comes after that read's last element.
             let firsts = self.next.values().filter_map(|touch| touch.first);
             let updates: Vec<u64> = firsts.filter(|first| !self.placed(*first)).collect();
             updates.into_iter().for_each(|first| self.ww(floor, first));

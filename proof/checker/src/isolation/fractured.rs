@@ -2,9 +2,11 @@
 //! transaction wrote, that write or a later one.
 //!
 //! Source: Bailis, Fekete, Hellerstein, Ghodsi and Stoica, "Scalable Atomic Visibility with RAMP
-//! Transactions" (SIGMOD 2014), §3.1, fractured reads. The order of versions is not needed if two writers
-//! wrote the *same two* keys, or if one did and the other version is the initial one: a reader that takes one
-//! key from each has missed half of the later write.
+//! Transactions" (SIGMOD 2014), §3.1, fractured reads. This check covers the two cases that do not depend on
+//! the order of versions. In both, a transaction wrote two keys, and a reader sees its write to the first
+//! key. In one case, the reader sees the initial version of the second key. In the other, it sees the second
+//! key as written by another transaction that also wrote *both* keys. Whichever writer came later, the reader
+//! has missed half of its writes.
 
 use super::history::{Name, Op, Status, Transaction};
 use crate::Violation;

@@ -45,8 +45,8 @@ pub enum Op {
         key: Bytes,
         /// The value, which must be unique for its key.
         value: u64,
-        /// The position of this value among all values of the key, if the store reports it: a number that
-        /// increases with each.
+        /// The position of this value among all values of the key, if the store reports it. A later write of
+        /// the key has a greater number.
         version: Option<u64>,
     },
     /// A read of a register.

@@ -38,8 +38,8 @@ pub(super) struct Touch {
     pub by: u32,
     /// The version that the transaction read before its own writes.
     pub seen: Option<Version>,
-    /// The transaction's first write. For a register this is its last write, since the others are not
-    /// versions.
+    /// The first version of the key that the transaction created. For a list this is its first append. For a
+    /// register it is its last write, because other transactions must not see its earlier writes.
     pub first: Option<u64>,
     pub last: Option<u64>,
 }
@@ -242,8 +242,8 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// Checks the version that a transaction read. Other elements of a list are checked once, in the longest
-    /// read.
+    /// Checks the version that a transaction read. For a list, `value` is the last element of the read. The
+    /// earlier elements are not checked here, but once for all readers, as part of the list's longest read.
     fn judge_seen(&mut self, key: usize, by: u32, value: u64) {
         if !self.keys[key].list {
             self.judge_values(key, by as usize, &[value]);

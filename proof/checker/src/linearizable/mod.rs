@@ -21,7 +21,8 @@
 //! intervals that each response narrows, and a read makes them exact.
 //!
 //! The search inserts a write only if a response has no other explanation. It remembers the states that have
-//! failed, and skips a later visit to such a state unless other ambiguous operations are still available.
+//! failed, and explores such a state again only if an ambiguous write is available that was used up when the
+//! state failed.
 //!
 //! # Caveats
 //!

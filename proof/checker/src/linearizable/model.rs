@@ -77,8 +77,8 @@ impl State {
     /// The empty store is at revision 1.
     pub const EMPTY: Self = Self { floor: 1, live: None };
 
-    /// Returns the state right after an answer at header revision `revision` showed the record, or its
-    /// absence.
+    /// Returns the state right after a response that showed the key's record, or showed that the key is
+    /// absent. `revision` is the revision in the response's header.
     pub fn shown(action: Action, revision: u64) -> Self {
         let Action::Shows(shown) = action else { return Self { floor: revision, live: None } };
         let (create, modified) = (Span::exactly(shown.create), Span::exactly(shown.modified));
@@ -130,8 +130,8 @@ impl State {
         let Some(old) = self.live else {
             return Some(Live { value, create: at, modified: at, version: 1 });
         };
-        // Each of the old record's `version` puts took a revision before this put, which bounds the creation
-        // revision from above.
+        // The key has had `old.version` puts before this one, each at a revision of its own. So the key was
+        // created at least that many revisions before this put.
         let create =
             if at.hi == OPEN { old.create } else { old.create.at_most(at.hi.checked_sub(old.version)?)? };
         Some(Live { value, create, modified: at, version: old.version.saturating_add(1) })

@@ -16,8 +16,8 @@ pub(super) struct Step<'a> {
     pub action: Action,
     /// Operations invoked later than this cannot come before this step.
     pub deadline: u64,
-    /// The index of the first step, from this one on, that shows the record or its absence; the number of
-    /// steps if none does.
+    /// The index of the next step that shows the key's record or its absence, which may be this step. If
+    /// there is no such step, this is the number of steps.
     pub next_shown: usize,
 }
 

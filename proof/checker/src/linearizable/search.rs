@@ -41,7 +41,8 @@ const CONTEXT_SHOWN: usize = 8;
 struct Class {
     action: Action,
     invoked: Vec<u64>,
-    /// Whether some of these writes may be placed where their value is not shown.
+    /// Whether these writes may be tried in every gap. False if all ambiguous writes of their value are
+    /// needed to explain the reads that returned that value.
     free: bool,
 }
 
@@ -248,8 +249,8 @@ impl<'a> Search<'a> {
         is_shown || (free && (wanted || needed))
     }
 
-    /// Returns the record that the first read at or after `at` shows, or `None` if it shows none or no read
-    /// follows.
+    /// Returns the record that the next read shows, searching from the step `at` on. Returns `None` if that
+    /// read finds no key, or if there is no further read.
     fn shown_next(&self, at: usize) -> Option<Shown> {
         let next = self.order.steps.get(at)?.next_shown;
         match self.order.steps.get(next)?.action {
@@ -329,8 +330,8 @@ fn classes(order: &Order<'_>, ambiguous: &[&Operation]) -> Vec<Class> {
     invoked.into_iter().map(class).collect()
 }
 
-/// Returns, for each value, the revisions at which it was shown and no answered write is known to have
-/// written it.
+/// Returns, for each value that was read, the revisions at which only an ambiguous write can have written it.
+/// These are the modification revisions that reads showed, except those of answered writes.
 fn unexplained(order: &Order<'_>) -> BTreeMap<usize, BTreeSet<u64>> {
     let answered: BTreeSet<u64> =
         order.steps.iter().filter(|step| step.action.writes()).map(|step| step.revision).collect();

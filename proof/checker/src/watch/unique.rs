@@ -9,8 +9,8 @@ use bytes::Bytes;
 
 const PROPERTY: &str = "WatchUnique";
 
-/// The identity of an event: a transaction may put and delete one key repeatedly, each put with another
-/// version.
+/// The identity of an event: its revision, its key and, for a put, the creation revision and the version. The
+/// last two tell apart several puts of one key in the same transaction.
 type Name<'a> = (u64, &'a Bytes, Option<(u64, u64)>);
 
 fn name(event: &Event) -> Name<'_> {

@@ -139,7 +139,7 @@ fn a_lost_update_is_found() {
 
 #[test]
 fn an_append_that_is_not_where_it_was_made_is_found() {
-    // T3 read the whole list, and yet its append came after another transaction's.
+    // T3 read `[1]`, so its append must directly follow 1. But T4's read shows that 2 follows 1.
     let history = [
         txn(1, &[append("x", 1)]),
         txn(2, &[append("x", 2)]),
@@ -228,18 +228,18 @@ fn a_stale_read_needs_time() {
 fn unknown_transactions_may_have_happened() {
     let unseen = [during(1, 2, unknown(1, &[append("x", 1)])), during(5, 6, txn(2, &[list("x", &[])]))];
     fine(&unseen);
-    // If its write is seen late, the transaction took effect late.
+    // A transaction of unknown outcome may take effect late: T2 misses its write, and T3 sees it.
     fine(&[unseen[0].clone(), unseen[1].clone(), during(7, 8, txn(3, &[list("x", &[1])]))]);
-    // It must still take effect atomically.
+    // A transaction of unknown outcome must still take effect atomically.
     is(
         Kind::GSingle,
         &[unknown(1, &[append("x", 1), append("y", 1)]), txn(2, &[list("x", &[1]), list("y", &[])])],
     );
-    // It cannot take effect before its invocation.
+    // A transaction of unknown outcome cannot take effect before its invocation.
     let early = [during(5, 6, unknown(1, &[append("x", 1)])), during(1, 2, txn(2, &[list("x", &[1])]))];
     check(&early, Level::Serializable).unwrap();
     assert_eq!(worst(&early, Level::Strict).time, Time::Realtime);
-    // It may be observed through another transaction of unknown outcome.
+    // T3 sees T2's write, so T2 happened. T2 saw T1's write, so T1 happened too.
     is(
         Kind::GSingle,
         &[
@@ -259,8 +259,8 @@ fn a_bank_preserves_its_total() {
     assert!(bank::check(&[(3, vec![10])], 2, 10, None).is_err());
 }
 
-/// Generates a history of a serial store: five operations per transaction, on lists of up to fifty and on
-/// registers.
+/// Generates the history of a store that runs `count` transactions one after the other. Each has five
+/// operations on lists and registers. The keys change every 100 transactions, so the lists stay short.
 fn serial(count: u64) -> Vec<Transaction> {
     let mut lists: std::collections::HashMap<u64, Vec<u64>> = Default::default();
     let mut registers: std::collections::HashMap<u64, u64> = Default::default();

@@ -137,8 +137,9 @@ fn history(plans: &[Plan], lists: bool, observed: bool) -> Vec<Transaction> {
                 }
             }
         }
-        // An aborted transaction has no effect, except by a fault. One of unknown outcome takes effect half
-        // of the time.
+        // The writes take effect if the transaction committed, and in two more cases. With fate 1 the faulty
+        // store keeps the writes of an aborted transaction. With fate 2 the outcome is unknown, but the
+        // transaction happened.
         if status == Status::Committed || plan.fate == 1 && !observed || plan.fate == 2 {
             states.push(now);
         }
@@ -182,7 +183,8 @@ proptest! {
     #[test]
     fn fully_observed_histories_are_checked_exactly(mut plans in plans(5), lists: bool) {
         for plan in plans.iter_mut().filter(|plan| !lists && [2, 3].contains(&plan.fate)) {
-            // The brute-force check cannot place a reported version whose transaction did not happen.
+            // Commit the transactions of unknown outcome. Their writes to registers have reported versions,
+            // which the brute-force check cannot place if the transaction did not happen.
             plan.fate = 4;
         }
         let history = history(&plans, lists, true);

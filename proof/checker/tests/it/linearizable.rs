@@ -105,7 +105,7 @@ fn ambiguous_swap_takes_effect_only_when_its_comparison_holds() {
         |value: &str, modified, version| get((9, 10), modified, Some(record(value, 2, modified, version)));
     check(&[put((1, 2), "a", 2), lost_cas(3, 2, "x"), read("x", 4, 2)]).unwrap();
     broken(check(&[put((1, 2), "a", 2), lost_cas(3, 3, "x"), read("x", 4, 2)]), NAME, "no order explains");
-    // A swap that expects the revision of an ambiguous put.
+    // A compare-and-swap may expect the revision at which an ambiguous put took effect.
     check(&[put((1, 2), "a", 2), lost_put(3, "y"), cas((5, 6), 4, "x", 5), read("x", 5, 3)]).unwrap();
     broken(
         check(&[put((1, 2), "a", 2), lost_put(3, "y"), cas((5, 6), 6, "x", 5)]),
@@ -244,7 +244,8 @@ fn versions_borrowed_from_too_few_ambiguous_writes_fail() {
         check(&history).unwrap();
         let is_lost = |o: &&Operation| o.outcome == Completion::Ambiguous && o.call.value().is_some();
         let lost = history.iter().filter(is_lost).count();
-        // In the later generations, claim one more put than was made.
+        // Raise the version that the later reads show by one, as if the key had had one more put. Do so for
+        // more generations of the key than there are ambiguous writes to explain it.
         let mut bumped = std::collections::BTreeSet::new();
         for operation in history.iter_mut().skip(6_000) {
             let Completion::Ok(Return::Get { record: Some(record), .. }) = &mut operation.outcome else {

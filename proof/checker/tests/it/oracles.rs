@@ -104,7 +104,8 @@ fn acknowledged_fails_on_lost_repeated_and_failed_writes() {
     broken_by(&|bad| bad[2] = event(4, "k", "other", 2, 2), "the store has revision 4: put b\"k\"=\"other\"");
     broken_by(&|bad| bad.truncate(2), "no such revision");
     broken_by(&|bad| bad.push(event(4, "k", "c", 2, 2)), "2 times");
-    // Applied again at another revision, after a retry: an acknowledged and an ambiguous put.
+    // A retry applies a put a second time, at another revision. The put of "a" was acknowledged, and that of
+    // "x" was ambiguous.
     broken_by(&|bad| bad.push(event(7, "k", "a", 7, 1)), "written 2 times where 1 were");
     broken_by(&|bad| bad.push(event(7, "k", "x", 7, 1)), "written 2 times where 1 were");
     broken_by(&|bad| bad.push(event(7, "k", "failed", 7, 1)), "written 1 times where 0 were");

@@ -120,9 +120,11 @@ fn leader_without_a_committed_entry_fails() {
     broken(check.clone().observe_leader(4, log(3, 0, &[1])), name, "holds nothing at index 2");
     broken(check.clone().observe_leader(4, log(3, 0, &[1, 1])), name, "ballot (1, 1)");
     check.observe_leader(4, log(3, 2, &[])).unwrap();
-    // An old round's leader may be seen late, and need not have later commits.
+    // The leader of round 2 may be reported late. Its log need not have the entries that were committed in
+    // its own round or later.
     check.observe_leader(2, log(3, 0, &[1])).unwrap();
-    // A commit learned after the next election counts against that election's log.
+    // A node in round 2 learns of a commit after the leader of round 3 was elected. That leader's log must
+    // have the entry, too.
     broken(check.clone().observe_commit(2, entry(3, 9)), name, "leader of round 3");
     check.observe_commit(4, entry(3, 4)).unwrap();
 }
@@ -200,12 +202,12 @@ fn chosen_values_stay() {
         name,
         "digest 0000000000000014 was chosen",
     );
-    // A node that learns of the commit later reports a later ballot, which is a weaker claim.
+    // Another node learns of the same commit under a later ballot. The check must keep the earlier ballot.
     chosen.observe_commit(ballot(9, 1), &accepted(1, 2, 20)).unwrap();
     broken(chosen.clone().observe_accept(1, &accepted(2, 2, 10)), name, "by ballot 1 of node 2");
     chosen.forget_below(8);
     chosen.observe_accept(1, &accepted(2, 2, 10)).unwrap();
-    // If a round has only one leader, only the round counts.
+    // In Raft and Zab a round has only one leader, so ballots are compared by their rounds alone.
     let mut rounds = ChosenStays::new();
     rounds.observe_commit(2, &accepted(1, 2, 20)).unwrap();
     rounds.observe_accept(1, &accepted(2, 1, 10)).unwrap();

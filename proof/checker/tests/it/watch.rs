@@ -199,7 +199,8 @@ fn bookmarkable_fails() {
     run(vec![progress(4), events(5..=5), progress(6), reconnected(4), events(4..=8)]).unwrap();
 }
 
-/// Cuts the history's matching events into responses at revisions, with reconnects and progress in between.
+/// Builds a correct stream. It divides the history's matching events into responses without splitting a
+/// revision, and puts reconnects and progress responses between them.
 fn faithful(cuts: &[(u64, u8)]) -> Stream {
     let mut received = vec![CREATED];
     let mut next = 3;
@@ -227,7 +228,7 @@ proptest! {
         prop_assert_eq!(check(&faithful(&cuts), &history()), Ok(()));
     }
 
-    /// Any single event lost, repeated or moved before the last one violates a guarantee.
+    /// The check fails if any single event is lost, is repeated, or is moved to the end of the stream.
     #[test]
     fn any_single_fault_is_caught(
         cuts in prop::collection::vec((0u64..3, 3u8..5), 8),

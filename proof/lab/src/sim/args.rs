@@ -179,7 +179,8 @@ impl SimArgs {
         })
     }
 
-    /// Returns the options of one run for each protocol. With many seeds, the options have the first seed.
+    /// Returns one set of options for each requested protocol. If many seeds are to be run, the options
+    /// contain the first of them.
     pub(super) fn worlds(&self) -> Result<Vec<Options>, Mistake> {
         let mut protocols = self.protocols()?;
         let plant = match &self.plant {
@@ -245,8 +246,8 @@ impl SimArgs {
     }
 }
 
-/// Returns true if a world may have this many nodes or sites. If the seed draws the kind of sites, every kind
-/// must fit.
+/// Returns true if a world may have this many nodes or sites. If the kind of sites is left to the seed, the
+/// number must be allowed both for single processes and for groups.
 fn fits(options: &Options, nodes: usize) -> bool {
     match options.sites {
         _ if !options.protocol.is_atomic() => nodes <= MOST_NODES,

@@ -14,8 +14,8 @@ const MOST_KEPT: usize = 400_000;
 /// Where `cargo xtask lab` serves the page.
 const PAGE: &str = "http://127.0.0.1:8931/lab/";
 
-/// The latest virtual time of a failure for which a link to the lab's page is printed. The page runs a world
-/// from its beginning, and takes half a minute to get this far.
+/// A link to the lab's page is printed only for failures up to this virtual time. The page runs a world from
+/// its beginning, and takes half a minute to get this far.
 const LONGEST_US: u64 = 1_200_000_000;
 
 /// How long before a failure the page starts to show the run.

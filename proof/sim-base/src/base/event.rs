@@ -237,7 +237,8 @@ pub struct Connection {
 pub enum FaultAction {
     /// Choose a fault, inject it, and schedule the next.
     Next,
-    /// Repair the cut links, unless a newer cut has replaced them, which has changed the counter `cuts`.
+    /// Repair the cut links. `cuts` is the value of the network's counter of that name at the time of the
+    /// cut. If the counter has changed since, the cut has been repaired or replaced, and nothing happens.
     RepairLinks {
         cuts: u64,
     },

@@ -127,7 +127,8 @@ impl Env {
         }
     }
 
-    /// Repairs all cut links. About half of them report that their connection was lost during the cut.
+    /// Repairs all cut links. For each link, with a probability of one half, the sending node is told that
+    /// its connection was lost.
     pub fn repair_links(&mut self) {
         for (node, peer) in self.network.repair() {
             self.may_notice_reset(node, peer);

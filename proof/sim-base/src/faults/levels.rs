@@ -5,8 +5,8 @@ use quorate_protocol::Random;
 use super::{Chance, FaultClass, Group};
 use crate::draw::{intensity, one_of};
 
-/// The rates that [`Faults::draw`] draws one by one, in this order, some with special rules. It draws all
-/// other rates after them.
+/// The fault classes whose probabilities [`Faults::draw`] draws first, in this order. Some of them are drawn
+/// by special rules. The probabilities of all other classes are drawn afterwards.
 const DRAWN: [FaultClass; 11] = [
     FaultClass::Loss,
     FaultClass::Duplicates,
@@ -121,8 +121,8 @@ impl Faults {
         }
     }
 
-    /// Returns the level of a class: the weight of an action, the probability of a rate; 0 if the run does
-    /// not have it.
+    /// Returns the level of a fault class, or 0 if the run does not have it. For a class that the nemesis
+    /// chooses from (an action), the level is its weight. For a rate, it is the probability of the fault.
     pub fn level(&self, class: FaultClass) -> u64 {
         self.levels[class as usize]
     }

@@ -26,9 +26,10 @@ pub fn without_vote(found: Recovered) -> Recovered {
     Recovered { promised: Ballot { node: NodeId(0), ..found.promised }, ..found }
 }
 
-/// Returns a copy of a heartbeat that carries the leader's full commit index; `None` for other messages.
-/// Normally a leader sends no index above what the follower has matched. So both sides enforce the rule, and
-/// the planted bug must break it on both.
+/// Returns a copy of a heartbeat that carries the leader's full commit index, or `None` for other messages.
+///
+/// The bug `ApplyUnmatched` needs this. A correct leader already limits the commit index that it sends to
+/// what the follower has matched, so breaking only the follower's check would have no effect.
 pub fn with_commit<M: Encode + Decode>(message: &M, commit: Index) -> Option<M> {
     let mut message: Message = convert(message)?;
     match &mut message.body {

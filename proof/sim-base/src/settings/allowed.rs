@@ -54,7 +54,7 @@ impl Allowed {
         Ok(Allowed(allowed))
     }
 
-    /// Returns the classes that a run has.
+    /// Returns the fault classes that are switched on in the settings of a run.
     pub fn of(swarm: &Swarm) -> Self {
         let had = FaultClass::ALL.iter().filter(|class| swarm.has(**class));
         Allowed(had.map(|class| class.name()).collect())

@@ -26,7 +26,7 @@ pub(super) const EXCLUDED: [FaultClass; 7] = [
     FaultClass::Depose,
 ];
 
-/// The general fault classes that are drawn as often as those of the group `files`.
+/// The fault classes outside the group `files` that a run enables with the same probability as those in it.
 const COMMON: [FaultClass; 5] =
     [FaultClass::Crash, FaultClass::Blackout, FaultClass::Pause, FaultClass::Partition, FaultClass::Wipe];
 

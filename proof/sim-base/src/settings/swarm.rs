@@ -58,8 +58,8 @@ pub struct Swarm {
     /// Entries applied between two checkpoints.
     pub checkpoint_every: u64,
     pub segment_bytes: u64,
-    /// How many voters must accept a value, if the protocol leaves this open and there are that many voters;
-    /// 0 for a majority.
+    /// How many voters must accept a value; 0 for a majority. It applies only to protocols with flexible
+    /// quorums, and only while there are at least that many voters.
     pub write_quorum: u32,
     pub limits: QueueLimits,
     pub timing: Timing,
@@ -140,7 +140,7 @@ pub struct Load {
     pub compact: bool,
     /// Whether clients use leases.
     pub leases: bool,
-    /// The usual maximum of sites that take part in one transaction.
+    /// The maximum number of sites in one transaction on lists and registers.
     pub participants: usize,
     /// The percentage of opportunities at which the operator actually moves a keyspace.
     pub move_percent: u64,
@@ -204,7 +204,7 @@ impl Swarm {
         let faultless = random.percent(6);
         let mut faults = Faults::draw(random, timeout_us, timing.network_us.1, lease_drift.is_some());
         if length != Length::Storm {
-            // Spread as many faults and requests as a few storms have over the whole run.
+            // Space faults and requests out, so that a long run has only as many as a few short runs.
             faults.every_us = faults.every_us.max(chaos_us / random.between(30, 250));
             load.think_us = chaos_us / random.between(60, 300);
         }
@@ -253,8 +253,8 @@ impl Swarm {
         self.tick_us / TICK_US
     }
 
-    /// Returns a limit on events, far above what a run has if each message causes a bounded number of
-    /// messages.
+    /// Returns the maximum number of events in a run. It is far above what a correct run needs, and is meant
+    /// to catch messages that cause ever more messages.
     pub fn max_events(&self) -> u64 {
         500_000 + 40 * self.nodes as u64 * (self.chaos_us / self.tick_us)
     }

@@ -157,8 +157,9 @@ impl Checks {
         self.group_of[place]
     }
 
-    /// Returns the id of a node's replica of a group. Worlds with several sites have no keyspaces, so site
-    /// and keyspace numbers never collide.
+    /// Returns the id of a node's replica of a group. The id's `log` is the number of the node's site for the
+    /// first group, and the group id for a keyspace. These cannot collide, because worlds with several sites
+    /// have no keyspaces.
     pub fn replica(&self, place: usize, group: GroupId) -> ReplicaId {
         let log = if group == FIRST_GROUP { self.group_of(place) } else { group as usize };
         ReplicaId { log, node: place as u64 + 1 }

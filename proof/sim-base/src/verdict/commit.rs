@@ -122,8 +122,9 @@ impl CommitChecks {
         }
     }
 
-    /// Records that the process of a site's driver has ended. The crash is noted as the cause of the open
-    /// doubts at that site, and of those about the transactions that the site coordinates.
+    /// Records that the process of a site's driver (its leader) has ended. The crash counts as the reason why
+    /// this site is in doubt about its open transactions. It also counts as the reason why other sites are in
+    /// doubt about the transactions that this site coordinates.
     pub fn driver_crashed(&mut self, site: usize, node: usize) {
         self.driver_stopped(site, node);
         for ((txn, at), in_doubt) in &mut self.in_doubt {

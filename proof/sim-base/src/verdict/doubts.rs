@@ -6,7 +6,7 @@
 use std::fmt;
 use std::ops::AddAssign;
 
-/// The crash that kept a site in doubt. If there were several, the one that is declared last here counts.
+/// The crash that kept a site in doubt. If several crashes did, the greatest of their variants counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DoubtCause {
     NoCrash,

@@ -76,8 +76,9 @@ impl PendingWrites {
         }
     }
 
-    /// Records that the process has ended. A pending write that replaces entries of a dense log may or may
-    /// not have reached the disk, so only the earliest of the possible ends is required.
+    /// Records that the process has ended. Its pending writes may or may not have reached the disk, and one
+    /// of them may have truncated a dense log. So after the restart, the log is only required to reach the
+    /// earliest end that it could have.
     pub fn crashed(&self, durable: &mut DurableLog) {
         let pending = self.changes.iter().filter_map(|(_, change)| change.held);
         durable.held = pending.fold(durable.held, |a, b| if log_order(a) < log_order(b) { a } else { b });

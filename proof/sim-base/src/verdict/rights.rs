@@ -61,8 +61,9 @@ impl Rights {
         self.check(user, index, &keys, applied.outcome.as_ref().err())
     }
 
-    /// Checks a read that a replica serves after applying the log up to `index`. Checking the first key of
-    /// `range` is enough: a read of several keys starts at a key that the guest is never granted.
+    /// Checks a read that a replica serves after applying the log up to `index`. Only the first key of
+    /// `range` is checked. That suffices because the clients' reads of several keys all start at a key that
+    /// the guest is never allowed to read.
     pub fn read(
         &self,
         user: &str,

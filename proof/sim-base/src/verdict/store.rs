@@ -45,7 +45,7 @@ pub struct Transaction {
     pub groups: Vec<GroupId>,
     pub key: Bytes,
     pub value: Bytes,
-    /// The time at which the client was told that the transaction has written.
+    /// The time at which the client was told that the transaction committed its puts.
     pub told: Option<u64>,
 }
 

@@ -62,8 +62,9 @@ impl Request {
         bucket.execute(Command::SetVersioning(versioning)).await.map(drop)
     }
 
-    /// Changes the rules or the tags of a version, or removes a version, which changes the ranks of the
-    /// others. The version is usually the latest, so removing it restores the previous one.
+    /// Does one of three things: changes the bucket's lifecycle rules, changes the tags of a version, or
+    /// removes a version. A removal changes the ranks of the key's other versions. It usually hits the latest
+    /// version, and so makes the previous one current again.
     pub(super) async fn tend_lifecycle(&self) -> Result<(), Error> {
         let mut bucket = self.open().await?;
         if self.below(8) == 0 {

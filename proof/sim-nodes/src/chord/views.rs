@@ -33,7 +33,8 @@ enum InFlight {
     None,
 }
 
-/// The cases to check: which reply arrives, and whether the farewell messages of departed nodes do.
+/// The cases to check. Each says which of the replies in flight arrives, and whether the `Leaving` messages
+/// of departed nodes arrive.
 const CASES: [(InFlight, bool); 6] = [
     (InFlight::First, true),
     (InFlight::Last, true),

@@ -205,7 +205,7 @@ impl TransactionClients {
 /// The effect of a reply on the task.
 enum Progress {
     Done,
-    /// The replies of other sites are missing.
+    /// The task still waits for the replies of other sites.
     MoreReplies,
     Retry,
 }

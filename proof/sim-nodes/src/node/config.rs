@@ -21,7 +21,7 @@ pub fn config(id: NodeId, group: GroupId, env: &mut Env) -> Config {
         max_uncommitted_bytes: env.swarm.limits.uncommitted_bytes,
         priority: if env.swarm.priorities { election_priority(group, (id.0 % 3) as u8) } else { 0 },
         lease_drift_percent: env.swarm.lease_drift,
-        // The membership comes from the state or from the leader.
+        // The configured membership is empty: a node takes it from its stored state or from the leader.
         ..Config::new(id, Vec::new())
     };
     if env.swarm.mixed && env.random.host.percent(50) {

@@ -28,8 +28,8 @@ const MAX_PINNED_SEGMENTS: usize = 4;
 /// The maximum number of copies of move-completion reports that a node holds back and proposes late.
 const MAX_LATE_REPORTS: usize = 8;
 
-/// Groups that need to be told their target (desired) membership, each with the index that it had applied
-/// when it began to wait.
+/// The groups that wait to be told which members they should have. Each is mapped to the index that its
+/// replica had applied when it began to wait.
 type Waiting = BTreeMap<GroupId, Index>;
 
 pub struct Follower {

@@ -66,8 +66,9 @@ impl Durable {
             let mut found =
                 Recovered { applied: self.applied(group), ..logs.remove(&group).unwrap_or_default() };
             let stored = Stored::of(&found, applied.contains_key(&group));
-            // In a dense log, `held` is at least the last entry. In a sparse log it only describes what was
-            // lost to damage, so it stays as it is.
+            // `held` is the last entry that the log is known to have held. For a dense log, raise it to the
+            // last recovered entry. For a sparse log it only describes what was lost to damage, so it stays
+            // as it is.
             if !sparse && log_order(last_entry(&found)) >= log_order(found.held) {
                 found.held = last_entry(&found);
             }

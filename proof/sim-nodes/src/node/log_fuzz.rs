@@ -193,8 +193,8 @@ impl<'a> LogCopy<'a> {
             true => segment(newest),
             false => sizes[random.below(sizes.len() as u64) as usize].0.clone(),
         };
-        // If a superblock is damaged, it may have been the only one that names the newest segment. No log can
-        // notice that it has lost both, so skip this case.
+        // Do not remove the newest segment if a superblock is damaged. That superblock may have been the only
+        // one that names the segment, and then the log could not notice that the segment is missing.
         if file == segment(newest) && self.known.iter().any(|damage| damage.file.contains("superblock")) {
             return Ok("nothing");
         }
@@ -206,9 +206,9 @@ impl<'a> LogCopy<'a> {
 
     fn truncate_file(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let (newest, bytes) = self.last_frame;
-        // If only the start frame of the newest segment is damaged, the log still notices a truncation. If
-        // another frame of that segment is lost too, the log cannot notice that the file ends after it, so
-        // skip this case.
+        // Skip the truncation if the newest segment already has a damaged frame, because the log could not
+        // notice that the file ends after that frame. Damage to only the start frame is an exception: with
+        // it, the log still notices a truncation.
         let is_start_frame = |damage: &Damage| damage.offset == 0 && damage.frames == 1;
         if self.known.iter().any(|damage| damage.file.ends_with(&segment(newest)) && !is_start_frame(damage))
         {
@@ -304,7 +304,8 @@ impl<'a> LogCopy<'a> {
                 }
             }
         }
-        // Find an offset where both logs begin a frame, other than their first new one.
+        // Find an offset at which both logs begin a frame. Skip the first frame that each has written since
+        // they diverged.
         let shared = theirs[1..].iter().find(|place| mine[1..].contains(place)).copied();
         let Some((number, offset)) = shared else { return Ok("nothing") };
         let (end, first_frame) = (one.position(), mine[0].1);

@@ -214,8 +214,9 @@ impl Process {
         } else {
             Ok(())
         };
-        // Losing a seal is harmless. But a misdirected seal may have overwritten the last frame, which only a
-        // later frame reveals, so the process must not crash before that one is durable.
+        // A seal is a small frame that proves that the last frame was durable. Losing it is harmless. But a
+        // misdirected seal may have overwritten the last frame, and the log can detect that only with the
+        // help of a later frame. So the process must not crash until one more frame is durable.
         if let Some(Injection::Misdirect(_)) = self.disk_faults.take_silent() {
             self.unconfirmed_frames = self.unconfirmed_frames.max(1);
         }
@@ -242,7 +243,7 @@ impl Process {
         self.failed |= !found.is_empty() && self.unconfirmed_frames == 0 && env.random.host.percent(50);
     }
 
-    /// Records in the log that it may hold data of the cluster's level from now on.
+    /// Records in the log that it may now hold data of this cluster level, so that older releases refuse it.
     pub fn raise_level(&mut self, level: u32, env: &mut Env) {
         if level > self.wal.level() {
             let raised = self.wal.raise_level(level);

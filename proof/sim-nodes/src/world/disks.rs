@@ -110,7 +110,8 @@ impl<C: Consensus> Cluster<C> {
     /// the others can compensate for; with majority quorums, that is a minority.
     fn may_damage(&self, node: usize) -> bool {
         let group = self.base.env.group_of(node);
-        // While the membership is about to change, the remaining voters are not known yet.
+        // Damage no disk while a membership change is pending, since it is not known which voters will
+        // remain.
         let settled = self.settled_membership(group).filter(|_| self.operators[group].is_done());
         let Some(settled) = settled else { return false };
         let voters = settled.voters().nodes();

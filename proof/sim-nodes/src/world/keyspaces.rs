@@ -27,8 +27,8 @@ impl<C: Consensus> Cluster<C> {
     pub(super) fn operate_keyspaces(&mut self) {
         let Some(meta) = self.most_advanced(0).map(|host| host.first().meta().clone()) else { return };
         let env = &mut self.base.env;
-        // After restarts, even the most advanced node may be behind the directory that the operator has read
-        // already.
+        // A restart can lower a node's applied index. So even the most advanced node may have an older
+        // directory than the operator has already read.
         if meta.applied_index < self.directory_index {
             return;
         }

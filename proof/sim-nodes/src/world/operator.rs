@@ -53,8 +53,8 @@ impl Operator {
         Operator { founders, ..Operator::default() }
     }
 
-    /// Returns the state with which all first members start. Only members that have published client URLs get
-    /// replicas of keyspaces.
+    /// Returns the state with which all founding members start. With `is_published`, the members already have
+    /// client URLs in it. A member needs these to be given replicas of keyspaces.
     pub fn initial_state(&self, write_quorum: u32, is_published: bool) -> MemoryStorage {
         let voters: Vec<NodeId> = self.founders.clone().map(node_id).collect();
         let members = voters.iter().map(|id| Member {
@@ -106,7 +106,8 @@ impl<C: Consensus> Cluster<C> {
         self.members_table(group).iter().map(|member| place_of(NodeId(member.id))).collect()
     }
 
-    /// Returns the membership in force, unless it is changing or differs from the members table.
+    /// Returns the membership in force. Returns `None` if the group has no leader, if the leader has
+    /// uncommitted entries, or if the membership does not match the members table.
     pub(super) fn settled_membership(&self, group: usize) -> Option<Membership> {
         let leader = self.hosts(group).find(|host| self.base.is_leader(host.process.place))?;
         let status = leader.first().status();
@@ -361,9 +362,9 @@ impl<C: Consensus> Cluster<C> {
         self.base.nodes[leader]
             .operate(&mut self.base.env, |host, env| host.step(FIRST_GROUP, transfer, env));
         match random.below(4) {
-            // Cut the old leader off, except that its messages still reach its successor, so it never learns
-            // that the transfer has succeeded. If the others are a majority without it, one more node stays
-            // on its side and asks it for read indexes.
+            // Cut the old leader off, so that it never learns that the transfer has succeeded. Only its
+            // messages to its successor still get through. With five voters or more, one more node may stay
+            // on the old leader's side and ask it for read indexes.
             0 | 1 => {
                 let companion = place_of(NodeId(voters[random.below(voters.len() as u64) as usize]));
                 let target = place_of(to);

@@ -33,8 +33,8 @@ enum Stage {
     Leader,
     /// The membership that the operator wants, with every lost member replaced.
     Membership,
-    /// The same state on all members, reached without new requests, which would help to replicate older
-    /// entries.
+    /// The same state on all members. It must be reached without new requests, because a new request would
+    /// also make the leader replicate older entries, and so could hide a bug.
     Quiescence,
     /// A successful request through every member.
     Service,
@@ -249,8 +249,9 @@ impl<C: Consensus> Cluster<C> {
         if let Some((id, _)) = sleeper.filter(|_| self.base.env.now > self.recovery.wake_by) {
             self.base.env.checks.fail("Liveness", format!("node {id} rests although its leader is down"));
         }
-        // A keyspace that was deleted meanwhile needs no leader. Under Multi-Paxos, the first group's new
-        // leader can commit a deletion that only it had accepted, however long ago.
+        // A keyspace that was deleted meanwhile needs no leader. Such a late deletion is possible under
+        // Multi-Paxos: a node may have been the only one to accept it, long ago, and commits it when it
+        // becomes the leader of the first group.
         let present = self.most_advanced(0).and_then(|host| host.first().meta().directory.as_deref());
         let is_deleted = |group| {
             present

@@ -41,8 +41,8 @@ pub enum Act {
         node: usize,
         key: String,
     },
-    /// A client moves money between the accounts of two sites, and the first coordinates; only in worlds of
-    /// atomic commit.
+    /// A client moves money between the accounts of two sites, and the site `from` coordinates the
+    /// transaction. Only in worlds of atomic commit.
     Transfer {
         from: usize,
         to: usize,

@@ -88,8 +88,8 @@ pub struct Shrunk {
 /// choices.
 const MIN_ROLLS: u64 = 12;
 
-/// One simplification may spend the total effort divided by this number, or [`MIN_ROLLS`] runs if they cost
-/// more.
+/// Trying one simplification may use the total budget of events divided by this number. It gets [`MIN_ROLLS`]
+/// runs even if they cost more than that.
 const SHARES: u64 = 150;
 
 /// The number of runs between two checks of the results.
@@ -189,7 +189,7 @@ impl Search<'_> {
     }
 
     /// Tries simpler settings with the same and with other random choices, and returns true if one of these
-    /// runs fails. That run may be up to half longer than the best one so far.
+    /// runs fails. That run may have up to 50 % more events than the best one so far.
     fn try_settings(&mut self, options: Options) -> bool {
         let max = self.original_events.min(self.size.events * 3 / 2);
         let last = self.spent + self.effort.events / SHARES;
@@ -309,8 +309,8 @@ impl Search<'_> {
         if actions.is_empty() {
             return;
         }
-        // First list the actions explicitly. This gives the same run, without the actions after the
-        // violation.
+        // First enable exactly the actions that happened before the violation. The run stays the same, but
+        // its options now list these actions.
         let same = self.with_actions(&actions);
         self.try_all(vec![same], self.size.events);
         let mut part = actions.len();

@@ -61,7 +61,8 @@ fn first(options: &Options, property: &str, from: u64, seeds: u64) -> Option<Fai
     failures.into_iter().min_by_key(|failure| failure.seed)
 }
 
-/// Finds a bug by the property that it violates, trying the seeds from `near` on first.
+/// Asserts that a planted bug violates this property, and returns the failure. The seeds that start at `near`
+/// are tried first.
 fn find(plant: Plant, property: &str, near: u64) -> Failure {
     let options = Options { plant: Some(plant), ..chord() };
     let failure = first(&options, property, near, 8)

@@ -12,7 +12,8 @@ const SEEDS: u64 = 1_000;
 /// The number of seeds that are run without a planted bug. `quorate-lab sim` runs more.
 const CORRECT: u64 = 200;
 
-/// The number of seeds that are run without a bug under the settings that are meant to find it.
+/// Some planted bugs are searched for with special settings. This many seeds are run with these settings but
+/// without the bug.
 const DIRECTED: u64 = 16;
 
 fn options(seed: u64) -> Options {
@@ -93,7 +94,8 @@ const PLANTED: &[(Plant, &str, u64)] = &[
     (Plant::UnknownTakenForNone, "StatusTrue", 3),
 ];
 
-/// Returns the options of a run with a bug. Two bugs need a rare race, which their settings make frequent.
+/// Returns the options of a run with a planted bug. Two of the bugs show only in a rare race, so they get
+/// settings that make the race frequent.
 fn planted(seed: u64, plant: Plant) -> Options {
     let mut options = Options { plant: Some(plant), ..options(seed) };
     let settings = match plant {
@@ -104,9 +106,9 @@ fn planted(seed: u64, plant: Plant) -> Options {
         Plant::RankNotChecked => {
             options.nodes = Some(3);
             options.plan.allow("none").expect("a list of faults");
-            // Under this load a short log would make followers install snapshots. A replica never learns the
-            // outcome of a command that a snapshot covers, which would violate Available, so many entries are
-            // retained.
+            // Retain many log entries, so that followers need no snapshots under this load. A replica that
+            // installs a snapshot never learns the outcome of the commands in it. Its requests would fail,
+            // which would violate the property Available.
             "files.has_lifecycle=1,files.has_versions=1,files.expiry_ms=100,files.buckets=1,\
              load.clients=10,chaos_us=2000000,timing.network_max_us=15000,retain_entries=1000"
         }
@@ -138,7 +140,7 @@ fn every_planted_bug_is_found() {
     assert!(missed.is_empty(), "not found within {SEEDS} seeds: {missed:?}");
 }
 
-/// Without this test, the special settings instead of the planted bugs could be what violates the properties.
+/// Shows that the planted bugs cause the violations, and not the special settings that are used to find them.
 #[test]
 fn the_settings_of_rare_races_violate_nothing_without_the_bugs() {
     for (plant, _, seed) in PLANTED.iter().filter(|(plant, ..)| planted(0, *plant).plan != Plan::default()) {
@@ -151,8 +153,9 @@ fn the_settings_of_rare_races_violate_nothing_without_the_bugs() {
     }
 }
 
-/// Volumes leave members and return, and move twice during one upload. A member must not report a volume as
-/// complete based on what it held before it left, and a block must be sent again after each move.
+/// Volumes move away from members and back, and move twice during one upload. A member must not report a
+/// volume as complete because of the blocks that it had before the volume moved away. And a block must be
+/// sent again after each move.
 #[test]
 fn overlapping_moves_lose_no_block_and_fail_no_upload() {
     let mut options = Options { nodes: Some(6), ..options(0) };
@@ -162,7 +165,8 @@ fn overlapping_moves_lose_no_block_and_fail_no_upload() {
         assert_eq!(report.failure, None);
         true
     });
-    // Two moves within one upload are rare. If this seed no longer has both situations, pin one that has.
+    // Two moves within one upload are rare, so the seed is fixed. If its run no longer has both situations
+    // that are asserted below, choose another seed.
     let hectic = "faults.every_us=30000,files.volumes=1,files.buckets=1,load.clients=10,\
                   timing.network_max_us=15000";
     options.plan.set(hectic).expect("settings");

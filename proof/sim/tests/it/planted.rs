@@ -93,8 +93,8 @@ const KEYSPACES: &str = "keyspaces=3";
 const IDLE: &str = "keyspaces=3,faults.loss=150,faults.every_us=0,faults.strike=0,load.clients=0,\
                     load.move_percent=0,lease_drift=0";
 
-/// Returns the failure of the lowest seed from `from` on whose run violates one of these properties. Other
-/// violations, such as a cluster without progress, do not count.
+/// Runs `seeds` seeds, starting at `from`. Returns the failure of the lowest one that violates one of these
+/// properties. Other violations, such as a cluster without progress, do not count.
 fn first(options: &Options, properties: &[&str], from: u64, seeds: u64) -> Option<Failure> {
     let mut failures: Vec<Failure> = Vec::new();
     explore(from..from + seeds, 2, options.clone(), |report| {
@@ -132,7 +132,7 @@ macro_rules! finds {
             find(Protocol::$protocol, Plant::$plant, $properties, $near, [$($set,)? ""][0]);
         })*
 
-        /// Bugs of the host, which all protocols can have, are tested with one of them.
+        /// A bug that all consensus protocols can have needs a test with only one of them.
         #[test]
         fn every_bug_has_a_test() {
             let tested = [$((Protocol::$protocol, Plant::$plant)),*];

@@ -25,7 +25,8 @@ const STORM: &str = "chaos_us=8000000,tick_us=10000,load.think_us=5000,load.pati
 const CROWD: &str = "chaos_us=8000000,tick_us=10000,load.think_us=1000,load.clients=12,load.keys=2,load.read_percent=50,\
      load.patience_us=300000,timing.network_max_us=5000,timing.tail_us=50000";
 
-/// Returns the failure of the lowest seed from `from` on whose run violates one of these properties.
+/// Runs `seeds` seeds, starting at `from`. Returns the failure of the lowest one that violates one of these
+/// properties.
 fn first(options: &Options, properties: &[&str], from: u64, seeds: u64) -> Option<Failure> {
     let mut failures: Vec<Failure> = Vec::new();
     explore(from..from + seeds, 2, options.clone(), |report| {
