@@ -7,8 +7,8 @@
 //! Only values that commands cannot represent are checked here: unknown enum numbers. The state machine
 //! checks everything else (empty keys, duplicate keys, missing leases).
 //!
-//! Caveat: if a transaction has several errors, one of them an unknown sort option, that one is reported;
-//! etcd reports the first.
+//! Caveat: if a transaction has an unknown sort option and other errors too, the sort option is reported.
+//! etcd reports whichever error comes first.
 
 pub mod alarm;
 pub mod auth;

@@ -4,14 +4,14 @@
 //! client and Patroni compare whole strings, others search for a part. So the texts below are part of the
 //! protocol, exactly as in etcd (`docs/etcd/reference.md`, Errors).
 //!
-//! Two codes look like mistakes and are kept, since etcd sends them: `too many requests` and
-//! `not enough started members` arrive as `Unknown` (its table has other codes, but its server does not map
-//! them).
+//! Two codes look like mistakes: `too many requests` and `not enough started members` arrive as `Unknown`.
+//! They are kept, because that is what etcd sends. Its table of errors lists other codes for them, but its
+//! server does not apply those.
 //!
 //! **Did the state change, and may the caller retry?** None of these errors changes the state, except
 //! timeouts: a write that timed out, or whose caller gave up, may still be committed later; see
-//! [`ApiError::is_ambiguous`]. Clients retry reads on `Unavailable` automatically, so a write must get it
-//! only if nothing was done, or with the text of a timeout.
+//! [`ApiError::is_ambiguous`]. Clients retry reads on `Unavailable` automatically. So a write may fail with
+//! that code only if nothing was done, or if the error's text is that of a timeout.
 //!
 //! Source: etcd's `rpctypes` as of 3.7.
 

@@ -25,9 +25,8 @@ pub const DEFAULT_MAX_REQUEST_BYTES: usize = 1_572_864;
 /// The transport accepts this much beyond `--max-request-bytes`: 512 KiB.
 pub const RECEIVE_OVERHEAD_BYTES: usize = 524_288;
 
-/// The maximum size that etcd adds to a request before it measures it: a header with a 64-bit request id (14
-/// bytes) and the tag of the request within the log's entry (1 byte); the length prefix is counted
-/// separately.
+/// The most bytes that etcd adds to a request before it checks the size: 14 for a header with a 64-bit
+/// request id, and 1 for the request's tag within the log entry. The length prefix is counted separately.
 const ENTRY_OVERHEAD_BYTES: usize = 15;
 
 /// Returns the largest message the transport accepts.

@@ -2,9 +2,9 @@
 //!
 //! `cargo xtask codegen` writes a module for each service, such as
 //! [`kv_server`](crate::proto::etcdserverpb::kv_server), with a row for each method. tonic's own generator is
-//! not used: it writes a client and a server for each method, and compiles tonic once for each. Here all
-//! unary methods share one instance, over [`Untyped`]. A server's streams keep their types, so that an event
-//! costs no allocation.
+//! not used: it writes a client and a server for each method, so tonic's generic code is compiled once per
+//! method. Here all unary methods share one instantiation of that code, with the codec [`Untyped`]. Streamed
+//! responses keep their message types, so that sending an event needs no allocation.
 
 use std::pin::Pin;
 
@@ -142,8 +142,8 @@ fn once<Q, A, F: Future<Output = RpcResult<A>>>(
     service_fn(move |request| handler.take().expect("a call is handled once")(request))
 }
 
-/// Replaces tonic's error for an oversized message with etcd's code and text. That error is in the response's
-/// headers, where a successful response has no status.
+/// Replaces tonic's error for an oversized message with etcd's code and text. Only the headers need to be
+/// checked: tonic puts that error there, whereas a successful response has its status in the trailers.
 fn reword(mut response: http::Response<Body>) -> http::Response<Body> {
     if let Some(status) = Status::from_header_map(response.headers())
         && status.code() == Code::OutOfRange

@@ -1,8 +1,8 @@
 //! The messages and RPCs of the proto files, at run time: for the [JSON mapping](crate::json) and for gRPC
 //! reflection.
 //!
-//! `cargo xtask codegen` writes the descriptors of all files under `proto` beside the generated Rust. They
-//! are read when they are first needed, and a new message or service needs no line here.
+//! `cargo xtask codegen` writes the descriptors of all files under `proto` beside the generated Rust. This
+//! module parses the descriptors on first use, so a new message or service needs no change here.
 
 mod descriptor;
 

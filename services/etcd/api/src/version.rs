@@ -18,8 +18,8 @@ pub const VERSION: &str = "3.7.0";
 /// `/version`'s `etcdcluster`: the common version of all members. Its patch number is always 0, as in etcd.
 pub const CLUSTER_VERSION: &str = "3.7.0";
 
-/// `Status.storageVersion` and `/version`'s `storage`. The files here have another format; the field follows
-/// the cluster's version, as in etcd.
+/// `Status.storageVersion` and `/version`'s `storage`. It equals the cluster's version, as in etcd, although
+/// Quorate's data files do not have etcd's format.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
 /// The version in snapshot files: any etcd from this release on reads them.

@@ -3,10 +3,12 @@
 //! A transaction that has locked a key here may have been acknowledged already, so a read that was confirmed
 //! waits for its decision.
 //!
-//! | read | waits |
-//! |---|---|
-//! | of one key | for the transaction that held the key at the first check. A later one was not decided when the read began, and nothing changes the key while it holds it. So the read is ordered just before it |
-//! | of several keys | until none of them is locked. Otherwise it could miss a later transaction in one key, and see in another a write that began after that was acknowledged |
+//! A read of one key waits only for the transaction that held the key at the first check. A transaction that
+//! locks the key later was still undecided when the read began, and the key cannot change while it is locked.
+//! So the read can be ordered just before that later transaction.
+//!
+//! A read of several keys waits until none of them is locked. Otherwise it could miss a transaction's write
+//! to one key, and yet see a write to another key that began after the transaction was acknowledged.
 
 use alloc::vec::Vec;
 
@@ -16,8 +18,9 @@ use quorate_kv::{Range, Storage, Txn};
 use crate::spans::{span, txn_work};
 use crate::state::Keyspace;
 
-/// The wait of one read for locks. The host checks once the read is confirmed, and again after entries are
-/// applied. It must answer from the same state in which it found the read unblocked.
+/// Tracks one read's wait for locks. The host checks whether the read is blocked when the read is
+/// confirmed, and again whenever entries have been applied. Once it is not blocked, the host must answer it
+/// before the state changes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LockWait {
     /// For a read of one key, the transaction that held the key at the first check.

@@ -60,8 +60,8 @@ impl Quota {
         if bytes == 0 || !self.is_full && self.fits(proposed + bytes) {
             return Ok(bytes);
         }
-        // A request above the limit can never fit, so an alarm for it would block all other writes
-        // needlessly.
+        // Remember the refusal, so that the alarm is raised. A request that exceeds the whole quota is
+        // exempt: it can never fit, and its alarm would needlessly block all other writes.
         if self.limit.is_none_or(|limit| bytes <= limit) {
             self.refused = self.refused.max(bytes);
         }
@@ -100,8 +100,8 @@ impl Quota {
         self.limit.is_none_or(|limit| self.in_use.saturating_add(bytes) <= limit)
     }
 
-    /// Returns true if there is room for the largest refused request, and for the largest allowed request or
-    /// a tenth of the quota, whichever is less.
+    /// Returns true if there is enough room to clear the alarm. The largest refused request must fit, and so
+    /// must a margin: `max_request_bytes` or a tenth of the quota, whichever is less.
     fn has_room(&self, max_request_bytes: u64) -> bool {
         let margin = max_request_bytes.min(self.limit.unwrap_or(0) / 10);
         self.fits(margin.max(self.refused).max(1))

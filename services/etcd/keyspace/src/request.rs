@@ -18,8 +18,8 @@
 //! 4. A new command has a tag of its own and a [level](quorate_protocol::level). The encoding of a command
 //!    never changes.
 //!
-//! A replica that cannot decode a committed command cannot continue. So the check by the encoder is the one
-//! that matters to clients: every replica can decode a command that the encoder accepts.
+//! A replica that cannot decode a committed command cannot continue. So the encoder must refuse every command
+//! that a replica could not decode; the client then gets an error before anything is proposed.
 
 use bytes::Bytes;
 use quorate_kv::{Command, Op, Principal, Txn};
@@ -83,8 +83,8 @@ pub fn encode_request_by(
     command: &Command,
 ) -> Result<Bytes, EncodeError> {
     let needs = match command {
-        // The command that raises the level is proposed only once all members can decode it, so the previous
-        // level suffices.
+        // The command that raises the level is proposed only once all members support the new level. So it
+        // may be encoded while the cluster is still one level lower.
         Command::Level(next) => next.saturating_sub(1),
         command => level_of(command),
     };

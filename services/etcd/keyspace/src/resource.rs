@@ -59,7 +59,8 @@ impl<S: Storage> Resource for Data<S> {
 
     fn commit(&mut self, _: TxnId, _: Timestamp, payload: &Bytes, first: bool) -> Bytes {
         let Some(txn) = decode_txn(payload) else { return Bytes::new() };
-        // All keyspaces take the same branch, whatever the comparisons here say.
+        // `first` is the coordinator's decision. All keyspaces take that branch, even if the comparisons in
+        // this keyspace alone would select the other.
         let branch = Txn { success: if first { txn.success } else { txn.failure }, ..Txn::default() };
         // Permissions were checked before the transaction began.
         let applied = self.store.execute_by(&Principal::Node, 0, &Command::Txn(Box::new(branch)));
@@ -90,7 +91,8 @@ impl<S: Storage> Resource for Data<S> {
     }
 }
 
-/// Encodes the spans of the work instead of the `Work` value, whose encoded size is limited.
+/// Encodes the lists of spans directly, because the decoder of `Work` limits the number of operations and a
+/// blocked command may have more.
 impl Encode for BlockedCommand {
     fn encode(&self, out: &mut Writer) {
         out.bytes(&self.entry);

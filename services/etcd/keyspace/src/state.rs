@@ -106,8 +106,8 @@ impl<S: Storage> Replicated for Keyspace<S> {
         &mut self.site.resource_mut().store
     }
 
-    /// Writes the state of transactions to the store. Doing this for each entry would also slow down stores
-    /// without transactions.
+    /// Writes the state of transactions to the store, before each checkpoint. Doing so after each entry
+    /// instead would slow down even keyspaces that have no transactions.
     fn save(&mut self) {
         if !self.site.is_blank() {
             let mut out = Writer::new();

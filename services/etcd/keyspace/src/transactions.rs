@@ -28,8 +28,8 @@ const EPOCH_US: u64 = 10_000_000;
 /// Epochs for which a decision is remembered.
 const KEPT_EPOCHS: u64 = 6;
 
-/// How long the client of a committed transaction waits for its results. They are lost if the leader has
-/// changed.
+/// How long a client waits for the results of its transaction after the commit is known. The wait is bounded
+/// because a change of leader loses the results.
 const RESULTS_TICKS: u64 = 50;
 
 /// Returns the epoch of a transaction that begins at this time.

@@ -359,7 +359,8 @@ fn unknown_flags_are_refused() {
     assert_eq!(decode_request(data.into()), Err(Malformed("flags: unknown bit")));
 }
 
-/// The leader raises the level by one, with a command that only the next level's releases can read.
+/// A command is refused until the cluster has reached its level. The exception is the command that
+/// raises the level by one.
 #[test]
 fn a_command_waits_for_its_level() {
     let encode = |level, command: &Command| encode_request(level, 1, 1, command);

@@ -77,8 +77,8 @@ pub fn read(database: &mut Database) -> Result<Auth, SnapshotError> {
         .ok_or_else(|| database.damaged("authentication is on, but the user root lacks the role root"))
 }
 
-/// Converts a user. etcd does not store when the password was set, so `revision`, the last auth revision, is
-/// taken as the upper bound.
+/// Converts a user. etcd does not store the auth revision at which the password was set. So the latest auth
+/// revision, `revision`, is used in its place.
 fn user(user: authpb::User, revision: u64, roles: &Roles) -> User {
     let has_password = !user.options.is_some_and(|options| options.no_password);
     let exists = |role: &String| role == ROOT || roles.contains_key(role.as_str());
@@ -86,8 +86,9 @@ fn user(user: authpb::User, revision: u64, roles: &Roles) -> User {
     User::new(has_password.then_some(Secret(user.password)), revision, held)
 }
 
-/// Converts a role's permissions. Up to release 3.5, etcd also stores permissions that cover no key or are of
-/// an unknown type, which permit nothing, and the same range twice, which permits both.
+/// Converts a role's permissions. Up to release 3.5, etcd also stores permissions that cover no key or have
+/// an unknown type. They permit nothing, and are dropped. It may also store two permissions for the same
+/// range, which are merged.
 fn permissions(role: authpb::Role) -> Vec<Permission> {
     let mut granted: BTreeMap<KeyRange, PermissionKind> = BTreeMap::new();
     let known =

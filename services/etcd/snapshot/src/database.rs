@@ -53,7 +53,7 @@ pub fn open(path: &Path, skip_hash_check: bool) -> Result<Database, SnapshotErro
 pub fn open_file(mut file: File, path: &Path, skip_hash_check: bool) -> Result<Database, SnapshotError> {
     file.seek(SeekFrom::Start(0))?;
     let bytes = file.metadata()?.len();
-    // A database consists of whole pages.
+    // The database consists of whole pages, so a remainder of the hash's size means that a hash follows it.
     let has_hash = bytes % 512 == HASH_BYTES;
     if !skip_hash_check {
         if !has_hash {
@@ -80,8 +80,8 @@ pub fn open_file(mut file: File, path: &Path, skip_hash_check: bool) -> Result<D
     Ok(Database { file, path, meta, budget })
 }
 
-/// Returns the newest valid meta page. The offset of the second meta page depends on the page size, which
-/// only the meta pages record.
+/// Returns the newer of the valid meta pages. The second meta page is at an offset of one page, but only the
+/// meta pages record the page size. So every possible page size is tried.
 fn newest_meta(file: &mut File) -> io::Result<Option<Meta>> {
     let mut found: Option<Meta> = None;
     for at in std::iter::once(0).chain(PAGE_SIZES) {

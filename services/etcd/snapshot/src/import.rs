@@ -24,8 +24,8 @@ const BATCH_BYTES: u64 = 8 << 20;
 /// How the revisions of the new state follow from the snapshot's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Revisions {
-    /// The amount to add to the last revision, so that clients that have seen revisions later than the
-    /// snapshot do not see them again.
+    /// The amount to add to the snapshot's last revision. Clients may have seen later revisions in the old
+    /// cluster, and the restored cluster should not use those numbers again.
     pub bump: u64,
     /// True to compact everything up to the new revision, so that watches start anew.
     pub mark_compacted: bool,

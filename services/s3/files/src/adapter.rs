@@ -81,7 +81,7 @@ impl volumes::Host for Adapter {
     }
 
     fn owner(&self, kind: GroupKind, name: &str, id: u32) -> Option<Box<dyn Owner>> {
-        // All state is in the host, so a new handle is the same object store.
+        // An `ObjectStore` keeps all its state in the host, so a new one is equivalent to the original.
         (kind == GroupKind::Bucket).then(|| ObjectStore::new(self.host.clone(), self.options).owner(name, id))
     }
 

@@ -89,7 +89,7 @@ pub fn apply<S: Storage>(
     let mut change = Change::new(state, time_ms)?;
     let outcome = change.execute(command)?;
     for command in change.finish()? {
-        // Only a compaction can fail, if there is nothing to compact.
+        // The result is ignored. Only a compaction can fail, and only because there is nothing to compact.
         state.execute_by(&quorate_kv::Principal::Node, index, &command);
     }
     Ok(outcome)

@@ -108,8 +108,8 @@ pub struct Candidate {
     pub key: String,
     /// The version's [`sequence`](crate::Summary::sequence).
     pub sequence: u64,
-    /// The sequence of the next newer version, from whose time this one's noncurrent age counts; `None` if
-    /// this one is the latest.
+    /// The sequence of the next newer version, or `None` if the candidate is the latest. The candidate counts
+    /// as noncurrent since the time at which that version was written.
     pub successor: Option<u64>,
 }
 

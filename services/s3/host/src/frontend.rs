@@ -21,8 +21,8 @@ const HEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 /// buffer. S3 allows 8 KiB of headers.
 const MAX_HEAD_BYTES: usize = 32 << 10;
 
-/// The maximum number of unsent bytes that the kernel buffers for a client. Without a bound that is
-/// megabytes, and a slow reader seems to stall while it works through them.
+/// The maximum number of unsent bytes that the kernel buffers for a client. By default it buffers megabytes.
+/// While a slow client reads those, the member can write nothing, and would take the client for stalled.
 const MAX_UNSENT_BYTES: u32 = 512 << 10;
 
 /// The maximum number of connections without a verified signature. Each can make the member hold about

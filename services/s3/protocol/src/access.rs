@@ -178,9 +178,9 @@ impl Rights<'_> {
         }
     }
 
-    /// Checks an action on an object or on one of its versions. Returns the condition that the command must
-    /// check for the permission to hold: if the caller may act only on noncurrent versions, the version must
-    /// still be noncurrent.
+    /// Checks an action on an object or on one of its versions. Returns a condition that the command must
+    /// include. If the caller may act only on noncurrent versions, the condition requires that the version is
+    /// still noncurrent when the command is applied.
     pub async fn check_version(
         &self,
         action: Action,
@@ -213,9 +213,9 @@ impl Rights<'_> {
         })
     }
 
-    /// Checks a delete that names no version. Unless versioning is enabled, such a delete removes
-    /// the null version permanently. Returns the check that the command must include for the
-    /// permission to hold, if any.
+    /// Checks the permission for a delete that names no version. Unless versioning is enabled, such a delete
+    /// removes the null version permanently, which the policy may deny. In that case, returns the operation
+    /// by which the command checks that versioning is still enabled.
     pub async fn check_delete(&self, on: Resource<'_>) -> S3Result<Option<Operation>> {
         self.check(Action::DeleteObject, on)?;
         let Err(denial) = self.check_not_denied(Action::DeleteObjectVersion, on) else { return Ok(None) };
@@ -273,8 +273,9 @@ impl Rights<'_> {
     }
 
     pub async fn create_bucket(&self) -> S3Result<()> {
-        // Tools such as rclone create their bucket before every upload, and continue if they are told that it
-        // exists.
+        // A caller that has a grant on the bucket but may not create it gets `BucketExists` instead
+        // of a denial. Tools such as rclone try to create their bucket before every upload, and
+        // continue after that error.
         if self.access().is_some() && !self.can(Action::CreateBucket, Resource::Bucket) {
             match async { self.gate.files.bucket(self.bucket).await?.info().await }.await {
                 Ok(_) => return Err(from_files(Error::BucketExists)),

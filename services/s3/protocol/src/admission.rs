@@ -106,9 +106,9 @@ pub async fn admit(
     }
     let body_bytes = if demand.body_bytes > SMALL_BYTES { demand.body_bytes } else { 0 };
     if body_bytes > 0 && !demand.bucket.is_empty() {
-        // Only a coarse check here; the operation makes the exact one. Read access suffices for a
-        // transaction, which may only read, and for a signed request, because `DeleteObjects` must refuse its
-        // keys one by one.
+        // This is only a coarse check; the operation makes the exact one. Read access suffices in two cases.
+        // A transaction may consist of reads only. And a signed request may be a `DeleteObjects`, which must
+        // report a denial for each key instead of failing as a whole.
         let least =
             if caller.is_some() || demand.kind == Kind::Transaction { Access::Read } else { Access::Write };
         gate.rights(caller, &demand.bucket).await?.check_any(least)?;
@@ -134,8 +134,8 @@ pub async fn admit(
 }
 
 impl Ticket {
-    /// Creates a ticket without leases. The caller counts as a stranger until the request is admitted: a
-    /// proxy sends requests of many callers on one connection.
+    /// Creates a ticket without leases. The client counts as unauthenticated again until this request is
+    /// admitted, because a proxy may send the requests of many callers on one connection.
     pub fn new(client: &Client, memory: &Memory) -> Ticket {
         let (_busy, leases) = (client.begin_request(), Mutex::default());
         client.set_standing(Standing::Stranger);
@@ -180,9 +180,10 @@ impl Ticket {
         Ok(())
     }
 
-    /// Reduces the request's leases to the size of a large answer, and holds them until it is written. If the
-    /// answer needs more and no memory is available, a read is refused. The answer to a change is always
-    /// sent: the change has been made, and its answer is about as long as the request that was admitted.
+    /// Reduces the request's leases to the size of a large answer, and holds them until the answer is
+    /// written. If the answer needs more than the leases cover and no memory is available, a read is
+    /// refused. A write is answered anyway: it has already taken effect, and its answer is about as long as
+    /// its admitted request.
     pub fn cover_answer(&self, response: &mut Response<Body>, is_read: bool) -> S3Result {
         let answer = match response.body().bytes() {
             Some(answer) if answer.len() > SMALL_BYTES => answer,

@@ -45,7 +45,7 @@ pub fn stored_headers(headers: &HeaderMap) -> S3Result<Pairs> {
         let values = values.collect::<Result<Vec<_>, _>>();
         let mut value = values.map_err(|_| s3_error!(InvalidArgument, "{name} is not UTF-8"))?.join(",");
         if name == "content-encoding" && value.contains("aws-chunked") {
-            // That is the framing of the request, not the encoding of the object.
+            // Drop `aws-chunked`: it describes the framing of the request, not the encoding of the object.
             let others: Vec<_> = value.split(',').map(str::trim).filter(|it| *it != "aws-chunked").collect();
             value = others.join(",");
         }

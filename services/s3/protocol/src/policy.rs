@@ -104,7 +104,8 @@ impl Policy {
             Resource::Object(key) | Resource::Folder(key) => format!("{bucket}/{key}"),
         };
         let applies = |statement: &&Statement| {
-            // A folder must be allowed as a whole, and is denied if any key in it could be.
+            // An `Allow` applies to a folder only if its pattern matches every possible key in the folder. A
+            // `Deny` applies if its pattern can match any such key.
             let covers = |pattern: &String| match (on, statement.effect) {
                 (Resource::Folder(_), Effect::Allow) => pattern.ends_with('*') && is_match(pattern, &name),
                 (Resource::Folder(_), Effect::Deny) => can_match(pattern, &name),
@@ -147,8 +148,8 @@ impl Statement {
         })
     }
 
-    /// Checks that each action applies to some resource of the statement. Otherwise a denial, for example of
-    /// an object action on the bucket alone, would silently protect nothing.
+    /// Checks that each action applies to some resource of the statement. Otherwise a denial could silently
+    /// protect nothing, for example if it denies `GetObject` but names only the bucket as its resource.
     fn check_applicable(&self, bucket: &str) -> Result<(), String> {
         let folder = format!("{bucket}/");
         let has_bucket = self.resources.iter().any(|pattern| is_match(pattern, bucket));

@@ -76,7 +76,8 @@ impl Service {
         self.call_from(&Client::default(), request).await
     }
 
-    /// Like [`call`](Self::call), for a connection that is dropped when its client is [ended](Client::ended).
+    /// Like [`call`](Self::call), for a request on the connection of `client`. The caller must close that
+    /// connection when the client is [ended](Client::ended).
     pub async fn call_from(&self, client: &Client, request: http::Request<Incoming>) -> Response<Body> {
         let ((mut request, incoming), ticket) = (request.into_parts(), Ticket::new(client, &self.0.memory));
         let intake = Intake::new(&request, incoming, &ticket);

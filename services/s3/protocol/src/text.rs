@@ -135,8 +135,8 @@ pub fn from_xml<T: for<'a> xml::Deserialize<'a>>(text: &[u8]) -> S3Result<T> {
     T::deserialize(&mut xml::Deserializer::new(text)).map_err(S3Error::internal_error)
 }
 
-/// Writes control characters as references, as S3 does: a parser would turn a carriage return into a line
-/// feed. Returns `None` if there are none.
+/// Replaces the control characters in XML with character references, as S3 does. Without that, a parser would
+/// turn a carriage return into a line feed. Returns `None` if there is nothing to replace.
 pub fn escape_controls(xml: &[u8]) -> Option<Vec<u8>> {
     let is_control = |byte: u8| byte < b' ' && byte != b'\n' && byte != b'\t';
     if !xml.iter().fold(false, |found, byte| found | is_control(*byte)) {
@@ -155,7 +155,8 @@ pub fn escape_controls(xml: &[u8]) -> Option<Vec<u8>> {
 /// Returns true if the pattern matches the text. `*` stands for any characters, `?` for one.
 pub fn is_match(pattern: &str, text: &str) -> bool {
     let (mut pattern, mut text) = (pattern.chars(), text.chars());
-    // The pattern after its last `*`, and the text after what that `*` has matched so far.
+    // Where to backtrack after a mismatch: the rest of the pattern after the last `*` seen, and the rest of
+    // the text after the part that this `*` has consumed.
     let mut retry = None;
     loop {
         let wanted = pattern.next();

@@ -1,8 +1,8 @@
 //! The XML of requests, which is read whole or refused.
 //!
-//! The reader of `s3s` silently drops parts of a document, and a lifecycle rule that has lost its prefix
-//! empties a bucket. So it never sees what a client has sent. The document is compared with its [`schema`]
-//! and written again, with nothing but known elements, text, `&amp;` and `&lt;`.
+//! The reader of `s3s` silently drops parts of a document. That is dangerous: a lifecycle rule that has lost
+//! its prefix empties a bucket. So `s3s` never sees the XML as the client has sent it. The document is
+//! checked against its [`schema`] and rewritten, with nothing but known elements, text, `&amp;` and `&lt;`.
 //!
 //! | in a request | `s3s` would | here |
 //! |---|---|---|
@@ -11,13 +11,14 @@
 //! | an unknown element in a root or a list | skip it | refused, as is a name with a prefix |
 //! | a number with something after it | read its first digits | refused |
 //! | attributes | skip them | refused, but for declarations of namespaces and schemas, and the type of a grantee |
-//! | a document type, a processing instruction | skip it | refused: the first can define content, and the second is left by a template |
+//! | a document type, a processing instruction | skip it | refused: a document type can define content, and a processing instruction suggests an unexpanded template |
 //! | another encoding than UTF-8 | read UTF-8 | refused, unless all is ASCII |
 //! | a reference to a control character or an emoji | refuse it | it is that character |
 //! | a comment | skip it | the same |
 //!
-//! Text is not trimmed. Unlike XML 1.0, control characters are allowed and a carriage return stays one: keys
-//! may have them, and a client that does not escape them must not delete another key.
+//! Text is not trimmed. Unlike in XML 1.0, control characters are allowed, and a carriage return is
+//! not turned into a line feed. Keys may contain these characters, and changing one could make a
+//! delete hit another key.
 
 pub mod schema;
 #[cfg(test)]

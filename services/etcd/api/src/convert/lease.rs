@@ -1,7 +1,7 @@
 //! Checks the requests of the Lease service.
 //!
-//! The state machine expects a lease with a fixed id and time to live, so that every replica does the same.
-//! Both are determined here and in the server, before the proposal.
+//! A command must contain the final id and time to live of its lease, so that every replica grants the same
+//! lease. This module and the server determine both before the command is proposed.
 
 use quorate_kv::{Error, LeaseId};
 

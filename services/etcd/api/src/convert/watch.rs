@@ -1,8 +1,8 @@
 //! Converts the messages of the Watch service.
 //!
-//! There are two traps. A watch on an *empty* key is legal, unlike any other request: it starts at the
-//! smallest key, one zero byte. And a deletion's record has only the key and the revision of the deletion;
-//! the deleted record is in `prev_kv`, if requested.
+//! Two rules are surprising. Unlike other requests, a watch may have an *empty* key, which stands for the
+//! smallest key (one zero byte). And the event of a deletion has only the key and the revision of the
+//! deletion; the deleted record is in `prev_kv`, if requested.
 
 use bytes::Bytes;
 use quorate_kv::{Event, KeyRange, KeyValue, Record};

@@ -128,7 +128,7 @@ fn packed_numbers_are_a_list() {
     assert_eq!(read(id, &json), Ok(request));
 }
 
-/// Generates JSON that mostly fits some message.
+/// Generates random JSON with the field names of real requests, so that much of it is a valid message.
 fn json() -> impl Strategy<Value = String> {
     let names = Schema::get().methods().iter().flat_map(|method| &Schema::get().message(method.input).fields);
     let names: Vec<String> = names.map(|field| field.name.clone()).chain(["nosuch".to_owned()]).collect();

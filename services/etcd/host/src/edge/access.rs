@@ -62,8 +62,8 @@ impl Access {
         origins.any(|origin| !self.is_named(origin) && !is_same_origin(request, origin))
     }
 
-    /// Returns true if the request may open a WebSocket. Browsers let every page open one and read its
-    /// messages, so the server must refuse.
+    /// Returns true if the request may open a WebSocket. Browsers do not apply CORS to WebSockets: any page
+    /// can open one and read its messages. So the server itself must refuse origins that are not allowed.
     fn may_open_socket(&self, request: &Request) -> bool {
         self.origins.is_empty() || !self.is_foreign(request)
     }
@@ -79,7 +79,8 @@ impl Access {
 }
 
 fn is_same_origin(request: &Request, origin: &HeaderValue) -> bool {
-    // No page can set this header. It is reliable even behind a proxy that changes the host.
+    // The browser sets `Sec-Fetch-Site`, and a page cannot forge it. Unlike the comparison with `Host` below,
+    // it also works behind a proxy that changes the host.
     let is_said = request.headers().get("sec-fetch-site").is_some_and(|site| site == "same-origin");
     let authority = request.uri().authority().map(|authority| authority.as_str().as_bytes());
     let own = request.headers().get(header::HOST).map(HeaderValue::as_bytes).or(authority);

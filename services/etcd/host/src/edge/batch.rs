@@ -226,7 +226,8 @@ impl<R: Reply> Batch<R> {
         !self.writing.is_empty() || !self.confirming.is_empty()
     }
 
-    /// Submits new calls and answers completed ones. Writes wait while checkpoints are behind.
+    /// Submits new calls and answers completed ones. New writes stay queued while the replica's checkpoints
+    /// lag too far behind.
     pub fn run(&mut self) {
         if !self.proposals.is_empty() && !self.group.replica.unsaved.is_behind() {
             let next = Vec::with_capacity(self.proposals.len());
@@ -350,7 +351,8 @@ impl<R: Reply> Batch<R> {
 }
 
 impl<R: Reply> Drop for Batch<R> {
-    /// Answers all remaining calls. The group has stopped here, perhaps before its last outcomes were taken.
+    /// Answers all remaining calls, because the local replica has stopped. Writes whose outcome has already
+    /// arrived get that outcome; the other calls fail.
     fn drop(&mut self) {
         self.answer_writes();
         for (number, call) in self.writing.drain() {

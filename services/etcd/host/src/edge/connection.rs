@@ -43,15 +43,17 @@ use quorate_node::ports::drain::DrainGuard;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
-/// The HTTP/2 library's budget for small DATA frames, at 256 bytes each. Keep-alives fill a stream's window
-/// before they exhaust this budget.
+/// The HTTP/2 library's budget for small DATA frames that are not consumed yet; each counts as 256
+/// bytes. It is so large that a stream of lease keep-alives fills its flow control window before it
+/// exhausts the budget.
 const SMALL_FRAMES_BUDGET: usize = 64 << 20;
 
 /// The maximum size of a request's headers. etcd's clients send tokens and traces of many kilobytes.
 const MAX_HEADERS_BYTES: u32 = 256 << 10;
 
-/// The maximum number of calls that a client may cancel before they are accepted. It covers one turn of
-/// reading, in which each such call takes at least two frames of 9 bytes.
+/// The maximum number of calls that a client may cancel before the server has accepted them. It exceeds the
+/// number of such calls that fit into [`TURN_BYTES`], the most that is read from a socket in one turn: each
+/// call takes at least two frames of 9 bytes.
 const MAX_CANCELLED: usize = TURN_BYTES / 18 + 1000;
 
 /// Time between two pings, and how long their answer may take.
@@ -76,7 +78,8 @@ impl Connection {
         mut open: DrainGuard,
     ) -> Result<(), h2::Error> {
         let result = self.serve_calls(&mut socket, &mut open).await;
-        // A socket that is closed with unread bytes resets the connection, and the last answers may be lost.
+        // Discard what the client still sends. Closing a socket with unread bytes resets the connection, and
+        // the client may then lose the last answers.
         let mut rest = [0; 1024];
         let read_rest = async { while matches!(socket.read(&mut rest).await, Ok(1..)) {} };
         let _ = tokio::time::timeout(LINGER_TIMEOUT, read_rest).await;

@@ -106,7 +106,7 @@ impl Gateway {
     }
 }
 
-/// Converts the response of a unary call. Its stream of one message ends with the status.
+/// Converts the response of a unary call to JSON. The gRPC response has one message, followed by the status.
 async fn unary(method: &schema::Method, response: Response) -> Result<Response, Status> {
     let mut answers = Answers::new(method.output, response);
     let answer = poll_fn(|context| answers.poll_json(context)).await;

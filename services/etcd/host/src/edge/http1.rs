@@ -40,7 +40,7 @@ const BUFFER_BYTES: usize = 16 << 10;
 /// How long the library may leave the buffer unread.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a client that has closed its side may still be answered.
+/// How long the server may go on answering after the client has closed its side of the connection.
 const LEFT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Serves a connection until it ends. `begun` has the bytes already read from it.
@@ -83,7 +83,7 @@ pub async fn serve(
     let served = async {
         let result =
             open.run(connection.with_upgrades(), http1::UpgradeableConnection::graceful_shutdown).await;
-        // If the connection has become a WebSocket, wait until that drops its guard.
+        // If the connection was upgraded to a WebSocket, wait until the WebSocket's task drops its guard.
         drop(held);
         let _ = holders.recv().await;
         result
@@ -96,8 +96,8 @@ pub async fn serve(
     }
 }
 
-/// Copies the client's bytes into `buffer`. Returns `LEFT_TIMEOUT` after the client has closed its side, or
-/// when the buffer no longer accepts bytes.
+/// Copies the client's bytes into `buffer`. After the client has closed its side, the function waits for
+/// `LEFT_TIMEOUT` and returns. It also returns when the buffer no longer accepts bytes.
 async fn receive(mut socket: impl AsyncRead + Unpin, mut buffer: impl AsyncWrite + Unpin) {
     let mut received = vec![0; BUFFER_BYTES];
     // An error also ends the connection.

@@ -5,9 +5,9 @@
 //! | an invalid `:authority` (RFC 9113 section 8.3.1): a URL, a list, a socket's path | etcdctl 3.4 and 3.5, clients of local sockets | resets the stream | replaced by [`hpack::STAND_IN`] |
 //! | more than 100 empty DATA frames without END_STREAM | proxies, gRPC libraries | ends the connection | removed |
 //!
-//! [`Lenient`] wraps a client's socket. The client's bytes run through a [`Filter`], which has no socket.
-//! Most reads are passed on whole: frames other than HEADERS and DATA are only skipped, and clients send
-//! their authority once, as later requests refer to the table of header fields.
+//! [`Lenient`] wraps a client's socket. The client's bytes run through a [`Filter`], which does no I/O. Most
+//! reads are passed on unchanged, for two reasons. Only HEADERS and DATA frames are examined. And a client
+//! spells out its authority only once: its later requests refer to HPACK's table of header fields.
 //!
 //! A socket that always has more to read is interrupted after [`TURN_BYTES`], so that other connections of
 //! the thread have their turn.
@@ -25,8 +25,9 @@
 //!
 //! * An *empty* authority is shorter than the stand-in. An entry may then leave the table a byte too early,
 //!   which matters only to a client that fills its table to the last byte.
-//! * Padding counts against the flow control windows. Of DATA frames with padding only, [`MAX_PADDING`] pass
-//!   and are credited; a client that sends more of them runs out of its own windows.
+//! * Padding counts against the flow control windows. The first [`MAX_PADDING`] DATA frames with only
+//!   padding are passed on, so the library returns their bytes to the windows. Further ones are removed, and
+//!   a client that keeps sending them exhausts its own windows.
 
 mod hpack;
 #[cfg(test)]

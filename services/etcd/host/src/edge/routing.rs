@@ -82,7 +82,8 @@ impl KeyspaceRouter {
     /// member expects has moved.
     pub fn choose<B>(&self, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
         if let Some((name, id)) = &self.own {
-            // A port's connections outlive its keyspace, whose name may be reused, so compare the id.
+            // A connection to a keyspace's port can outlive that keyspace, and a new keyspace can have the
+            // same name. So compare the id, too.
             let target = self.find(name, request)?.filter(|target| match target {
                 Target::Here(group) => group.replica.id == *id,
                 Target::RemoteKeyspace => {

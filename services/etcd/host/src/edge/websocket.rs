@@ -1,9 +1,10 @@
 //! Serves the JSON gateway's streams, mainly `/v3/watch` and `/v3/lease/keepalive`, as WebSockets
 //! for browsers.
 //!
-//! Each message of the client is a part of the body of a `POST`, and each line of its answer is a message.
-//! The request passes the same checks as other requests; [`access`](super::access) has checked its origin.
-//! Browsers cannot send headers with it, only subprotocol names, so they authenticate with `Bearer, TOKEN`.
+//! A WebSocket is served as one `POST` to the gateway. The client's messages form the request's body, and
+//! each line of the response is sent back as a message. The request passes the same checks as other requests;
+//! [`access`](super::access) has checked its origin. Browsers cannot add headers to the handshake, only
+//! subprotocol names, so they authenticate with the names `Bearer, TOKEN`.
 //!
 //! Source: etcd's `createAccessController` and `github.com/tmc/grpc-websocket-proxy`.
 
@@ -98,7 +99,7 @@ async fn talk(node: &NodeContext, method: &Method, upgraded: Upgraded, mut reque
     (config.max_message_size, config.max_frame_size) = (Some(max_bytes), Some(max_bytes));
     let socket = Socket::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
     let (mut answers, messages) = socket.split();
-    // Messages that the gateway has not taken stay in the socket.
+    // The channel holds one message. Further messages stay in the socket until the gateway takes that one.
     let (sender, requests) = mpsc::channel(1);
     let held = request.extensions_mut().remove::<ConnectionGuard>();
     let request = to_post(request, Body::from_stream(ReceiverStream::new(requests)));

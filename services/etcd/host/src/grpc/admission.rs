@@ -51,8 +51,8 @@ pub struct Caller<'s> {
 pub struct Admission {
     /// The deadline of one request to the group.
     pub deadline: Deadline,
-    /// The client's deadline for the whole call, if it has set one. Only calls that wait for other clients,
-    /// or for much work, take longer than `deadline`.
+    /// The client's deadline for the whole call, if it has set one. It matters only for calls that may
+    /// outlast `deadline`, because they wait for other clients or for lengthy work.
     pub call_ends: Option<Instant>,
     /// True if the client wants an error whenever the leader is missing, even in the middle of a stream.
     pub requires_leader: bool,
@@ -227,8 +227,8 @@ impl<'s> Caller<'s> {
         self.patiently(runtime.spawn(work)).await?.map_err(|_| ApiError::Timeout)
     }
 
-    /// Returns the group, which acts with the member's own rights. Use it for actions that the caller was
-    /// already allowed, and for tasks that outlive the call.
+    /// Returns the keyspace's replica, whose methods act with the member's rights instead of the caller's.
+    /// Use it for actions whose permission has been checked, and for tasks that outlive the call.
     pub fn as_node(&self) -> &'s Arc<KeyspaceReplica> {
         self.group
     }

@@ -182,7 +182,8 @@ impl pb::auth_server::Auth for Service {
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
 
-    /// As in etcd, a user cannot authenticate with an empty password that was set this way.
+    /// Changes a user's password. As in etcd, an empty password is stored as an empty hash, so the user
+    /// cannot authenticate with it.
     async fn user_change_password(
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,

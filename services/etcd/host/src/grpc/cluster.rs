@@ -38,9 +38,9 @@ fn texts(urls: &[Url]) -> Vec<String> {
 #[derive(Clone, Debug)]
 pub struct AskedHost(pub String);
 
-/// Returns the members with the URLs that clients should use. A keyspace's clients that follow the list must
-/// not end up in the default keyspace, so for a keyspace the URLs have its own port, or the host name that
-/// the client has used.
+/// Returns the members with the URLs that clients should use. A client of a keyspace may connect to these
+/// URLs, and must not reach the default keyspace through them. So the URLs have the keyspace's own port, or
+/// else the host name by which the client has selected the keyspace.
 pub fn members_for_clients(group: &KeyspaceReplica, asked: Option<&AskedHost>) -> Vec<pb::Member> {
     let mut members = members(&*group.cluster.members());
     let port = own_port(group);
@@ -62,8 +62,8 @@ fn own_port(group: &KeyspaceReplica) -> u16 {
 }
 
 /// Removes a member. Returns the remaining members and, if known, the number of blocks left without a copy.
-/// The future must run to completion even if the client has gone: the member takes no blocks until it is
-/// removed or is told that it stays.
+/// The future must run to completion even if the client has gone, because the member accepts no blocks until
+/// its removal is completed or cancelled.
 async fn remove(
     group: Arc<KeyspaceReplica>,
     volumes: Volumes,

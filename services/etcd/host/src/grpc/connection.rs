@@ -8,8 +8,8 @@ use quorate_node::ports::ConnectionInfo;
 /// calls that members relay.
 pub const CERTIFICATE_NAME: http::HeaderName = http::HeaderName::from_static("quorate-certificate-name");
 
-/// Puts the information into a request's extensions, if it names a user. Most connections have no
-/// certificate, and need no allocation for that.
+/// Adds the connection's information to a request's extensions, but only if the client's certificate names a
+/// user. This saves an allocation for most requests, since most connections have no certificate.
 pub fn mark<B>(info: &Arc<ConnectionInfo>, request: &mut http::Request<B>) {
     if info.certificate_name.is_some() {
         request.extensions_mut().insert(Arc::clone(info));

@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | `linearizable` | everything that was acknowledged before the read began | no answer |
 //! | `lease` | the same, provided that clocks run as `--read-lease-drift-percent` says; without it, this is `linearizable` | no answer |
-//! | `bounded=MS` | everything that was acknowledged more than MS milliseconds ago | answers for as long |
+//! | `bounded=MS` | everything that was acknowledged more than MS milliseconds ago | answers for up to MS milliseconds |
 //! | `session=REVISION` | everything up to this revision: what the client has written or seen | answers, if the member has it |
 //! | `any` | everything up to some moment | answers |
 //!

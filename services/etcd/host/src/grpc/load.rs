@@ -101,7 +101,7 @@ impl Loading {
                 Ok(pb::KeyspaceLoadResponse { records, revision })
             }
             (Err(error), refused) => {
-                // If this cleanup fails too, the next load or write does it.
+                // Discard the records loaded so far. If that fails too, the next load or write discards them.
                 let _ = self.propose(nothing());
                 Err(refused
                     .map_or_else(|| Status::invalid_argument(format!("quorate: {error}")), Status::from))

@@ -181,7 +181,8 @@ impl Caller<'_> {
             revision,
             is_first: found(&outcome, 1).is_none_or(|first| first.create_revision == create_revision),
             found_value: before.map(|kv| kv.value.clone()),
-            // A key that existed before this call is deleted only if the call goes on to wait for its turn.
+            // The call deletes a key that it has created, unless it gets the lock or leads. It deletes a key
+            // that existed before only if it goes on to `wait_for_turn`, which sets this flag.
             ends_with_call: outcome.succeeded,
             key,
         })
@@ -224,8 +225,8 @@ impl Caller<'_> {
         if result.is_err()
             && let Some(left) = place.leave()
         {
-            // Wait for the deletion: the caller may retry on another member, and must not find its old key
-            // there just before it is deleted.
+            // Wait until the key is deleted. Otherwise the caller could retry on another member, take over
+            // its old key there, and then lose that key to this deletion.
             let _ = left.await;
         }
         result

@@ -106,9 +106,9 @@ impl Caller<'_> {
         Ok(parts)
     }
 
-    /// Runs a transaction, and retries after each abort until the deadline. All attempts have the same age,
-    /// so the transaction eventually wins its conflicts. Returns whether all comparisons held, and each
-    /// keyspace's result.
+    /// Runs a transaction, and retries after each abort until the deadline. Returns whether all comparisons
+    /// held, and each keyspace's result. Conflicts are decided in favour of the older transaction. All
+    /// attempts keep the age of the first, so the transaction eventually wins.
     async fn commit(
         &self,
         parts: &[Part],

@@ -84,8 +84,8 @@ impl Authenticator {
         }
     }
 
-    /// Returns the principal for the member's own requests. While authentication is off they are anonymous,
-    /// which earlier releases can decode.
+    /// Returns the principal for the member's own requests. While authentication is off, this is the
+    /// anonymous principal, so that members of earlier releases can decode the requests.
     pub fn own_principal(&self) -> Principal {
         if self.is_enabled() { Principal::Node } else { Principal::Anonymous }
     }

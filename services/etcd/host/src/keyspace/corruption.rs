@@ -117,8 +117,8 @@ impl KeyspaceReplica {
             else {
                 continue;
             };
-            // A member can differ although its hash is equal, for example in its revision. Flip a bit then,
-            // so that it is not listed under our hash.
+            // A member with our hash can still differ from us, for example in its revision. In that case,
+            // flip a bit of its hash, so that it is not listed among the members that agree with us.
             let hash = if is_equal { ours.hash } else { theirs.hash ^ u32::from(theirs.hash == ours.hash) };
             census.by_hash.entry(hash).or_default().push(node.0);
         }

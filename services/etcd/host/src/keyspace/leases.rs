@@ -75,10 +75,10 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Asks the leader about a lease, and confirms that it was still the leader when it answered: a deposed
-    /// leader would renew a lease that its successor lets expire. The leader also answers `NotFound` if it
-    /// has not applied the grant yet, so that answer is accepted only once the lease is absent from this
-    /// member's state too.
+    /// Asks the leader about a lease, and repeats the question until the answer is reliable. The member that
+    /// answers must still be the leader afterwards: a deposed leader could renew a lease that its successor
+    /// lets expire. `NotFound` is accepted only if this member's state lacks the lease too, because the
+    /// leader may just not have applied the grant yet.
     async fn ask_lessor(
         &self,
         id: LeaseId,

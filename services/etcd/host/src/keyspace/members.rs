@@ -10,9 +10,9 @@ use quorate_wire::{PeerRequest, PeerResponse};
 
 use super::{KeyspaceReplica, api_error};
 
-/// How long a member must have been connected to count as healthy. etcd requires five seconds and refuses
-/// changes until then. Here the change waits instead, so the time must be below etcdctl's timeout of five
-/// seconds.
+/// How long a member must have been connected to count as healthy. etcd requires five seconds, and refuses
+/// changes of the members until then. Quorate delays such a change instead, so this time must be shorter than
+/// etcdctl's timeout of five seconds.
 const HEALTHY_AFTER: Duration = Duration::from_secs(4);
 
 impl KeyspaceReplica {

@@ -109,8 +109,9 @@ impl KindHost for KeyspaceReplica {
         if !batches.is_empty() && self.watch_streams.load(Ordering::SeqCst) > 0 {
             self.watches.send(WatchInput::Events(batches));
         }
-        // The new size must take effect at the moment these writes stop counting as proposed. Any earlier,
-        // they would count twice; any later, acknowledged writes would not count at all.
+        // The quota counts the store's size plus the proposed writes. So the new size must take effect
+        // exactly when these writes stop counting as proposed. If it did so earlier, they would count twice;
+        // if later, they would not count at all for a moment.
         self.proposer.complete_after(answers, || self.capacity.count_staged());
         outgoing.into_iter().for_each(|message| self.send_txn(message));
     }

@@ -51,8 +51,8 @@ impl KeyspacePorts {
         self.ports.extract_if(.., is_deleted).map(close).collect()
     }
 
-    /// Listens on the port that a keyspace's settings name, at the hosts where clients are served. A port
-    /// that is in use is tried again with the next call.
+    /// Listens on the port in a keyspace's settings, at the hosts of `--listen-client-urls`. If the port is
+    /// in use, the next call tries again.
     pub fn update(&mut self, config: &Config, name: &str, entry: &DirectoryEntry) {
         let new = || Port { id: entry.id, number: 0, listeners: Vec::new() };
         let known = self.ports.entry(name.to_owned()).or_insert_with(new);

@@ -54,7 +54,8 @@ impl<'a> View<'a> {
         View { store: state, revision: if is_readable { revision } else { state.revision() } }
     }
 
-    /// Returns the value of a key. `T` may be just a prefix of the value's layout.
+    /// Returns the decoded value of a key. `T` may decode only the first fields of the value, such as the
+    /// summary of an object.
     pub fn get<T: Decode>(&self, key: &[u8]) -> Result<Option<T>, Error> {
         decode(self.store.value(key, self.revision))
     }
@@ -104,8 +105,8 @@ pub struct Change<'a> {
     writes: BTreeMap<Vec<u8>, Option<Bytes>>,
     /// For each blob, the change in the number of records that refer to it.
     references: BTreeMap<Blob, i64>,
-    /// The sequence of each object's noncurrent null version, as far as the command has looked it up or
-    /// written it, by object name.
+    /// A cache, by object name: the sequence of the object's noncurrent null version, or `None` if it has
+    /// none. It covers the objects for which this command has looked up or written that sequence.
     pub nulls: BTreeMap<Vec<u8>, Option<u64>>,
     stored_settings: Settings,
     pub settings: Settings,

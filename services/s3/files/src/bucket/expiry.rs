@@ -29,14 +29,14 @@ impl Change<'_> {
         let expire = |change: &mut Self, candidate: Candidate| {
             let name = candidate.key.as_bytes();
             match change.before.due(&rules, &candidate, now_ms)? {
-                // The candidate is named twice, or was the null version that a new delete marker has
-                // replaced.
+                // This command has already changed the record: the candidate is named twice, or it is a null
+                // version that a new delete marker has replaced.
                 Some((key, _)) if change.is_written(&key) => {}
                 Some((key, _)) if key == keys::latest(name) => {
                     _ = change.write(name, None, &Condition::Always)?
                 }
-                // This version is neither the latest object nor a marker above one, so no other version
-                // becomes the latest.
+                // Erasing the record is enough. It is a noncurrent version, or a delete marker without older
+                // versions, so no other version has to become the latest.
                 Some(stored) => change.erase(name, stored)?,
                 None => {}
             }
@@ -79,8 +79,9 @@ impl View<'_> {
         Ok(None)
     }
 
-    /// Returns the rank of the candidate, which is stored at `key`. Returns `None` if that has changed since
-    /// it was listed: it has ceased to be the latest version, or the newer version that replaced it is gone.
+    /// Returns the rank of the candidate, which is stored at `key`. Returns `None` if its position has
+    /// changed since it was listed: either it was the latest version and no longer is, or its
+    /// successor is gone.
     fn rank(&self, candidate: &Candidate, key: &[u8]) -> Result<Option<Rank>, Error> {
         let name = candidate.key.as_bytes();
         let (latest, prefix) = (keys::latest(name), keys::of_name(keys::NONCURRENT, name));

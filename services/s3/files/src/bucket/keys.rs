@@ -14,8 +14,8 @@
 //! | `l` | the lifecycle rules |
 //! | `d`, name | a document |
 //!
-//! Names may contain any character. So in a *name with end* each byte is incremented by one, which UTF-8
-//! leaves room for, and a zero terminates the name.
+//! A name may contain any character, even a zero byte. So a *name with end* is encoded: each byte is
+//! incremented by one, and a zero terminates the name. No byte overflows, because UTF-8 never uses 0xff.
 
 use alloc::vec::Vec;
 
@@ -55,7 +55,7 @@ pub fn latest(name: &[u8]) -> Vec<u8> {
     [&[LATEST], name].concat()
 }
 
-/// Returns the least key of a table for this name or any later one.
+/// Returns the lower bound of a table's keys for this name and all later names.
 pub fn from_name(table: u8, name: &[u8]) -> Vec<u8> {
     [table].into_iter().chain(name.iter().map(|byte| byte + 1)).collect()
 }
@@ -113,7 +113,8 @@ pub fn blob_prefix(id: BlobId) -> Vec<u8> {
     with_id(BLOB, id)
 }
 
-/// Returns the key of a blob. It contains all that repair needs, so repair reads only the in-memory index.
+/// Returns the key of a blob. The key includes the number of blocks, so that repair needs only the in-memory
+/// index of keys, and reads no values.
 pub fn blob(blob: &Blob) -> Vec<u8> {
     [&blob_prefix(blob.id)[..], &blob.block_count().to_be_bytes()].concat()
 }

@@ -10,7 +10,8 @@ use crate::limits::MAX_PAGE;
 use crate::object::{Summary, Upload, VersionId};
 use crate::query::{Entry, List, Page};
 
-/// The entries of one name, each with the marker of its position among them.
+/// The entries (versions or uploads) of one name. Each comes with the marker by which a later page can
+/// continue after it.
 type Entries<T> = Result<Vec<(Option<VersionId>, T)>, Error>;
 
 impl View<'_> {
@@ -26,9 +27,9 @@ impl View<'_> {
     }
 
     pub fn versions(&self, list: &List) -> Result<Page<Entry>, Error> {
-        // Cache the next name of each table (latest and noncurrent versions) until the page reaches it. At an
-        // earlier revision a seek is slow, because it passes every deleted version on its way; so it must not
-        // be repeated for each name of the other table.
+        // The names come from two tables, of the latest and of the noncurrent versions. Cache each table's
+        // next name until the page reaches it. Otherwise one table would be searched again for each name of
+        // the other. That is slow at an earlier revision, where a seek passes over every deleted version.
         let (mut latest, mut other) = (Some(Vec::new()), Some(Vec::new()));
         let next = |from: &[u8]| {
             let is_reached = |name: &Option<Vec<u8>>| name.as_deref().is_some_and(|name| name <= from);
@@ -92,8 +93,8 @@ impl View<'_> {
     fn versions_of(&self, name: &[u8], after: Option<VersionId>, limit: usize) -> Entries<Entry> {
         let below = match after {
             Some(VersionId::Number(sequence)) => Some(sequence),
-            // If the version has been removed since, the key is listed from its beginning: duplicates are
-            // better than omissions.
+            // If the null version has been removed since the previous page, list the key's versions from the
+            // newest again. Listing a version twice is better than omitting one.
             Some(VersionId::Null) => match self.find(name, VersionId::Null)? {
                 Some(key) => self.get::<Summary>(&key)?.map(|summary| summary.sequence),
                 None => None,
@@ -116,8 +117,9 @@ impl View<'_> {
         Ok(entries)
     }
 
-    /// Builds a page of a listing. `next` returns the first name with the prefix, from the given name on.
-    /// `entries` returns at least the given number of a name's entries after a marker.
+    /// Builds a page of a listing. `next(from)` returns the first name from `from` on that has the listing's
+    /// prefix. `entries(name, marker, count)` returns the name's entries after `marker`: at least `count` of
+    /// them, if there are that many.
     fn page<T>(
         &self,
         list: &List,

@@ -18,7 +18,7 @@ use crate::object::{Object, Summary};
 /// The number of versions that one command reads to build the index.
 const SECTION: usize = 1000;
 
-/// The noncurrent versions that the index is complete for.
+/// The range of noncurrent versions that the index covers so far.
 enum Indexed {
     /// The versions before this key of the store.
     Before(Bytes),
@@ -28,7 +28,7 @@ enum Indexed {
 layout!(enum Indexed "index of null versions: unknown state" { 1 => Before(key), 2 => All });
 
 impl View<'_> {
-    /// Returns the sequence of the null version, unless that version is the latest object.
+    /// Returns the sequence of an object's null version, if that is stored among the noncurrent versions.
     pub fn noncurrent_null(&self, name: &[u8]) -> Result<Option<u64>, Error> {
         if let Some(sequence) = self.get(&keys::null(name))? {
             return Ok(Some(sequence));

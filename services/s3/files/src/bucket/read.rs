@@ -41,7 +41,8 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
             blobs: blobs.iter().copied().filter(|blob| !view.is_listed(*blob)).collect(),
             epoch: settings.epoch,
         },
-        // Each sweep adds one revision and one epoch, so the difference counts all other changes.
+        // Every change adds one revision, and a sweep also adds one epoch. So the revision minus the epoch
+        // counts the changes other than sweeps.
         Query::Changes => Answer::Changes {
             changes: view.revision.unsigned_abs().saturating_sub(settings.epoch.into()),
             epoch: settings.epoch,

@@ -9,8 +9,9 @@ use crate::command::Command;
 use crate::error::Error;
 
 impl ObjectStore {
-    /// Applies the lifecycle rules, and sweeps every bucket now. After a second call, all that was garbage
-    /// before the first is gone, and uploads and downloads that began before the first may fail.
+    /// Applies the lifecycle rules, and sweeps every bucket now. It takes two calls to remove all
+    /// garbage that exists before the first. After two calls, uploads and downloads that began before
+    /// the first may fail.
     ///
     /// # Errors
     /// A bucket does not answer.

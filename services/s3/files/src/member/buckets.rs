@@ -33,8 +33,8 @@ pub struct Bucket {
     pub(super) name: String,
     pub(super) id: u32,
     has_answered: bool,
-    /// What to tell other members once the next command has committed an upload, such as which of
-    /// them lack its blocks.
+    /// The hints to send to other members once the next command has committed an upload. For example, they
+    /// tell members that they lack blocks of the upload.
     pub(super) hints: Hints,
 }
 
@@ -84,9 +84,9 @@ impl ObjectStore {
         Ok(())
     }
 
-    /// Returns true if no replica's disk is nearly full, or if the running replicas that have
-    /// space form a majority. In the second case a nearly full replica keeps writing into its
-    /// reserve, and at worst its member stops.
+    /// Returns true if the group has disk space for more records: either all replicas have space, or a
+    /// majority is running and has space. In the second case, a replica with a nearly full disk keeps writing
+    /// into its reserve, and at worst its member stops.
     fn has_space_in(&self, group: &DirectoryEntry) -> bool {
         let has_space = |member: &&u64| self.volumes.free_space_of(**member).for_records;
         let usable =
@@ -101,8 +101,8 @@ impl ObjectStore {
     pub async fn delete_bucket(&self, name: &str) -> Result<(), Error> {
         let mut bucket = self.bucket(name).await?;
         if let Err(error) = bucket.execute(Command::Close).await {
-            // Any member that finds the bucket closed removes it, so the local replica may stop before it
-            // answers.
+            // A lost answer may still mean success. Any member that finds the bucket closed removes it from
+            // the directory, and that may stop the replica before it has answered.
             let is_gone = error == Error::OutcomeUnknown
                 && self.host().confirm_directory().await.is_ok()
                 && bucket.entry().is_none();

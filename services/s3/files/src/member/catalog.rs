@@ -22,7 +22,7 @@ use crate::object::Info;
 /// The cluster level that [`Request::Dates`] needs.
 const LEVEL: u32 = 6;
 
-/// The timeout for the dates from all members, and again for the answers of all buckets.
+/// The timeout of each of two steps: asking the members for creation times, and querying the buckets.
 const TIMEOUT_MS: u64 = 2_000;
 
 /// The number of buckets that are queried concurrently.

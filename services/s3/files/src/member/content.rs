@@ -23,8 +23,8 @@ pub struct Download {
 }
 
 impl Bucket {
-    /// Returns a writer for one blob. `expected` is the size if it is known, otherwise 0; it only saves
-    /// copies.
+    /// Returns a writer for one blob. `expected` is the size if it is known, otherwise 0; it is only used to
+    /// preallocate the buffer.
     pub fn writer(self, expected: u64) -> Writer {
         let inline_bytes = self.store.options.inline_bytes;
         Writer { blob: self.store.volumes.clone().writer(self, expected), inline_bytes }

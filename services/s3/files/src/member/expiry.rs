@@ -27,8 +27,9 @@ fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
     List { after, after_version, limit: MAX_PAGE, ..List::default() }
 }
 
-/// The most recently listed version that stays, or else the latest version of the key. The noncurrent age of
-/// the next older version counts from its time.
+/// The version that counts as the successor of the next one in the listing, which runs from newest to oldest.
+/// It is the last listed version of the key that does not expire, or else the key's latest version. The next
+/// version counts as noncurrent since `modified_ms`.
 struct Successor {
     key: String,
     sequence: u64,
@@ -81,7 +82,8 @@ impl Bucket {
         let (mut next, mut successor) = (Some(Default::default()), None::<Successor>);
         while let Some(place) = next {
             let page = self.versions(page_after(place)).await?;
-            // Continue by sequence, which marks the position even after a null version has been deleted.
+            // The next page continues after a sequence, not after a version id. The id `null` would no longer
+            // mark a position once the null version has expired.
             let last = page.entries.last().filter(|_| page.next.is_some());
             next = last.map(|(key, entry)| (key.clone(), Some(VersionId::Number(entry.summary.sequence))));
             let mut candidates = Vec::new();

@@ -66,7 +66,7 @@ pub struct ObjectStore {
 
 impl ObjectStore {
     /// Returns an object store that keeps its blobs in `volumes`, which must have been created with the same
-    /// options. Their host gets the handles to buckets from [`owner`](Self::owner).
+    /// options. The host of the volumes must get its handles to buckets from [`owner`](Self::owner).
     pub fn on(volumes: Volumes, host: Arc<dyn BucketHost>, options: Options) -> Self {
         ObjectStore { volumes, replicas: host, options }
     }

@@ -26,8 +26,8 @@ pub struct World {
     /// Members that are connected but never answer.
     pub hanging: BTreeSet<u64>,
     pub buckets: BTreeMap<u32, Bucket>,
-    /// Commands that are applied just before a member's next command, which was therefore prepared without
-    /// them.
+    /// Commands that are applied just before a member's next command. They simulate changes that happen after
+    /// the member has prepared its command.
     pub overtaking: Vec<Command>,
     /// The number of requests between members.
     pub calls: usize,
@@ -158,8 +158,8 @@ impl Host for Process {
         let mut world = self.cluster.world();
         world.queries += 1;
         let replicas = world.replicas(bucket);
-        // A bucket with replicas on all members always answers, so that a test can deny the clock check its
-        // majority and still read the bucket.
+        // A bucket with replicas on all members answers even if most members are down. This lets a test read
+        // the bucket while the clock check has no majority.
         let is_stuck = replicas.len() < world.ahead_ms.len()
             && 2 * replicas.iter().filter(|member| world.down.contains(member)).count() > replicas.len();
         if is_stuck { Box::pin(pending()) } else { at_once(world.buckets[&bucket].query(query)) }

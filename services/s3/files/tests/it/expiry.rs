@@ -63,7 +63,7 @@ impl Cluster {
         self.world().elapsed_ms += days * DAY_MS;
     }
 
-    /// Returns how far the timestamp of a write at this member is ahead.
+    /// Writes an object through this member, and returns how far its timestamp is ahead of the true time.
     fn date_error_ms(&self, member: u64) -> i64 {
         let Ok(Outcome::Changed(changes)) = self.execute(member, write()) else { panic!("not written") };
         changes[0].modified_ms as i64 - (START_MS + self.world().elapsed_ms) as i64
@@ -153,7 +153,7 @@ fn one_pass_expires_versions_on_all_pages() {
     let cluster = Cluster::with_rule(&[0], Rule { keeps_noncurrent: 3, ..noncurrent() });
     for versioning in [Versioning::Enabled, Versioning::Suspended, Versioning::Enabled] {
         cluster.execute(1, Command::SetVersioning(versioning)).unwrap();
-        // The null version ends the first page.
+        // The number of writes makes the null version the last entry of the listing's first page.
         (1..MAX_PAGE).for_each(|_| drop(cluster.execute(1, write()).unwrap()));
     }
     let before = cluster.versions();
@@ -244,8 +244,8 @@ fn a_jump_counts_only_if_a_majority_makes_it() {
         cluster.world().ahead_ms.insert(1, by_ms);
         assert_eq!(cluster.date_error_ms(1), 0);
         assert!(cluster.world().log.iter().any(|line| line.contains("has jumped")));
-        // A member whose machine was suspended sees the same kind of jump, but then the other
-        // clocks agree with it.
+        // Now all clocks jump together, so the jump is accepted. This is what a member sees after its machine
+        // was suspended: its clock jumps, but agrees with the others.
         cluster.world().ahead_ms.values_mut().for_each(|ahead_ms| *ahead_ms = 2 * by_ms);
         assert_eq!(cluster.date_error_ms(1), 2 * by_ms);
     }

@@ -17,7 +17,7 @@ const OWN: u64 = 1;
 const OTHER: u64 = 2;
 const VOLUME: u32 = 2;
 
-/// A block of a bucket that is newer than the directory, so it is not garbage.
+/// A block of a bucket that the member's directory does not know yet. Such a block never counts as garbage.
 const BLOCK: BlockId = BlockId { volume: VOLUME, bucket: 9, epoch: 0, nonce: 0, index: 0 };
 
 /// A scripted host. Its peer has every block, its clock stands still, and its disk never completes a removal.
@@ -134,7 +134,7 @@ fn a_member_confirms_no_block_that_it_is_about_to_remove() {
     let mut tasks = files.tasks();
     assert!(tasks.iter_mut().all(|task| poll(task).is_pending()));
     assert_eq!(*host.removing.lock().unwrap(), [BLOCK].into());
-    // The volume comes back before the disk has removed the block.
+    // The volume is placed on this member again while the disk is still removing the block.
     host.place(OWN);
     assert_eq!(ask(), [Poll::Ready(Err(Error::NotHere)); 2]);
 }

@@ -140,7 +140,8 @@ fn a_change_of_tags_fails_the_command_that_relies_on_them() {
     assert_eq!(bucket.apply(copy), Err(Error::PreconditionFailed));
 }
 
-/// A caller may be allowed to delete an object only because that leaves its version behind.
+/// A caller may have permission to delete an object only while versioning keeps the deleted version. Its
+/// command must then fail if versioning is no longer enabled.
 #[test]
 fn suspended_versioning_fails_the_command_that_relies_on_it() {
     let mut bucket = Bucket::new();

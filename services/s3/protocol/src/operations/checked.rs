@@ -1,5 +1,5 @@
-//! An operation together with checks that the state read while preparing it is unchanged. They run as one
-//! command, so no other change can come between them.
+//! An operation with its checks. The checks verify that the state which was read to prepare the operation is
+//! unchanged. Checks and operation run as one command, so no other change can come between them.
 
 use quorate_files::{Bucket, Changed, Command, Error, Operation, Outcome};
 use s3s::{S3Result, s3_error};
@@ -13,8 +13,8 @@ pub struct Checked {
 
 impl Checked {
     /// Executes the checks and the operation as one command. If a check fails, the client is told to try
-    /// again. With `has_condition`, the client's own condition may have failed instead, so the error stays as
-    /// it is.
+    /// again. `has_condition` says that the client has set a condition of its own. A failure of that
+    /// condition looks the same as a failed check, so the error is then returned unchanged.
     pub async fn execute(mut self, bucket: &mut Bucket, has_condition: bool) -> S3Result<Changed> {
         let may_repeat = !self.checks.is_empty() && !has_condition;
         // Deleting a missing object succeeds, so for a delete `NoSuchKey` must come from one of the checks.

@@ -33,9 +33,9 @@ use crate::error::{OrS3, from_files};
 use crate::request::Target;
 use crate::text::{header, parse_version, timestamp, version_text};
 
-/// How long a copy may run before a keep-alive answer begins. The delay is longer with
-/// versioning, because the new version's id goes in a header, which is lost once the answer has
-/// begun. Most SDKs wait for 30 s or more.
+/// How long a copy may run before the server sends the status 200 to keep the connection alive. The headers
+/// of the result are lost from then on. So the delay is longer with versioning, where a header carries the
+/// new version's id. Most SDKs wait for 30 s or more.
 const SILENCE: Duration = Duration::from_secs(2);
 const SILENCE_WITH_VERSIONING: Duration = Duration::from_secs(20);
 
@@ -70,8 +70,9 @@ struct Plan {
     key: String,
     attributes: Attributes,
     condition: Condition,
-    /// The check that the tags are unchanged. Only a copy in place has it, because both the tags that it
-    /// writes and its permission depend on the tags that it has read.
+    /// The check that the tags are unchanged, only for a copy of an object onto itself. Such a copy
+    /// depends on the tags that it has read: they determine both the tags that it writes and the
+    /// rights that it needs.
     tags_check: Option<Operation>,
     /// The verifier, if the copy reads and writes the bytes.
     verifier: Option<Verifier>,
@@ -126,8 +127,9 @@ async fn silence(mut bucket: Bucket) {
     }
 }
 
-/// Returns true if a copy to the same key changes the object itself, and does not restore one of its
-/// versions. The null version is the only one that a write replaces.
+/// Returns true if a copy to the same key rewrites the current object, and false if it restores a version. A
+/// source without a version id is the current object. So is the null version while it is the latest, because
+/// it is the only version that a write can replace.
 async fn is_in_place(source: &mut Found, at: &Location) -> S3Result<bool> {
     match parse_version(at.version_id.as_deref())? {
         None => Ok(true),

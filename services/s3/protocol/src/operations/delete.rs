@@ -1,8 +1,8 @@
 //! DeleteObject and DeleteObjects: one command each.
 //!
-//! They delete the keys that the client has named, and the command decides their conditions. If the caller
-//! may delete a version only because it is noncurrent, or an object only because versioning is enabled, the
-//! command checks that, too; such a delete takes a command of its own.
+//! The command deletes the keys that the client has named, and evaluates their conditions. Some permissions
+//! depend on the state: a caller may be allowed to delete a version only while it is noncurrent, or an object
+//! only while versioning is enabled. Such a delete gets a command of its own, which also checks that state.
 
 use futures_util::future::join_all;
 use quorate_files::{Changed, Command, Condition, Delete, Error, Operation, Outcome};
@@ -18,8 +18,8 @@ use crate::conditions::{if_match, of_write_headers};
 use crate::error::{OrS3, from_files};
 use crate::text::{parse_version, version_text};
 
-/// The maximum number of deletes with a command of their own that run concurrently. Concurrent commands share
-/// their writes to the log.
+/// The maximum number of concurrent commands for deletes that each need a command of their own. Concurrent
+/// commands share their writes to the log.
 const GUARDED_WINDOW: usize = 64;
 
 fn action(delete: &Delete) -> Action {

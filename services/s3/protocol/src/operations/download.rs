@@ -1,8 +1,8 @@
 //! The body of a GetObject.
 //!
 //! A download reads several blocks ahead while the member has memory to spare. Otherwise it holds one small
-//! piece at a time, and reads the next when the connection has taken that: so thousands of slow readers fit
-//! where a hundred would.
+//! piece at a time, and reads the next piece when the connection has written the previous one. That way,
+//! memory that would serve a hundred slow readers serves thousands.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::error::OrS3;
 /// The size of a piece while memory is short.
 const PIECE_BYTES: u32 = 128 << 10;
 
-/// The bytes that TLS buffers of a piece that the connection has not taken yet.
+/// The allowance for the bytes that TLS buffers while a piece is being written to the connection.
 const TLS_BYTES: usize = 64 << 10;
 
 struct Pieces {
@@ -53,14 +53,15 @@ pub async fn body(
     let length = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
     let mut download = bucket.download(content, range);
     if length <= SMALL_BYTES {
-        // Copy the bytes: a small slice of a block would keep alive all that was read to verify it.
+        // Copy the bytes. A small slice would keep the whole buffer alive that was read to
+        // verify its checksum.
         let mut bytes = Vec::with_capacity(length);
         while let Some(piece) = download.next().await.or_s3()? {
             bytes.extend_from_slice(&piece);
         }
         return Ok(bytes.into());
     }
-    // One more block than the download reads at a time: the connection is still writing the last one.
+    // Reserve memory for the blocks that are read at a time, plus one that the connection is still writing.
     let ahead = length.min((options.read_blocks + 1) * options.block_bytes as usize);
     let (list, mut turn) = (size_of_val(content.blobs()), None);
     if !ticket.hold_spare_blocks(list + ahead) {

@@ -152,8 +152,9 @@ impl Call<'_> {
                 e_tag: Some(ETag::Strong(part.etag.clone())),
                 ..Default::default()
             };
-            // Show a part's checksum only if the upload has an algorithm: clients copy it into their
-            // completion request, where it would otherwise be of no use.
+            // Show a part's checksum only if the upload was begun with a checksum algorithm. Clients copy
+            // the checksums that they see into their completion request, and an upload without an algorithm
+            // has no use for them.
             fill(
                 checksum_fields!(described),
                 upload.attributes.checksum.as_ref().and(part.checksum.as_ref()),

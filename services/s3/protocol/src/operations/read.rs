@@ -136,7 +136,8 @@ impl Call<'_> {
             let Some(name) = STANDARD_HEADERS.into_iter().find(|known| Some(*known) == name) else {
                 continue;
             };
-            // Otherwise anybody could have a public object served as a web page.
+            // Overriding a header needs a signature. Otherwise anybody could override the content type of a
+            // public object, and have it served as a web page.
             if self.caller().is_none() {
                 return Err(s3_error!(InvalidRequest, "{parameter} needs a signature"));
             }

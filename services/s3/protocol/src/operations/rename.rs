@@ -72,9 +72,9 @@ fn source_key<'a>(source: &'a str, bucket: &str) -> &'a str {
     key.filter(|key| !key.is_empty()).unwrap_or(source)
 }
 
-/// Decides whether `+` in the source's name means a space (`spaced`) or a plus (`literal`). If both names
-/// exist, either choice could delete the wrong object, and a repeated request would move the second over the
-/// first. So that is refused.
+/// Decides whether `+` in the source's name means a space (`spaced`) or a plus (`literal`). Fails if objects
+/// of both names exist. Either choice could then move the wrong object, and a repeated request would move the
+/// other object to the same destination, overwriting the first.
 async fn choose<'a>(
     rights: &Rights<'_>,
     spaced: &'a str,

@@ -261,8 +261,8 @@ async fn execute(rights: &Rights<'_>, steps: &[Step]) -> S3Result<Vec<Value>> {
         for (at, step) in steps.iter().enumerate() {
             bucket = Some(plan.add(rights, step).await.map_err(|error| in_step(at, error))?);
         }
-        // The last attempt failed with the same checks, so the sources are unchanged and one of the client's
-        // own conditions must have failed.
+        // The previous attempt failed, and preparing again has produced the same checks. So the sources have
+        // not changed, and the failure must have come from one of the client's own conditions.
         if let Some((_, error)) = failed.filter(|(checks, _)| *checks == plan.checks) {
             return Err(from_files(error));
         }

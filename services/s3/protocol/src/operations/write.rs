@@ -46,8 +46,8 @@ impl Sink {
             self.since_yield += piece.len();
             if self.since_yield >= TURN_BYTES {
                 self.since_yield = 0;
-                // Yield the processor, too: even at a low priority, this thread would keep it for
-                // milliseconds while a keyspace's thread waits.
+                // Yield to other threads as well as to other tasks. Despite its low priority, this thread
+                // could otherwise keep the processor for milliseconds while a keyspace's thread waits.
                 std::thread::yield_now();
                 tokio::task::yield_now().await;
             }
@@ -69,8 +69,9 @@ impl Sink {
     }
 }
 
-/// Converts an error from reading a body through `s3s`. Its error types are private, so this matches on the
-/// text. If the request's intake has recorded a failure of the body, that replaces this error later.
+/// Converts an error from reading a body through `s3s`. The error types of `s3s` are private, so this
+/// matches on the text. If the request's `Intake` has recorded why the body failed, the client gets
+/// that reason instead.
 pub fn from_body(error: StdError) -> S3Error {
     match error.to_string() {
         text if text.ends_with("Sha256Mismatch") => sha256_mismatch(),

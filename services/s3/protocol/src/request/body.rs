@@ -42,7 +42,7 @@ pub struct Intake(Arc<Mutex<State>>);
 
 struct State {
     incoming: Incoming,
-    /// The client waits for `100 Continue`, which the first read sends.
+    /// The client has not sent the body yet, because it waits for `100 Continue`. The first read sends that.
     is_held_back: bool,
     has_ended: bool,
     pace: Pace,
@@ -60,8 +60,8 @@ struct State {
 
 /// The checks of a body that is not an object. An object is checked where it is stored.
 struct Document {
-    /// The body is collected here because `s3s` would keep each piece, and with it a whole buffer of the
-    /// connection.
+    /// The body so far. It is copied here because `s3s` would keep each piece as it arrived, and each piece
+    /// would keep one of the connection's read buffers alive.
     bytes: Vec<u8>,
     verifier: Verifier,
     /// The running hash, with the signed value that it must match.
@@ -213,8 +213,8 @@ impl State {
         if let Some(document) = &mut self.document {
             document.verifier.update(&self.input);
             document.sha256.iter_mut().for_each(|(hasher, _)| hasher.update(&self.input));
-            // Extend the request's lease to cover the document. It usually does already, unless the body is
-            // read before admission, as when verifying the signature needs the body itself.
+            // Extend the request's memory lease to cover the document. Usually admission has leased enough
+            // already. But the body is read before admission if it is needed to verify the signature.
             let most = (document.bytes.len() + self.input.len()).next_power_of_two();
             self.ticket.iter().try_for_each(|ticket| ticket.cover_body(most))?;
             document.bytes.extend_from_slice(&std::mem::take(&mut self.input));

@@ -137,8 +137,8 @@ impl Target {
             (&Method::PUT, false, Some("uploadId")) if is_copy() => Kind::CopyPart,
             (&Method::PUT, false, Some("uploadId")) => Kind::PutPart,
             (&Method::PUT, false, Some("renameObject")) => Kind::Rename,
-            // A form must be matched before the other POSTs: its signature authorizes only what
-            // its policy allows.
+            // Match a form before the other POSTs. Its signature authorizes only the upload that its policy
+            // allows, so it must never be taken for another operation.
             (&Method::POST, ..) if header(&request.headers, "content-type").is_some_and(is_form) => {
                 Kind::Form
             }

@@ -233,7 +233,8 @@ pub fn correct_region(headers: &HeaderMap) -> Option<Response<Body>> {
 fn hoist(headers: &mut HeaderMap, target: &Target) -> S3Result<()> {
     for (name, value) in &target.query {
         let name = name.to_ascii_lowercase();
-        // SDKs put the checksum of an empty body into a URL that they sign without knowing the body.
+        // When an SDK presigns a URL, it does not know the body, and adds the checksum of an empty body.
+        // Ignore that checksum.
         let is_placeholder = name == "x-amz-checksum-crc32" && value == "AAAAAA==";
         if name.strip_prefix("x-amz-").is_some_and(|rest| !OF_SIGNATURE.contains(&rest)) && !is_placeholder {
             let (Ok(name), Ok(value)) = (HeaderName::try_from(&name), HeaderValue::try_from(value)) else {

@@ -1,5 +1,5 @@
-//! Tests of the conversions: their rule tables, the rows of etcd's recorded answers that they decide, and
-//! properties.
+//! Tests of the conversions: against tables of rules, against etcd's recorded answers, and
+//! with generated input.
 
 mod requests;
 mod responses;

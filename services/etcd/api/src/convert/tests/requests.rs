@@ -91,7 +91,7 @@ fn sort_numbers() {
         assert_eq!(range(order, target, "k"), Err(Error::InvalidSort));
         assert_eq!(range(order, target, ""), Err(Error::EmptyKey), "the key is looked at first");
     }
-    // An empty key alone is left to the state machine to refuse.
+    // If the empty key is the only error, the conversion succeeds. The state machine refuses the key later.
     assert!(range(0, 0, "").is_ok());
 }
 
@@ -109,7 +109,7 @@ fn puts_and_removals_keep_every_field() {
     assert_eq!(DeleteRange::from(delete), wanted);
 }
 
-/// Every target with every operand: the operand counts only when it is the target's own.
+/// Tries every target with every operand. The operand is used only if it belongs to the target's field.
 #[test]
 fn a_mismatched_operand_is_zero() {
     let operands = [

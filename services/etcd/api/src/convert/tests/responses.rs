@@ -38,8 +38,8 @@ fn answers_of_single_operations() {
     assert_eq!(delete, pb::DeleteRangeResponse { header: Some(header), deleted: 2, prev_kvs: kvs });
 }
 
-/// Rows 34 and 35 of etcd's recorded answers: an operation's header has its revision and nothing else; a
-/// nested transaction's is present but empty; the outermost one's is full.
+/// Rows 34 and 35 of etcd's recorded answers. The header of an operation has only the revision. The header of
+/// a nested transaction is present but empty. Only the outermost transaction has a full header.
 #[test]
 fn headers_inside_a_transaction() {
     let at = |revision, outcome| OpOutcome { revision, outcome };

@@ -76,7 +76,8 @@ impl Requests {
                 }
                 Some(Err(_)) => return Poll::Ready(Some(Err(Status::cancelled("the request ended early")))),
                 None if self.values.buffer.is_empty() => return Poll::Ready(None),
-                // Let the decoder report what is missing.
+                // The body has ended in the middle of a JSON value. Decode that part, to get
+                // the decoder's error.
                 None => return Poll::Ready(Some(frame(self.message, &self.values.buffer.split()))),
             }
         }

@@ -10,10 +10,10 @@
 //! | `001.....` | a new size of the table | |
 //! | `000.....` | a literal that does not, or never may | name unless indexed, value |
 //!
-//! The remaining bits begin an integer. A string is a bit for Huffman's code, a length, and the bytes. To
-//! find the authority, neither the table nor the code is needed: a name that is indexed by 1 is `:authority`
-//! in every table (appendix A), and encoders prefer that entry to later ones of the same name. Some write the
-//! name out ([`NAMES`]).
+//! The remaining bits of the first byte begin an integer. A string consists of a bit that marks Huffman
+//! coding, a length, and the bytes. The authority can be found without the dynamic table and without Huffman
+//! decoding: index 1 always means the name `:authority` (appendix A), and encoders prefer it to later entries
+//! of the same name. Some encoders write the name as a string instead ([`NAMES`]).
 
 use std::ops::Range;
 

@@ -178,7 +178,8 @@ fn nothing_but_the_beginning_of_a_frame_that_matters_is_held_back() {
 #[tokio::test]
 async fn the_library_accepts_what_it_refuses_otherwise() {
     let mut sent = RECORDED.map(bytes).to_vec();
-    // The second request refers to the authority that the first left in the table, as the sixth newest.
+    // The second request names its authority by index. The first request has put it into HPACK's dynamic
+    // table, where it is the sixth newest entry (the newest has the index 62).
     sent.push(frame(HEADERS, END_HEADERS, 3, &[0x83, 0x86, 0x84, 0x80 | (62 + 5)]));
     sent.push(frame(DATA, 0, 3, &[]).repeat(1000));
     sent.push(frame(DATA, END_STREAM, 3, b"end"));
