@@ -20,15 +20,14 @@ pub enum Standing {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// How far a transfer may fall behind a rate of `least_bytes_per_second`. A transfer that moves no bytes
-    /// ends after this time.
+    /// A transfer ends when it has fallen this far behind a rate of `least_bytes_per_second`. So a transfer
+    /// that moves no bytes ends after exactly this time.
     pub stall: Duration,
     pub least_bytes_per_second: u32,
-    /// How far an unauthenticated client's transfer may fall behind the minimum rate while other clients wait
-    /// for resources that it holds.
+    /// An unauthenticated client whose transfer is this far behind the minimum rate counts as stalled. It may
+    /// then be evicted if other clients wait for resources that it holds.
     pub contended_stranger: Duration,
-    /// How far an authenticated client's transfer may fall behind the minimum rate while other clients wait
-    /// for resources that it holds.
+    /// Like `contended_stranger`, for an authenticated client.
     pub contended_known: Duration,
     /// How long a connection is safe from eviction after it was opened or its last request was answered.
     pub grace: Duration,
@@ -145,7 +144,7 @@ impl Client {
     /// Completes when the connection is evicted. The task that serves it must then drop the connection and
     /// its buffers.
     pub async fn ended(&self) {
-        // An error would mean that the sender, which `self` holds, is gone.
+        // This cannot fail, because `self` holds the sender.
         _ = self.0.is_ended.subscribe().wait_for(|is_ended| *is_ended).await;
     }
 

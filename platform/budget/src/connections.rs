@@ -2,9 +2,9 @@
 //!
 //! A new connection is not authenticated yet, so refusing it when the port is full would let *strangers*
 //! (unauthenticated clients) lock out all others. Instead another connection is evicted: that of the stranger
-//! for which the member has waited longest. An authenticated (*known*) client's connection is evicted only if
-//! it is idle or has stalled, and only if strangers hold a small share of the port, so that a flood of
-//! strangers does not displace the connections that clients keep open.
+//! for which the member has waited longest. The connection of an authenticated (*known*) client may be
+//! evicted only if it is idle or has stalled. Even then it is safe while strangers hold more than a small
+//! share of the port. Thus a flood of strangers does not displace the connections that clients keep open.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -70,7 +70,8 @@ impl Connections {
     }
 
     /// Admits a connection, evicting another if necessary. Returns `None` if the new connection must be
-    /// closed. Do not accept further connections meanwhile: each takes a descriptor.
+    /// closed. The caller must not accept further connections while this waits, because each would take a
+    /// file descriptor.
     pub async fn admit(self: &Arc<Self>) -> Option<Slot> {
         loop {
             let mut freed = pin!(self.freed.notified());
@@ -92,8 +93,8 @@ impl Connections {
     }
 
     /// Admits a connection without evicting. Returns `None` if the port is full or has too many
-    /// unauthenticated connections. A full port is logged the first time, and again after a quarter of the
-    /// port has been free.
+    /// unauthenticated connections. A warning is logged when the port becomes full. It is not repeated until
+    /// a quarter of the slots have been free in between.
     pub fn try_admit(self: &Arc<Self>) -> Option<Slot> {
         let mut state = self.state.lock();
         let is_full = state.open.len() >= state.limit;

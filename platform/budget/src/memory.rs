@@ -1,9 +1,10 @@
 //! Limits the bytes that requests may hold in memory.
 //!
-//! A request takes its lease before it allocates, and for the most that it will hold: if requests took bytes
-//! piece by piece, many half-done requests could deadlock. Waiting requests are served in order.
-//! Unauthenticated clients (*strangers*) first queue for a share of the budget that is set aside for them, so
-//! they never have more than that share queued ahead of an authenticated client.
+//! Before it allocates, a request reserves the most bytes that it will ever hold, as one [`Lease`]. If
+//! requests took bytes piece by piece, many half-done requests could deadlock. Waiting requests are
+//! served in order. Unauthenticated clients (*strangers*) queue twice: first for a small share of the
+//! budget, and then in the common queue. So their requests ahead of an authenticated client never add up
+//! to more than that share.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -211,8 +212,9 @@ impl Budget {
         Exhausted(self.0.name)
     }
 
-    /// Evicts stalled lease holders until their leases add up to `bytes`: unauthenticated ones first, and the
-    /// furthest behind first. Authenticated holders are evicted only for an authenticated `waiter`.
+    /// Evicts stalled lease holders until the evicted leases add up to `bytes`. Unauthenticated holders go
+    /// first, and within each class the one that is furthest behind the minimum rate. Authenticated holders
+    /// are evicted only if `waiter` is authenticated, too.
     fn evict(&self, waiter: Standing, mut bytes: usize, now: Instant) {
         let stalled = |(client, held): &(Client, usize)| {
             let condition = client.condition(now);

@@ -2,8 +2,9 @@
 //!
 //! The time that the member spends waiting for a client accumulates as that client's *debt*. Each byte
 //! transferred reduces the debt by the time that it would take at the minimum rate, but never below zero. A
-//! transfer ends when the debt reaches the stall timeout. So a pause is made up for once data flow again, a
-//! byte now and then does not keep a transfer alive, and the member's own delays never count.
+//! transfer ends when the debt reaches the stall timeout. So a client can make up for a pause by transferring
+//! faster afterwards. Sending a byte now and then does not keep a transfer alive. The member's own delays
+//! never add to the debt.
 
 use std::io;
 use std::pin::Pin;
@@ -85,8 +86,9 @@ impl Drop for Pace {
     }
 }
 
-/// A socket whose writes fail if the client reads too slowly. Reads have no such timeout, because only the
-/// protocol knows when the client ought to be sending; it keeps a [`Pace`] for reads itself.
+/// A socket whose writes fail if the client reads too slowly. Reads have no such timeout, because only
+/// the protocol knows when the client ought to be sending. The protocol's code must use its own
+/// [`Pace`] for reads.
 #[derive(Debug)]
 pub struct Paced<S> {
     socket: S,

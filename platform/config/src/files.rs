@@ -13,7 +13,8 @@ pub struct FileSettings {
     pub directory: Option<PathBuf>,
     /// `--replace-lost-files`: the folder of the blocks is lost, and the member begins with an empty one.
     pub replace_lost: bool,
-    /// `--adopt-files-dir`: the blocks in the folder are this member's, whichever owner its label file names.
+    /// `--adopt-files-dir`: treat the blocks in the folder as this member's, even if the folder's label file
+    /// names another owner.
     pub adopt: bool,
     /// The URLs that serve S3. With `https`, they use the same certificate as the client ports.
     pub listen_s3_urls: Vec<Url>,

@@ -1,14 +1,14 @@
 //! An operator's settings, and their validation before anything is changed.
 //!
-//! A [`Config`] is a plain value, filled from flags or by a test. [`Config::validate`] checks it and reads
-//! nothing but the value: no file, no clock, and the name service only if a member's two lists of peer URLs
-//! differ in their hosts. Only [`Config::has_run`] reads the disk. The flags and the refusals are etcd's
-//! (`docs/etcd/reference.md`, Flags).
+//! A [`Config`] is a plain value, filled from flags or by a test. [`Config::validate`] checks it without
+//! reading a file or a clock. It resolves host names only if this member's advertised peer URLs and its URLs
+//! in `initial_cluster` have different hosts. Only [`Config::has_run`] reads the disk. The flags and the
+//! refusals are etcd's (`docs/etcd/reference.md`, Flags).
 //!
 //! Invariants of a valid configuration:
 //!
 //! 1. every listening URL has a [`Url::bind_address`] or, for clients, a [`Url::socket_path`]; no two
-//!    listeners share one, but URLs of one flag for clients may repeat, also with another scheme;
+//!    listeners share an address, except that the URLs of one client flag may, even if their schemes differ;
 //! 2. there is a certificate, or permission to generate one, for every listening URL with TLS;
 //! 3. `name` has exactly one entry in `initial_cluster`, and its URLs are `initial_advertise_peer_urls`, or
 //!    lead to the same addresses;
@@ -145,7 +145,8 @@ pub struct Config {
     /// A token that is hashed into all ids, so that two clusters with equal URLs do not mix.
     pub initial_cluster_token: String,
     pub heartbeat_interval_ms: u64,
-    /// Silence of the leader after which a follower campaigns (up to twice that, at random).
+    /// A follower campaigns when it has not heard from the leader for a random time between this timeout and
+    /// twice this timeout.
     pub election_timeout_ms: u64,
     /// The maximum number of applied entries kept for followers that fall behind; never more than 16 MiB.
     pub snapshot_count: u64,
@@ -200,9 +201,9 @@ pub struct Config {
     pub self_signed_cert_validity: u32,
     /// The host `NAME.DOMAIN` addresses the keyspace NAME, where DOMAIN is this value. Empty disables that.
     pub keyspace_domain: String,
-    /// Keeps the keyspace ports of several members on one host apart. The member with this client port serves
-    /// each keyspace on its configured port; every other member adds the difference between its own client
-    /// port and this one. With `None`, all members use the configured ports.
+    /// Lets several members on one host serve the same keyspace without a port conflict. A member serves each
+    /// keyspace on the keyspace's configured port plus an offset. The offset is the member's own client port
+    /// minus this value. With `None`, the offset is 0.
     pub first_client_port: Option<u16>,
     /// The highest [level](quorate_protocol::level) that this member supports. Tests lower it to simulate an
     /// earlier release.
@@ -285,7 +286,8 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Returns the URL at which the member with client URL `client` serves a keyspace that has this port.
+    /// Returns the URL at which a member serves a keyspace. `client` is the member's client URL, and `port`
+    /// is the keyspace's configured port.
     pub fn keyspace_url(&self, port: u16, client: &Url) -> Url {
         let distance = self.first_client_port.map_or(0, |first| client.port().wrapping_sub(first));
         client.with_port(port.wrapping_add(distance))

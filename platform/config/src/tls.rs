@@ -36,7 +36,8 @@ impl Prefix {
 }
 
 impl Tls {
-    /// Validates the flags. `listening` has the URLs that are served with them, by flag.
+    /// Validates the flags. `listening` has the listen URLs that use these TLS settings, each list with the
+    /// name of its flag.
     pub(super) fn validate(
         &self,
         prefix: &Prefix,

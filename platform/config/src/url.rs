@@ -132,8 +132,8 @@ impl Url {
         if self.is_secure() { self.to_string() } else { self.authority() }
     }
 
-    /// Returns the address to listen on, or `None` when the host is a name: a name may resolve to an address
-    /// of another machine, so listening takes an address, `localhost`, or nothing (every IPv4 interface).
+    /// Returns the address to listen on. The host must be an IP address, `localhost`, or empty (every IPv4
+    /// interface). Returns `None` for any other host name, because it may resolve to another machine.
     pub fn bind_address(&self) -> Option<SocketAddr> {
         if self.socket_path().is_some() {
             return None;
@@ -176,7 +176,7 @@ impl FromStr for Url {
             return Err(UrlError::Path(text.into()));
         }
         let (host, port) = rest.rsplit_once(':').ok_or_else(|| UrlError::Port(text.into()))?;
-        // `u16::from_str` takes a leading plus sign, which no port has.
+        // `u16::from_str` would accept a leading plus sign, which is not valid in a port.
         if port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(UrlError::Port(text.into()));
         }
@@ -208,8 +208,9 @@ pub fn same_urls(a: &[String], b: &[String]) -> bool {
     !a.is_empty() && set(a) == set(b)
 }
 
-/// Returns true if each URL of either list equals one of the other list, or differs from it only by a host
-/// that resolves to the same address. Hosts are resolved only for URLs that differ in nothing else.
+/// Returns true if every URL in each list has a match in the other list. Two URLs match if they are equal,
+/// or if only their hosts differ and these resolve to a common address. Host names are resolved only in
+/// the second case.
 pub fn lead_to_same_places(a: &[Url], b: &[Url]) -> bool {
     let has_all = |of: &[Url], others: &[Url]| {
         of.iter().all(|url| others.iter().any(|other| is_same_place(url, other)))

@@ -232,8 +232,8 @@ fn bind_address(flag: &'static str, url: &Url) -> Result<SocketAddr, ConfigError
     url.bind_address().ok_or_else(|| ConfigError::ListenName { flag, url: url.clone() })
 }
 
-/// Checks that there is a URL and that others can dial each one. `least_port` is 0 where port 0 does no harm,
-/// which etcd allows too, and otherwise 1.
+/// Checks that there is at least one URL, and that others can dial each of them. `least_port` is the lowest
+/// port allowed: normally 1, but 0 where port 0 does no harm, as in etcd.
 fn check_dialled(flag: &'static str, urls: &[Url], least_port: u16) -> Result<(), ConfigError> {
     check_given(flag, urls)?;
     let leads_nowhere =

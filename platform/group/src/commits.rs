@@ -1,5 +1,5 @@
-//! A group as a site of atomic commit. The protocols are in `quorate-commit`; this module connects them to
-//! the group's log.
+//! Lets a group take part in atomic commit, as a *site* (a coordinator or a participant). The protocols are
+//! in `quorate-commit`; this module connects them to the group's log.
 //!
 //! The group's leader drives the protocol once it has applied an entry of its own round. Its records are
 //! proposed as leader commands, and messages to its own site are delivered locally. All other effects are
@@ -112,8 +112,8 @@ impl<R: Rules> Commits<R> {
                 other => others.push(other),
             }
         }
-        // Buffered end records count towards the site's limit of proposed records, so flush them before they
-        // take up much of it.
+        // The driver limits how many records may be proposed at a time, and the buffered `end_records` count
+        // towards that limit. So propose them once they take up a quarter of it.
         if !context.proposals.is_empty() || self.end_records.len() >= max_proposed / 4 {
             context.proposals.append(&mut self.end_records);
         }

@@ -7,7 +7,8 @@ use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId};
 pub fn membership(meta: &Meta) -> Membership {
     match meta.membership.is_empty() {
         true => Membership::default(),
-        // The fallback has no effect: a core stops on a membership that it cannot decode, on every replica.
+        // Falling back to the default is harmless: on every replica, the consensus core itself stops when it
+        // meets a membership that it cannot decode.
         false => Membership::from_bytes(meta.membership.clone()).unwrap_or_default(),
     }
 }

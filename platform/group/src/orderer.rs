@@ -139,7 +139,8 @@ impl<C: Consensus> Orderer<C> {
         self.quiescence.is_resting()
     }
 
-    /// Returns false if the host may omit ticks until it delivers an input of another sort.
+    /// Returns true if the orderer needs ticks. Otherwise the host may omit them until it next delivers an
+    /// input that is not a tick.
     pub fn needs_ticks(&self) -> bool {
         !self.quiescence.is_silent()
     }
@@ -181,9 +182,9 @@ impl<C: Consensus> Orderer<C> {
         self.start_reads(out);
     }
 
-    /// Takes a leader's next step towards the target, or quiesces the group. Returns the status from before
-    /// that step, for the host to publish, or `None` if no check is due. Call this after each batch of
-    /// inputs.
+    /// On a leader, takes the next step towards the target membership, or quiesces the group if it is idle.
+    /// Returns the core's status from before that step, for the host to publish. Returns `None` if it is too
+    /// early for the next check. Call this after each batch of inputs.
     pub fn reconcile(
         &mut self,
         is_connected: impl Fn(NodeId) -> bool,
@@ -269,9 +270,9 @@ impl<C: Consensus> Orderer<C> {
         }
     }
 
-    /// Campaigns early if this replica should lead first. See [`Limits::first_leader_ticks`]. A campaign
-    /// needs several round trips and writes, and a new campaign would abort it, so each pause is twice as
-    /// long as the one before.
+    /// Campaigns early if this replica should lead first. See [`Limits::first_leader_ticks`]. The campaign is
+    /// repeated until a leader is known, and the pause between attempts doubles each time. An attempt needs
+    /// several round trips and writes, and starting the next one too early would abort it.
     fn campaign_first(&mut self, out: &mut Outputs<C>) {
         if self.leader.is_some() {
             self.limits.first_leader_ticks = 0;
@@ -362,8 +363,8 @@ impl<C: Consensus> Orderer<C> {
         }
     }
 
-    /// Translates one effect of the core. Returns true if a leader has just become known, which may be the
-    /// same one in a later round.
+    /// Translates one effect of the core. Returns true if the effect announces a leader. That includes the
+    /// previous leader being elected again in a later round.
     fn translate(&mut self, effect: Effect<C::Message>, out: &mut Outputs<C>) -> bool {
         let found_leader = matches!(effect, Effect::Role { leader: Some(_), .. });
         // Sends do not count as activity while the group is awake: an idle leader still sends heartbeats.

@@ -19,12 +19,13 @@ const MAX_LAG: u64 = 100;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Target {
     members: Membership,
-    /// New voters are learners until they have caught up. In the first group, that is the operator's choice.
+    /// Whether new voters join as learners until they have caught up. It is false in the first group, where
+    /// the operator decides whether a member joins as a learner.
     learners_first: bool,
     /// The directory records a move of this group, and must be told when the target is reached.
     pub(crate) is_moving: bool,
     /// The applied index of the first group at which the target was read from the directory. Targets can
-    /// arrive out of order.
+    /// arrive out of order, so one with a lower version never replaces one with a higher version.
     pub version: u64,
 }
 
@@ -48,8 +49,8 @@ impl Target {
         })
     }
 
-    /// Returns the final membership. The write quorum stays as in `present`, or becomes all voters if there
-    /// are now fewer voters than that.
+    /// Returns the membership that the group has once the target is reached. It keeps the write quorum of
+    /// `present`, but lowers it to the number of voters if there are fewer voters than that.
     pub fn membership(&self, present: &Membership) -> Membership {
         with_quorum_of(self.members.clone(), present)
     }
@@ -104,8 +105,8 @@ pub(crate) mod tests {
         Target { members: members(voters, &[]), learners_first: true, ..Target::default() }
     }
 
-    /// Returns the status of member 1, which leads voters 1 to 3 and has committed all its 500 entries.
-    /// `matched` has the indexes of its peers, from member 2 on.
+    /// Returns the status of member 1, the leader of voters 1 to 3, which has committed all its 500 entries.
+    /// `matched` has the match indexes of its peers, from member 2 on.
     pub fn leader(learners: &[u64], matched: &[u64]) -> Status {
         let peer = |(id, &matched)| PeerStatus {
             node: NodeId(id),

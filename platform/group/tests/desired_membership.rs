@@ -85,7 +85,8 @@ fn a_state_that_lags_behind_the_log_may_not_change_the_membership() {
         step(&mut replica, Input::Target { target: both.clone(), at: Index(at) });
         assert_eq!(replica.core().status().membership, status.membership, "at {at}");
     }
-    // Once the state has applied all that the log held when this leadership began, its target counts.
+    // The leader follows a target once the state has applied all entries that the log held when this
+    // leadership began.
     step(&mut replica, Input::Target { target: both.clone(), at: Index(5) });
     assert!(replica.core().status().membership.is_joint());
 }

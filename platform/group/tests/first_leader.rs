@@ -1,6 +1,6 @@
-//! The replica chosen as the first leader of a new group is elected: at once on a fast network, and also
-//! when a message takes longer than a tick. In that case, repeated campaigns could abort each other, so that
-//! none finishes.
+//! Tests that the replica chosen as the first leader of a new group is elected. On a fast network, that must
+//! happen at once. It must also happen when a message takes longer than a tick, although repeated campaigns
+//! could then abort each other.
 
 use std::collections::VecDeque;
 
@@ -12,8 +12,8 @@ use quorate_zab::Zab;
 
 const FIRST: usize = 1;
 
-/// Returns the ticks until the first leader of a new group of three knows itself to lead, if each message
-/// takes `delay` ticks.
+/// Returns how many ticks it takes until the first leader of a new group of three has won its election. Each
+/// message takes `delay` ticks.
 fn election_ticks<C: Consensus>(delay: usize) -> usize {
     let voters: Vec<NodeId> = (1..=3).map(NodeId).collect();
     let mut replicas: Vec<Orderer<C>> = (0..3)
@@ -59,8 +59,8 @@ fn the_first_leader_is_elected_at_any_speed() {
     }
 }
 
-/// Returns the ticks until a replica that has just started campaigns, if it is to lead first or is the only
-/// voter.
+/// Returns how many ticks a replica takes from its start to its first campaign. The replica is either the
+/// only voter or the designated first leader.
 fn campaign_ticks<C: Consensus>(voters: u64, lease_drift_percent: Option<u8>) -> u32 {
     let config = Config { lease_drift_percent, ..Config::new(NodeId(1), (1..=voters).map(NodeId).collect()) };
     let ticks = 4 * config.election_ticks;

@@ -67,7 +67,8 @@ fn a_repeated_request_is_the_same_move() {
     assert_eq!(cluster.place(&[4, 2, 1]), report);
 }
 
-/// Members of releases below level 5 know no move generations, and must be able to apply the report, too.
+/// Releases below level 5 do not number the moves. So that they can apply the report of a completed move, it
+/// identifies the move by its members.
 #[test]
 fn below_level_5_a_report_names_the_members() {
     let placed = Placement { id: 2, replicas: vec![1, 2, 4] };

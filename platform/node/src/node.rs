@@ -52,8 +52,8 @@ use workers::{Worker, Workers};
 
 pub type Task<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Creating a group requires free descriptors for this many replicas, because other groups may be created at
-/// the same time.
+/// A group is created only if there are free file descriptors for this many replicas. The margin allows for
+/// other groups that are created at the same time.
 const CREATION_MARGIN: usize = 4;
 
 /// The resource that a member lacks for another replica.

@@ -103,8 +103,8 @@ pub struct Replica {
     machine_needs_ticks: AtomicBool,
     /// Signals that the state has changed, or that the replica stops.
     changed: Notify,
-    /// When this member's state was last known to be current, in milliseconds of [`ticks::now`], plus one; 0
-    /// for never.
+    /// The time at which this member's state was last known to be current, in milliseconds of [`ticks::now`].
+    /// It is stored plus one, so that 0 can mean never.
     current_at: AtomicU64,
     /// Clients that wait for a read to be confirmed. They get `false` if it could not be confirmed.
     pub reads: Waiters<bool>,

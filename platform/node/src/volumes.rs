@@ -44,8 +44,8 @@ pub fn runtime(config: &Config) -> std::io::Result<Runtime> {
         .build()
 }
 
-/// Lowers the calling thread's priority. Only Linux has per-thread priorities. A thread inherits its
-/// parent's, so the new value is computed from that of the process.
+/// Lowers the calling thread's priority. Only Linux has per-thread priorities. The new priority is computed
+/// from the process's, because the thread may have inherited one that is lowered already.
 fn lower_priority() {
     use rustix::process::{getpid, getpriority_process, setpriority_process};
     if cfg!(target_os = "linux") {

@@ -112,7 +112,8 @@ fn number(der: &[u8]) -> ASN1Result<Vec<u8>> {
 pub fn revoked_serials(der: &[u8]) -> ASN1Result<BTreeSet<Vec<u8>>> {
     let list = yasna::parse_der(der, elements)?;
     let fields = yasna::parse_der(list.first().ok_or_else(malformed)?, elements)?;
-    // The fields before the list are optional; the list follows one or two time fields.
+    // Some fields are optional, so the list of revoked certificates has no fixed position. It follows the one
+    // or two time fields.
     let is_time = |field: &&Vec<u8>| matches!(field.first(), Some(&(UTC_TIME | GENERALIZED_TIME)));
     if !fields.iter().any(|field| is_time(&field)) {
         return Err(malformed());

@@ -158,7 +158,7 @@ impl Policy {
 
 /// Returns the IANA name of a suite.
 fn name_of(suite: &rustls::SupportedCipherSuite) -> String {
-    // `rustls` marks the suites of TLS 1.3, IANA does not.
+    // In `rustls`, the names of TLS 1.3 suites begin with `TLS13_`. IANA's begin with `TLS_`.
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }
 

@@ -45,7 +45,7 @@ impl Rules {
 
     fn check(&self, leaf: &CertificateDer<'_>, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
         let is_revoked = |certificate: &CertificateDer<'_>| {
-            // A certificate whose serial number cannot be read may be any of the revoked ones.
+            // If a serial number cannot be read, treat the certificate as revoked: it could be on the list.
             serial(certificate).is_none_or(|serial| self.revoked.contains(&serial))
         };
         if !self.revoked.is_empty() && (is_revoked(leaf) || chain.iter().any(is_revoked)) {
@@ -120,7 +120,7 @@ impl ClientCertVerifier for Clients {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         if self.rules.is_itself_trusted(leaf, now) {
-            // A certificate that is itself trusted needs no signature.
+            // The certificate itself is in the file of authorities, so its signature need not be checked.
         } else if is_legacy(leaf) {
             legacy::verify_client(leaf, chain, &self.rules.trusted, &self.algorithms, now)?;
         } else {

@@ -30,9 +30,10 @@ pub enum PeerRequest {
     InSync {
         id: u64,
     },
-    /// Requests a new identity for the sender, which was the member `old` and has lost its disk. A repeated
-    /// request gets the same identity as before, as long as that identity still has the same URLs. Refused
-    /// while member `old` is connected, because it is then still running and the request is a mistake.
+    /// Requests a new identity for the sender, which was the member `old` and has lost its disk. If `old` is
+    /// gone or has other URLs, the member with these URLs is replaced. So a repeated request replaces the
+    /// identity that the first one created. The request is refused while the member to be replaced is
+    /// connected: that member is still running, so the request must be a mistake.
     ReplaceLost {
         old: u64,
         /// The member's peer URLs, as a safeguard against mistakes, not as authentication.

@@ -153,7 +153,8 @@ proptest! {
             let _ = Packet::decode(Frame { kind, payload: data.clone().into() });
             let _ = Hello::from_frame(Frame { kind, payload: data.clone().into() });
         }
-        // Repeat behind a valid tag, so that the decoder of the fields is reached.
+        // Decode the same bytes again with a valid tag in front, so that they reach the decoders
+        // of the fields.
         for tag in 0..12 {
             let tagged = Bytes::from([&[tag], &data[..]].concat());
             let _ = Reader::whole::<PeerRequest>(tagged.clone());
@@ -376,7 +377,7 @@ fn a_stranger_may_only_ask() {
     assert!(!asked(PeerRequest::InSync { id: 1 }));
 }
 
-/// A removed member is informed only by members of its own cluster.
+/// A member believes that it was removed only if the hello comes from its own cluster and is addressed to it.
 #[test]
 fn a_removed_node_is_informed() {
     let told = Hello { removed: true, ..greeting() };
@@ -389,7 +390,7 @@ fn a_removed_node_is_informed() {
     assert!(matches!(other.check(&local()), Err(HelloError::WrongTarget { .. })));
 }
 
-/// No answer makes the decoder allocate out of proportion to its size.
+/// A false count in an answer must not make the decoder allocate far more memory than the answer's size.
 #[test]
 fn a_roster_with_a_false_count_is_refused() {
     let mut out = Writer::new();

@@ -118,7 +118,7 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
     Cli::from_arg_matches_mut(&mut matches?).map_err(|error| error.format(&mut command))
 }
 
-/// Commands that connect to nothing.
+/// The commands that are not clients of a cluster, so that the connection flags do not apply to them.
 const LOCAL: [&str; 5] = ["completions", "dev", "manual", "serve", "version"];
 
 /// Hides the shared flags in the help of each command, so that only the help of `quorate` itself lists them.
@@ -187,7 +187,8 @@ fn serve(words: impl Iterator<Item = OsString>) -> u8 {
     crate::serve::main(&words)
 }
 
-/// Returns the output of `--version`: etcd's four lines, since scripts read the first, with Quorate's name.
+/// Returns the output of `--version`. It has the same four lines as etcd's, because scripts parse the first
+/// line. The other lines identify Quorate.
 pub(crate) fn version() -> String {
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",

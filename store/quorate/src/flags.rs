@@ -7,10 +7,10 @@
 //! counts as unset.
 //!
 //! [`Effect`] separates flags that are harmless to ignore from those that are not. Manifests written for etcd
-//! carry many flags that tune something that does not exist here; they are accepted with a warning. An
-//! unsupported flag on which the operator would rely (for encryption, a location, or finding a cluster) is
-//! refused, because starting without its effect is worse than not starting. A flag set to its default is
-//! always accepted.
+//! carry many flags that tune something that does not exist here; they are accepted with a warning. Other
+//! unsupported flags are refused, because the operator would rely on their effect, such as encryption or the
+//! discovery of a cluster. Starting without that effect is worse than not starting. A flag set to its default
+//! is always accepted.
 //!
 //! A command line that cannot be parsed ends with exit code 2 and the usage, as in etcd; a refused one with
 //! exit code 1.
@@ -185,7 +185,7 @@ impl Values {
         Ok(())
     }
 
-    /// Reads flags that the command line did not set from the environment.
+    /// Reads the environment variables of the flags that the command line did not set.
     fn read_environment(
         &mut self,
         environment: impl IntoIterator<Item = (String, String)>,

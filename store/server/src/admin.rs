@@ -224,7 +224,8 @@ impl pb::files_server::Files for FilesAdmin {
         let (group, files) = (Arc::clone(caller.as_node()), store.files.clone());
         let scrub = async move {
             files.scrub_all().await;
-            // Report success only with a majority: without one, no member can tell which blocks it lacks.
+            // Report success only if a majority of the members is reachable. Without a majority, no member
+            // can tell which blocks it lacks.
             group.confirm_read_by(group.replica.deadline(None)).await.map_err(|_| Error::Unavailable)
         };
         Ok(Response::new(status::with_progress(caller.as_node(), &store, scrub)))

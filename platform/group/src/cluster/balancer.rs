@@ -18,7 +18,8 @@ const MAX_MOVING: usize = 16;
 const MAX_TRANSFERS: usize = 4;
 
 /// Returns the member's election priority in a group. The configured priority applies only to the first
-/// group: in the others, the core and the balancer would pass the leadership back and forth.
+/// group. In the other groups the balancer chooses the leader, so a priority would make the core and the
+/// balancer pass the leadership back and forth.
 pub fn election_priority(group: GroupId, configured: u8) -> u8 {
     if group == FIRST_GROUP { configured } else { 0 }
 }
@@ -76,8 +77,8 @@ pub struct Moves {
 #[derive(Debug, Default)]
 pub struct Balancer {
     timing: Timing,
-    /// The tick since which each unreachable member has been unreachable, as the first group's leader sees
-    /// it.
+    /// For each unreachable member, the tick since which the first group's leader has been
+    /// unable to reach it.
     silent: BTreeMap<u64, u64>,
     transferred_at: u64,
 }

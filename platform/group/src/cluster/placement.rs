@@ -28,8 +28,8 @@ fn factor() -> Factor {
     Factor::percent(MAX_LOAD_PERCENT)
 }
 
-/// Balances the groups of one kind. Volumes get exact shares, because they are few, have the same size, and
-/// determine how full the disks are.
+/// Balances the groups of one kind. Each member gets exactly its fair share of the volumes, because volumes
+/// are few, have the same size, and determine how full the disks are.
 fn balance(ring: &Ring, kind: GroupKind, groups: &mut [ring::Group]) {
     match kind {
         GroupKind::Volume => ring::equalize(ring, groups),

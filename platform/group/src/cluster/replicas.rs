@@ -1,8 +1,9 @@
-//! Reconciles a member's replicas of all groups but the first with the directory.
+//! Decides which replicas a member starts and removes, so that they match the directory. This covers all
+//! groups but the first.
 //!
 //! A member's directory can be stale: the member may lag in the first group, and after a restart it begins
-//! with its last checkpoint. A stale directory may omit the member from a group in which it now votes, or
-//! list it for a group that it has deleted. Therefore:
+//! with its last checkpoint. A stale directory may omit the member from a group in which it now votes. It may
+//! also list the member for a group whose replica the member has already removed. Therefore:
 //!
 //! 1. No replica is created before the first group has caught up after the start. Replicas on the disk are
 //!    resumed at once.
@@ -32,7 +33,7 @@ pub enum Stored {
     Deleted,
     /// Only the promises (votes) of a replica that has been removed from this member.
     Promises,
-    /// A state without any promise, from an interrupted start.
+    /// A state on disk, but no promise (vote) in the log. An interrupted start leaves this behind.
     Unused,
     Replica,
 }
@@ -78,8 +79,8 @@ pub enum Action {
 #[derive(Debug)]
 enum Replica {
     Stopped(Stored),
-    /// A running replica, with its directory entry and the first group's index at which that entry was first
-    /// seen.
+    /// A running replica. The fields are its directory entry, and the first group's log index at which this
+    /// member first saw that entry.
     Running(DirectoryEntry, Index),
 }
 
@@ -117,12 +118,13 @@ impl Replicas {
     }
 
     /// Returns the actions required by the directory as of index `at` of the first group. `is_removed` means
-    /// that this member has been removed from the cluster. It then keeps its replicas, because their groups
-    /// may need its vote to remove it.
+    /// that this member has been removed from the cluster. A removed member keeps its replicas, because each
+    /// group may need its vote to commit the removal.
     pub fn follow(&mut self, directory: &Directory, at: Index, is_removed: bool) -> Vec<(GroupId, Action)> {
         let groups = directory.iter().filter(|(name, _)| GroupKind::of(name).has_consensus());
         let listed: BTreeMap<GroupId, &DirectoryEntry> = groups.map(|(_, group)| (group.id, group)).collect();
-        // However stale the directory is, a group whose id it has assigned and no longer lists is deleted.
+        // If the directory has assigned a group's id but no longer lists the group, the group has been
+        // deleted. This holds even for a stale directory, because ids are never reused.
         let deleted = self.groups.extract_if(..=directory.last_id(), |id, _| !listed.contains_key(id));
         let mut actions: Vec<_> = deleted.map(|(id, _)| (id, Action::Delete)).collect();
         self.suspended.retain(|id, _| listed.contains_key(id));
@@ -157,8 +159,9 @@ impl Replicas {
         }
         match (self.groups.get(&id)?, self.suspended.get(&id)) {
             (Replica::Stopped(Stored::Promises), _) => None,
-            // Do not suspend yet: the directory may be stale, and the read that decides this needs a quorum
-            // of the first group. Until then, the replica's own group would lack a voter.
+            // Do not suspend the replica yet, because the directory may be stale. The read that would end the
+            // suspension needs a quorum of the first group, which may take long. All that time, the suspended
+            // replica's group would lack a voter.
             _ if !self.has_caught_up => None,
             (_, None) => {
                 self.suspended.insert(id, Confirmation::Needed);
@@ -195,8 +198,8 @@ impl Replicas {
         self.suspended.values_mut().filter(|state| **state == from).map(|state| *state = to).count() > 0
     }
 
-    /// Returns the change that reports completed moves to the directory, if there are any. The report may
-    /// arrive late, and more than once. `settled` returns a group's
+    /// Returns the directory change that marks completed moves as settled, or `None` if no move is complete.
+    /// The change may be applied late, and more than once. `settled` returns a group's
     /// [`Orderer::settled`](crate::Orderer::settled).
     pub fn settled(&self, settled: impl Fn(GroupId) -> Option<u64>) -> Option<DirectoryChange> {
         let complete = self.groups.iter().filter_map(|(&id, replica)| match replica {
@@ -207,7 +210,8 @@ impl Replicas {
         let by_members =
             |group: &&DirectoryEntry| Placement { id: group.id, replicas: group.replicas.clone() };
         let by_generation = |group: &&DirectoryEntry| Move { id: group.id, generation: group.generation };
-        // Either all groups of a directory number their moves (`generation` above 0), or none does.
+        // A `generation` of 0 means that moves are not numbered. That holds for all groups of a directory or
+        // for none, so it is enough to check the first.
         Some(match complete.first()?.generation {
             0 => DirectoryChange::Settle(complete.iter().map(by_members).collect()),
             _ => DirectoryChange::SettleMoves(complete.iter().map(by_generation).collect()),

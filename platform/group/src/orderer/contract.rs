@@ -16,12 +16,13 @@ pub struct Limits {
     pub request_ticks: u64,
     /// Ticks between two attempts at a read.
     pub retry_ticks: u64,
-    /// Lets a single voter campaign at startup without waiting for a leader: its first tick is followed by up
-    /// to this many extra ticks, until it campaigns. Must exceed the election timeout; 0 disables this.
+    /// Lets the only voter of a group campaign at startup, without waiting for the election timeout. After
+    /// the first tick, the core gets extra ticks until it campaigns, but at most this many. The value must
+    /// exceed the election timeout; 0 disables the extra ticks.
     pub single_voter_ticks: u32,
-    /// Makes this replica the first leader of a new group: its first tick is followed by up to this many
-    /// extra ticks, until it campaigns. This repeats after growing pauses until it has known a leader. Must
-    /// exceed the election timeout; 0 disables this.
+    /// Makes this replica the first leader of a new group. After the first tick, the core gets extra ticks
+    /// until it campaigns, but at most this many. This is repeated at growing intervals until a leader is
+    /// known. The value must exceed the election timeout; 0 disables the extra ticks.
     pub first_leader_ticks: u32,
     /// The maximum number of proposals that wait for a leader.
     pub max_proposals: usize,
@@ -66,7 +67,8 @@ pub enum Input<M> {
     Reads(Vec<ReadId>),
     /// Commands that are proposed only while this replica is the leader of this round.
     LeaderCommands { round: u64, commands: Vec<Bytes> },
-    /// The members that the group ought to have, determined after everything up to `at` was applied.
+    /// The members that the group ought to have. `at` is the index that this replica had applied when the
+    /// target was determined.
     Target { target: Target, at: Index },
     /// The leader of this round announces that the group quiesces; `last` is its last entry.
     Rest { leader: NodeId, round: u64, last: Index },

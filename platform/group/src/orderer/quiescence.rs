@@ -9,9 +9,9 @@
 //! - A group wakes on a request, on any event that makes its core write, apply or send, and whenever a
 //!   connection opens or closes; otherwise a dead leader would go unnoticed. A leader that stops answering
 //!   pings counts as a closed connection.
-//! - A message also wakes the group, unless it can still be a reply to the last heartbeat. Otherwise a
-//!   follower that did not quiesce would campaign for ever, because replicas that have a leader silently
-//!   ignore its requests.
+//! - A message also wakes the group, unless it arrives so soon after quiescing that it may be a reply to the
+//!   last heartbeat. This rule is for a follower that did not quiesce and campaigns. Replicas that have a
+//!   leader ignore its vote requests, so it would campaign for ever if these did not wake the group.
 //!
 //! To a consensus core, a stopped clock is a slow clock, which is safe. Only read leases rely on clocks.
 
@@ -94,8 +94,8 @@ mod tests {
 
     const OWN: NodeId = NodeId(1);
 
-    /// Returns the status of one of three voters, with all entries up to 7 committed. `matched` has the
-    /// indexes of the other two.
+    /// Returns the status of one of three voters, with all entries up to 7 committed. `matched` has the match
+    /// indexes of the other two voters.
     fn status(role: Role, last: u64, matched: [u64; 2]) -> Status {
         let mut status = Status { role, commit: Index(7), ..leader(&[], &matched) };
         status.last.index = Index(last);

@@ -1,14 +1,14 @@
 //! Changes the membership of a leader's core towards the [`Target`], one change at a time.
 //!
-//! 1. A target counts only if it was determined after all entries were applied that the log held when this
-//!    leadership began. An older target could restore former members, which may be switched off. It is not
-//!    enough that an entry with the leader's own ballot is applied, because Multi-Paxos proposes old entries
-//!    again under the new ballot.
+//! 1. A new leader notes the last index of its log. It follows a target only if that index had been applied
+//!    when the target was determined. An older target could restore former members, which may be switched
+//!    off. It is not enough that an entry with the leader's own ballot is applied, because Multi-Paxos
+//!    proposes old entries again under the new ballot.
 //! 2. A leader that is to lose its vote first transfers its leadership, or the group would have no leader for
 //!    an election timeout. If no voter takes over in time, the change is made anyway.
-//! 3. A move is *settled*, and the former members remove their replicas, only when the target is in force and
-//!    committed, and a quorum has confirmed the leadership since. Without that confirmation, a deposed
-//!    leader's membership could match the target only because it has missed a later change.
+//! 3. Former members remove their replicas once a move is *settled*. For that, the target membership must be
+//!    in force and committed, and a quorum must then confirm the leadership. The confirmation rules out a
+//!    deposed leader, whose membership may match the target merely because it has missed a later change.
 
 use quorate_protocol::{Index, Membership, NodeId, Status};
 
@@ -27,10 +27,11 @@ pub enum Action {
 #[derive(Debug, Default)]
 pub struct Reconciler {
     target: Target,
-    /// The group's applied index before the target was determined.
+    /// The index that this replica had applied when the target was determined.
     at: Index,
     leadership: Option<Leadership>,
-    /// The round and the target's version for which a read is in flight.
+    /// While a read is confirming the leadership: the round and the target's version at the
+    /// start of that read.
     confirming: Option<(u64, u64)>,
 }
 

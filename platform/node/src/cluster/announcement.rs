@@ -1,9 +1,10 @@
 //! Announces this member: its name and client URLs go into the members table.
 //!
-//! Once the announcement is applied here, so is everything that was committed before it. Until then, a
-//! restarted member does not know how much of its log is committed, though clients may have seen all of it,
-//! and a new member has no data. So clients are served only afterwards, as in etcd, which requires a
-//! majority. Meanwhile their connections wait to be accepted.
+//! Once the announcement is applied here, so is everything that was committed before it. Until then, a new
+//! member has no data. A restarted member does not know how much of its log is committed, so its state may
+//! be older than what clients have seen. Therefore clients are served only after the announcement, as in
+//! etcd. This means that a member needs a majority to start serving. Meanwhile the clients' connections wait
+//! to be accepted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

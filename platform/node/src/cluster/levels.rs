@@ -30,8 +30,8 @@ impl Cluster {
         Levels { max: self.node.config.max_level, ..Levels::OWN }
     }
 
-    /// Waits briefly until the cluster's level allows `command`. A newly founded cluster is about to raise
-    /// its level. Returns false if the level is still too low.
+    /// Waits briefly until the cluster's level allows `command`. The wait helps in a newly founded cluster,
+    /// which raises its level within moments. Returns false if the level is still too low.
     pub async fn wait_for_level(&self, command: &Command) -> bool {
         let begun = Instant::now();
         while self.node.level.get() < command.level() {
@@ -79,8 +79,8 @@ impl Cluster {
 pub async fn run(cluster: Arc<Cluster>) {
     while cluster.node.level.get() < cluster.levels().max {
         let has_risen = cluster.first.leadership.is_leader() && cluster.raise_level().await;
-        // After a raise, continue sooner: the next one only has to wait until the log has
-        // recorded this level.
+        // After a raise, sleep only briefly: the next raise can follow as soon as the log has recorded
+        // the new level.
         tokio::time::sleep(if has_risen { INTERVAL / 10 } else { INTERVAL }).await;
     }
 }

@@ -1,9 +1,9 @@
 //! Checks whether the members that would hold a new group can start its replica.
 //!
-//! The check runs before the group is proposed, so that the client learns the reason for a refusal. The
-//! answer reserves nothing: a replica that lacks descriptors or threads after all waits until they are
-//! available. A member that does not answer, or whose release does not know the question, does not block
-//! the creation.
+//! The check runs before the group is proposed, so that the client learns the reason for a refusal. The check
+//! reserves nothing. If file descriptors or threads have run out by the time the replica starts, it waits
+//! until they are available. A member that does not answer, or whose release does not know the question, does
+//! not block the creation.
 
 use std::fmt;
 use std::time::Duration;

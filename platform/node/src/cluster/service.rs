@@ -42,8 +42,9 @@ pub trait ServiceBuilder {
 
 /// A service of a running member.
 pub trait Service: Any + Send + Sync {
-    /// Opens the ports, and starts the service's workers. `ports` has those of each
-    /// [listener](ServiceBuilder::listeners), in that order. Returns the threads to run, with their names.
+    /// Opens the ports, and starts the service's workers. `ports` has one list of ports for each
+    /// [listener](ServiceBuilder::listeners), in the order of the listeners. Returns the threads to run,
+    /// with their names.
     fn start(self: Arc<Self>, ports: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)>;
 
     /// Creates the state machine of a replica, and whatever serves its clients.
@@ -74,9 +75,9 @@ pub trait Service: Any + Send + Sync {
         0
     }
 
-    /// Returns the handle through which the volumes ask a group which blobs it still uses, for a kind
-    /// that [owns blobs](quorate_kv::GroupKind::owns_blobs). If it is `None`, the volumes keep all blocks
-    /// of the cluster.
+    /// Returns the handle through which the volumes ask a group which blobs it still uses. It is needed for a
+    /// kind that [owns blobs](quorate_kv::GroupKind::owns_blobs). If such a kind returns `None`, the volumes
+    /// keep all blocks of the cluster.
     fn owner(&self, _name: &str, _group: GroupId) -> Option<Box<dyn Owner>> {
         None
     }

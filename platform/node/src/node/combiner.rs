@@ -1,4 +1,4 @@
-//! A value that is run by the thread that has an input for it (*flat combining*).
+//! *Flat combining*: the thread that submits an input to a shared value also processes it.
 //!
 //! Waking a thread costs more than most of what the consensus core and the state machine do. So no thread
 //! owns them. Inputs go into a queue, and the thread that adds one also runs the value, unless another thread

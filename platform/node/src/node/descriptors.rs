@@ -1,4 +1,5 @@
-//! Budgets file descriptors, so that no number of connections can take those that the log and the state need.
+//! Budgets file descriptors, so that connections can never use up the descriptors that the log and
+//! the state need.
 //!
 //! A member that cannot open the next segment of its log must stop. So everything that can open many
 //! descriptors is counted against the process's limit. Fixed shares go to the member itself, to threads that
@@ -154,8 +155,8 @@ impl Slots {
         Arc::new(Slots { of, max, taken: AtomicUsize::new(0), has_warned: AtomicBool::new(false) })
     }
 
-    /// Takes a slot. Returns `None` if all are taken, so that the connection must be closed. Only the first
-    /// refusal is logged, until a quarter of the slots has been free again.
+    /// Takes a slot. Returns `None` if all are taken; the caller must then close the connection. A refusal is
+    /// logged as a warning, which is not repeated until a quarter of the slots have been free in between.
     pub fn take(self: &Arc<Self>) -> Option<Slot> {
         let slot = Slot(Arc::clone(self));
         // The connection is counted even if it is refused: dropping the slot undoes the count.

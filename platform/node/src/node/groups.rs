@@ -21,7 +21,7 @@ pub trait GroupHandle: Send + Sync {
     /// work, so the group's own thread should handle the report.
     fn durable(&self, seq: Seq, more_to_write: bool);
 
-    /// Asks the group to send all entries after the base of its log in a
+    /// Asks the group to send all entries that its log still holds to the log thread, in a
     /// [`LogInput::Rewrite`](super::log_input::LogInput::Rewrite).
     fn rewrite_log(&self);
 

@@ -2,9 +2,9 @@
 //! that waited for them.
 //!
 //! While one fdatasync runs, new writes accumulate and share the next one: the batch grows with the load by
-//! itself. Nothing waits for a timer, which would delay every write of an idle member, or until a batch is
-//! full. A message that waits for a write is sent by this thread, without going back through the consensus
-//! core.
+//! itself. The thread never waits for a timer or for a batch to fill, because that would delay every write of
+//! an idle member. A message that waits for a write is sent by this thread, without going back through the
+//! consensus core.
 //!
 //! The groups are not scheduled fairly. An fdatasync takes about as long whatever it covers, so limiting how
 //! much a busy group writes per fdatasync does not speed up the other groups. This was measured with a limit
@@ -37,7 +37,8 @@ const IDLE: Duration = Duration::from_millis(10);
 /// A commit takes no further writes once it exceeds this many bytes.
 const MAX_COMMIT_BYTES: usize = 16 << 20;
 
-/// An idle group may pin this many of the newest segments. If it pins older ones, its entries are rewritten.
+/// An idle group may keep this many of the newest segments from being reused. If it still needs an older
+/// segment, its entries are written again at the end of the log.
 const MAX_PINNED_SEGMENTS: usize = 4;
 
 #[derive(Default)]
@@ -178,8 +179,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Asks the groups that pin old segments for their entries, to rewrite them. Does nothing if only one
-    /// group uses the log.
+    /// Finds the groups that keep old segments from being reused, and asks them for their entries, so that
+    /// these can be written again at the end of the log. Does nothing if only one group uses the log.
     fn request_rewrites(&mut self) {
         if self.pending.len() < 2 {
             return;
@@ -199,7 +200,8 @@ impl LogWriter {
         // First commit the buffered writes and report them as durable.
         self.commit()?;
         match self.wal.rewrite(group, entries) {
-            // Nothing has changed; the group is asked again at the next segment.
+            // The log is unchanged. The group is asked for its entries again when the log needs
+            // its next segment.
             Err(error @ WalError::Refused { .. }) => tracing::warn!("old segments are kept: {error}"),
             result => result?,
         }
@@ -207,7 +209,8 @@ impl LogWriter {
     }
 }
 
-/// Prepares segments before they are needed, off the log thread, each time `requested` has a message.
+/// Prepares the log's next segment each time `requested` has a message. This runs on a thread of its own, so
+/// that the log thread does not wait for it.
 pub fn prepare_segments(
     node: &NodeContext,
     preparer: &quorate_wal::Preparer<RealDisk>,

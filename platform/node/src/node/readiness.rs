@@ -2,8 +2,8 @@
 
 use tokio::sync::watch;
 
-/// Signals that the member may serve clients. Clients may have seen every entry that it had applied before it
-/// stopped, so it serves them only once it has applied those entries again.
+/// Signals that the member may serve clients. After a restart, that is only once it has applied again all
+/// entries that it had applied before, because clients may have seen their effects.
 #[derive(Debug)]
 pub struct Readiness(watch::Sender<bool>);
 
@@ -25,7 +25,7 @@ impl Readiness {
 
     /// Completes once [`set`](Self::set) was called.
     pub async fn wait(&self) {
-        // An error would mean that the sender, which is `self`, is gone.
+        // This cannot fail, because `self` holds the sender.
         let _ = self.0.subscribe().wait_for(|is_ready| *is_ready).await;
     }
 }

@@ -44,8 +44,8 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(5);
 /// The calls of one service.
 pub trait Interface: 'static {
     /// The bytes that precede each request, and distinguish it from requests of other interfaces: a zero, and
-    /// then a name. The interfaces of level 5 have an empty prefix. They share their tunnels, and their
-    /// requests are distinguished by the first byte, a tag that is never zero.
+    /// then a name. As an exception, the interfaces introduced with cluster level 5 have an empty prefix, and
+    /// so share their tunnels. Their requests are told apart by the first byte, a tag that is never zero.
     const PREFIX: &'static [u8];
 
     type Request: Encode + Decode + Send + Sync + 'static;
@@ -130,9 +130,9 @@ impl Rpc {
         }
     }
 
-    /// Sends a request to another member, without retries. If that opens a tunnel, its task runs in the
-    /// caller's runtime. Poll the future to completion: its timeout is what closes the tunnel to a
-    /// member that hangs.
+    /// Sends a request to another member, without retries. If a tunnel has to be opened, the tunnel's task
+    /// runs in the caller's runtime. Do not drop the future early: if the other member hangs, only this
+    /// future's timeout closes the tunnel.
     ///
     /// # Errors
     /// No answer was received. The error says whether the request may have been carried out.

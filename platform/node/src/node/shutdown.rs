@@ -27,7 +27,7 @@ impl Shutdown {
 
     /// Completes once [`drain`](Self::drain) was called.
     pub async fn draining(&self) {
-        // An error would mean that the sender, which is `self`, is gone.
+        // This cannot fail, because `self` holds the sender.
         let _ = self.is_draining.subscribe().wait_for(|is_draining| *is_draining).await;
     }
 

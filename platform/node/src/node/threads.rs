@@ -23,8 +23,8 @@ const RESERVED: usize = 64;
 /// The maximum number of threads that wait for the block storage's disk.
 const MAX_FOR_DISK: usize = 64;
 
-/// The number of threads that one measurement grants to replicas at most. The same number must remain
-/// free in addition.
+/// The maximum number of threads that one measurement grants to replicas. A measurement also keeps this many
+/// threads free as a margin.
 const BATCH: usize = 4 * PER_REPLICA;
 
 /// Memory mappings per thread: a stack and a signal stack, each with a guard page.
@@ -72,8 +72,8 @@ impl ThreadBudget {
         self.is_near_limit.store(spare < BATCH, Ordering::Relaxed);
     }
 
-    /// Returns true if the last measurement found room for only a few replicas. That room is kept for the
-    /// replicas that are being created.
+    /// Returns true if the last measurement found threads for only a few more replicas. New groups are then
+    /// refused, so that these threads remain for the groups that are already being created.
     pub fn is_near_limit(&self) -> bool {
         self.is_near_limit.load(Ordering::Relaxed)
     }
@@ -82,8 +82,8 @@ impl ThreadBudget {
         self.spare.load(Ordering::Relaxed) >= PER_REPLICA
     }
 
-    /// Counts threads that a replica takes. Only the thread that starts and stops replicas calls this,
-    /// [`give_back`](Self::give_back) and [`measure`](Self::measure).
+    /// Records that a replica has taken this many threads. This method, [`give_back`](Self::give_back) and
+    /// [`measure`](Self::measure) are all called by one thread: the one that starts and stops replicas.
     pub fn take(&self, threads: usize) {
         self.of_replicas.fetch_add(threads, Ordering::Relaxed);
         self.spare.store(self.spare.load(Ordering::Relaxed).saturating_sub(threads), Ordering::Relaxed);
@@ -141,8 +141,9 @@ fn system_limit() -> usize {
     [of_user, of_mappings, of_groups].into_iter().flatten().min().unwrap_or(usize::MAX)
 }
 
-/// Returns the thread limit that the process's control groups leave it (cgroups(7), versions 1 and 2), given
-/// that it has `own` threads now.
+/// Returns how many threads this process may have under the limits of its control groups (cgroups(7),
+/// versions 1 and 2). The threads of other processes are subtracted from each limit. `own` is the number of
+/// threads that this process has now.
 fn control_group_limit(root: &Path, groups: &str, own: usize) -> Option<usize> {
     let limits = groups.lines().filter_map(|line| {
         let (controller, path) = line.split_once(':')?.1.split_once(':')?;

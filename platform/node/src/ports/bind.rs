@@ -32,7 +32,8 @@ fn io(what: String) -> impl FnOnce(io::Error) -> BindError {
     move |error| BindError { what, error }
 }
 
-/// Binds client ports. It has the TLS handshakes that any [`Listener`] of the member needs.
+/// Binds client ports. It holds the TLS configurations for all [`Listener`]s of the member: one that asks
+/// clients for certificates, and one that does not.
 #[derive(Clone, Debug)]
 pub struct Binder {
     pub with_certificates: Option<Arc<Handshakes>>,
@@ -82,15 +83,15 @@ impl Binder {
     }
 }
 
-/// Returns the port numbers on which the member listens at an IPv6 address. On these, an IPv4 wildcard
-/// address must not also cover IPv6.
+/// Returns the port numbers on which the member listens at an IPv6 address. On these ports, a listener on
+/// `0.0.0.0` must be bound for IPv4 only.
 pub fn ipv6_ports(config: &Config, listeners: &[Listener]) -> Vec<u16> {
     let urls = listeners.iter().flat_map(|listener| &listener.urls).chain(&config.listen_peer_urls);
     urls.filter_map(Url::bind_address).filter(SocketAddr::is_ipv6).map(|address| address.port()).collect()
 }
 
-/// Checks that the ports are free, and leaves them closed. Call it before any peer is contacted or any file
-/// is written, and not once the member has bound the ports.
+/// Checks that the ports are free, and leaves them closed. Call it before the member binds the ports,
+/// contacts a peer or writes a file.
 ///
 /// # Errors
 /// A port is in use, or needs permissions that the process lacks.

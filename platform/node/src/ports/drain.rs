@@ -61,7 +61,8 @@ impl DrainGuard {
     }
 }
 
-/// Creates a [`DrainGuard`] as long as other guards exist. Draining does not wait for this weak guard.
+/// A weak handle that can be upgraded to a [`DrainGuard`] as long as another guard exists. Draining does not
+/// wait for weak handles.
 #[derive(Clone, Debug)]
 pub struct WeakDrainGuard {
     closing: watch::Receiver<bool>,

@@ -34,8 +34,8 @@ pub struct Accepted {
 
 /// Serves the connections of a port.
 pub trait Frontend: Send + Sync {
-    /// Returns the budget of this port's connections. A connection may be evicted for a new one until its
-    /// client is [known](quorate_budget::Standing).
+    /// Returns the budget of this port's connections. As long as a client is not
+    /// [authenticated](quorate_budget::Standing), its connection may be evicted to make room for a new one.
     fn connections(&self) -> &Arc<Connections>;
 
     /// Returns the first bytes by which a protocol is distinguished from others on the same port.

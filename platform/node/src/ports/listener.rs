@@ -27,7 +27,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(20);
 /// are closing.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often idle or stalled connections for transfers are ended while the ports are closing.
+/// While the ports for long transfers are closing, their idle and stalled connections are ended at
+/// this interval.
 const INACTIVE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The open client ports of a member. Dropping this tells all listeners and connections to close.
@@ -164,8 +165,9 @@ struct Accepting {
 }
 
 impl Accepting {
-    /// Accepts connections until the port must close, and then those still in the accept queue. Otherwise the
-    /// kernel would reset them, and their clients could not know that their calls were never read.
+    /// Accepts connections until the port must close. Then it also accepts the connections left in the
+    /// kernel's accept queue. The kernel would otherwise reset these, and their clients could not tell that
+    /// their calls were never read.
     async fn run(self, mut port: Port, mut open: DrainGuard) {
         if self.frontend.waits_for_readiness() {
             tokio::select! {

@@ -89,7 +89,8 @@ impl Port {
     }
 }
 
-/// Removes a socket's file, once: another process may use the path afterwards.
+/// Removes a socket's file, and clears `path`. A second call must do nothing, because another process may be
+/// using the path by then.
 fn remove(path: &mut PathBuf) {
     let path = std::mem::take(path);
     if !path.as_os_str().is_empty() {

@@ -43,8 +43,8 @@ pub trait KindHost: Sized + Send + Sync + 'static {
     /// What a client gets when its command has been applied.
     type Outcome: Send;
 
-    /// Whether a state file that a compaction leaves nearly empty is shrunk. Clients wait for a few fsyncs
-    /// meanwhile.
+    /// Whether to shrink the state file when a compaction leaves it nearly empty. Shrinking makes clients
+    /// wait for a few fsyncs.
     const SHRINKS_FILE: bool = false;
 
     fn replica(&self) -> &Arc<Replica>;
@@ -206,7 +206,8 @@ impl<H: KindHost> Applier<H> {
                 self.step(Input::Dropped(proposals));
             }
             ApplyInput::Ticks(count) => (0..count).for_each(|_| self.step(Input::Tick)),
-            // The orderer continues once `done` is dropped, so a failure must be signalled before that.
+            // The orderer waits on `done`, and also continues when `done` is dropped. So a failure must raise
+            // the stop signal here, before that drop.
             ApplyInput::Install(image, done) => match self.install(&image) {
                 Ok(()) => _ = done.send(()),
                 Err(error) => self.host.replica().node.stop_signal.fail(error.to_string()),

@@ -72,7 +72,8 @@ pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
             if has_compacted && machine.shrinks_file() {
                 shrink_if_nearly_empty(replica, machine);
             }
-            // The last entry in the checkpoint may be a compaction, which has yet to begin.
+            // The last entry in the checkpoint may have requested a compaction that has not begun yet. So
+            // check for one again, even if no further entry is applied.
             has_more = true;
         }
     }

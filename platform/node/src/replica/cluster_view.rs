@@ -150,15 +150,15 @@ impl ClusterView {
         known.target.is_reached(&known.applied)
     }
 
-    /// Returns true if the change to the membership that the table lists has at least begun.
+    /// Returns true if the core has begun or completed the change to the target membership.
     pub fn is_reconciling(&self) -> bool {
         let known = self.known.read();
         known.in_force.leave_joint() == known.target.membership(&known.in_force)
     }
 
     /// Returns the peers that this member needs links to, and the former members whose connections it
-    /// refuses. A removed member keeps its link until the membership without it is committed. Meanwhile the
-    /// table lacks its address, which is taken from the current links, `linked`.
+    /// refuses. A removed member keeps its link until the membership without it is committed. The members
+    /// table no longer has its address then, so the address is taken from `linked`, the current links.
     pub fn peers(&self, linked: PeerAddresses) -> (PeerAddresses, Vec<NodeId>) {
         let known = self.known.read();
         let mut wanted = known.unconfirmed_peers.clone();

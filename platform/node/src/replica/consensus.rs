@@ -76,8 +76,8 @@ pub struct Driver<C: Core> {
     ticks: Ticks,
 }
 
-/// Runs the core's own thread, which generates ticks and takes over work that other threads leave to it. With
-/// `has_clock`, another thread generates the ticks.
+/// Runs the core's own thread, which takes over work that other threads leave to it. It also generates the
+/// core's ticks, unless `has_clock` says that another thread does.
 pub fn run<C: Core>(core: &Combiner<Driver<C>>, has_clock: bool) {
     let mut next = Instant::now() + TICK;
     while core.run_until((!has_clock).then_some(next)) {
@@ -211,8 +211,8 @@ impl<C: Core> Driver<C> {
     fn take_with_image(&mut self, input: Input<C::Message>, image: Image) {
         self.staged = Some(image);
         self.step(input);
-        // If the snapshot is still staged, the core did not install it, because the replica already
-        // has its content.
+        // If the snapshot is still staged, the core did not install it, because the replica already has
+        // everything in it. Discard the snapshot.
         if let Some(Err(error)) = self.staged.take().map(Image::discard) {
             tracing::warn!("a snapshot that is not needed stays: {error}");
         }

@@ -63,8 +63,8 @@ impl<C: Core> ConsensusHandle<C> {
         }
     }
 
-    /// Queues an input and runs the core, unless `will_run` is set: an operation is then in progress whose
-    /// completion runs the core anyway.
+    /// Queues an input, and runs the core unless `will_run` is set. That flag means that a log write or a
+    /// read is in progress, and that the core will run anyway when it completes.
     fn submit_unless(&self, will_run: &AtomicBool, input: Input<C::Message>) {
         let Some(core) = self.core.upgrade() else { return };
         core.enqueue([ConsensusInput::Orderer(input)]);

@@ -11,7 +11,8 @@ pub struct Leadership {
     leader: AtomicU64,
     round: AtomicU64,
     is_leader: AtomicBool,
-    /// When the last leader was lost, in milliseconds of the member's clock, plus one; 0 for never.
+    /// The time at which the last leader was lost, in milliseconds of the member's clock. It is stored plus
+    /// one, so that 0 can mean never.
     lost_ms: AtomicU64,
     pub changed: Notify,
 }

@@ -21,8 +21,8 @@ use crate::node::peers::registry::PeerAddresses;
 /// How long a removed member keeps running so that its last answers get out, as in etcd.
 const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
-/// How long a removed member keeps running for other groups that have not removed it yet, and may need its
-/// vote to do so.
+/// The longest time that a removed member keeps running for the sake of its other groups. Each of them may
+/// need its vote to commit the removal.
 const KEYSPACES_GRACE: Duration = Duration::from_secs(5);
 
 /// The delay between two attempts at the linearizable read that confirms a target, and between two checks

@@ -18,8 +18,8 @@ use super::waiters::{Inbox, Sent, Waiter, Waiters};
 use super::{MAX_REQUESTS, Replica, RequestError};
 use crate::node::entropy;
 
-/// How long after a new leader's first entry an earlier leader may still return proposals that it has
-/// not accepted.
+/// A former leader returns the forwarded proposals that it has not accepted. This is how long to wait for
+/// them after the new leader's first entry is applied.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
 /// New writes are refused while more than this many entries are committed but not applied.
@@ -191,14 +191,14 @@ impl<T> Proposer<T> {
     }
 
     /// Fails the proposals, numbered below `before`, that were probably lost in a leader change. Called when
-    /// a new leader's first entry is applied, and with it everything that its predecessors have committed. A
-    /// proposal that was sent to a predecessor and is not applied by then is probably lost: its client gets
-    /// an error without waiting for the request timeout.
+    /// a new leader's first entry has been applied. By then, everything that its predecessors have committed
+    /// is applied, too. A proposal that was sent to a predecessor and is not applied by then is probably
+    /// lost: its client gets an error without waiting for the request timeout.
     ///
-    /// But a leader that has transferred its leadership returns the proposals that it has not accepted,
-    /// and they are proposed again. So this waits for a short grace period, and then replicates a no-op.
-    /// The no-op is ordered after all proposals repeated by then, so only those still unanswered after
-    /// it are failed.
+    /// But a leader that has transferred its leadership returns the proposals that it has not accepted, and
+    /// they are proposed again. So this function waits for a short grace period, and then replicates a no-op.
+    /// The no-op is ordered after all proposals that were repeated by then. Only the proposals that are still
+    /// unanswered after the no-op are failed.
     pub(super) async fn fail_lost(&self, before: u64, leader: NodeId, noop: impl FnOnce(Origin) -> Bytes) {
         tokio::time::sleep(FORWARDING_GRACE).await;
         let unanswered = || self.waiters.sent_to_others(before, leader.0);

@@ -28,8 +28,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns true if this member has applied again all entries that it had applied before it started:
-    /// clients may have seen them.
+    /// Returns true if this member has applied again all entries that it had applied before its restart.
+    /// Until then, its state may be older than what clients have seen.
     pub fn has_caught_up(&self) -> bool {
         match self.first {
             None => self.node.readiness.is_set(),

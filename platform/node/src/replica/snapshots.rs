@@ -44,8 +44,8 @@ pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId
     }
 }
 
-/// Waits briefly for a peer to connect, and returns true if it has. Without this, every new entry would cost
-/// a checkpoint for as long as a peer that needs a snapshot is down.
+/// Waits briefly for a peer to connect, and returns true if it has. While a peer that needs a snapshot is
+/// down, the core requests one for every new entry. Without this check, each request would cost a checkpoint.
 fn wait_connected(replica: &Replica, to: NodeId) -> bool {
     let deadline = Instant::now() + RECONNECT_TIMEOUT;
     while !replica.node.peers.is_connected(to) {

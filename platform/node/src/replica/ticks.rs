@@ -12,7 +12,7 @@
 //! wakes, and all but a few missed ticks are dropped: after a suspension a whole election timeout must not
 //! pass in one step.
 //!
-//! The clock keeps counting while the machine is suspended, where the system has such a clock.
+//! On Linux, the clock used here keeps counting while the machine is suspended.
 
 use std::time::Duration;
 
@@ -26,8 +26,8 @@ pub const TICKS_OF_KEYSPACE: u32 = 5;
 /// The maximum number of ticks processed at once without leases.
 const MAX_TICKS: u32 = 3;
 
-/// The maximum number of ticks processed at once with leases: many times the longest election timeout, after
-/// which more make no difference.
+/// The maximum number of ticks processed at once when read leases are on. It is many times the longest
+/// election timeout, so further ticks would make no difference.
 const MAX_TICKS_WITH_LEASES: u32 = 100_000;
 
 #[derive(Debug)]
@@ -39,7 +39,8 @@ pub struct Ticks {
 }
 
 impl Ticks {
-    /// Starts counting ticks. With `is_keyspace`, [`TICKS_OF_KEYSPACE`] ticks arrive at once.
+    /// Starts counting ticks. `is_keyspace` is for a group other than the first, which gets
+    /// [`TICKS_OF_KEYSPACE`] ticks at once.
     pub fn begin(leases: bool, is_keyspace: bool) -> Self {
         let max = match (leases, is_keyspace) {
             (true, _) => MAX_TICKS_WITH_LEASES,

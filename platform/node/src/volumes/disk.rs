@@ -58,7 +58,8 @@ impl Disk {
     }
 
     pub async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
-        // Log each unreadable block once, and none if the folder is gone.
+        // A read error is logged only if the block still counts as stored. So each unreadable block is logged
+        // once, and nothing is logged if the whole folder is gone.
         let is_news = self.has_block(block);
         let read = self.run(move |folder| folder.blocks.read(block.to_key(), offset, length)).await?;
         let read = read.inspect_err(|error| {

@@ -27,8 +27,9 @@ use quorate_config::Config;
 /// The file in the data directory that has the copy of the folder's label.
 const COPY: &str = "files-label";
 
-/// How often the generation counter in the label is incremented while blocks are written. The counter reveals
-/// an outdated backup of the data directory, unless the backup is younger than this.
+/// How often the generation counter in the label is incremented while blocks are written. If the data
+/// directory is restored from a backup, its copy of the label has a lower counter than the folder. That
+/// reveals an outdated backup, unless the backup is younger than this interval.
 const GENERATION_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The delay before packs that failed to load are tried again. It doubles up to `MAX_RELOAD_INTERVAL`,
@@ -85,8 +86,8 @@ struct State {
     label: Option<Label>,
     /// When the label was last written to both the folder and the data directory, or was found in both.
     recorded: Option<Instant>,
-    /// Whether the folder belongs to this member cannot be decided without the other members yet. A later
-    /// refusal then stops the member, as it would have at startup.
+    /// True if the member has started without knowing whether the folder is its own, and needs the other
+    /// members to decide that. If the folder is then refused, the member stops, as it would have at startup.
     is_waiting: bool,
     /// When packs last failed to load, and the delay before the next attempt.
     left_out: Option<(Instant, Duration)>,
@@ -252,7 +253,8 @@ impl Folder {
     /// Decides whether the folder is this member's. Also returns whether both the folder and the data
     /// directory already have the label that the verdict names.
     fn judge(&self, known: &Known) -> Result<(Verdict, bool), BlockError> {
-        // A damaged copy of the label still shows that this member has had a folder.
+        // If the copy of the label is damaged, use a blank label with this member's id. The copy's existence
+        // still shows that this member has had a folder.
         let parse =
             |text: Vec<u8>| Label::parse(&text).unwrap_or(Label { member: self.member, ..Label::default() });
         let facts = Facts {

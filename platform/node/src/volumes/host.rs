@@ -25,7 +25,7 @@ use crate::node::rpc::{CallError, Interface};
 use crate::node::workers::record_failure;
 use crate::replica::{RequestError, ticks};
 
-/// The calls between the members of the volumes.
+/// The calls that members send each other about volumes and their blocks.
 pub struct BlockCalls;
 
 impl Interface for BlockCalls {

@@ -144,7 +144,8 @@ fn table() -> Vec<(&'static str, &'static str)> {
     cells.collect()
 }
 
-/// Returns our command for one of etcdctl's, or `None` if there is advice instead.
+/// Returns Quorate's counterpart of an etcdctl command, given the two cells of its row in the table. Returns
+/// `None` if the row gives advice instead of a command.
 fn counterpart(theirs: &str, ours: &str) -> Option<clap::Command> {
     let Some(ours) = ours.strip_prefix("`quorate ").and_then(|rest| rest.split('`').next()) else {
         let word = theirs.split(' ').next_back().unwrap_or("");
@@ -167,9 +168,9 @@ fn the_table_of_etcdctls_commands_is_right() {
     table.iter().for_each(|(theirs, ours)| drop(counterpart(theirs, ours)));
 }
 
-/// Runs a test with every etcdctl on this machine: those that `$ETCDCTL_BIN` names, separated by colons, or
-/// the one on PATH, and those beside `$ETCD_BIN`. The test gets a function that returns the help of a
-/// command.
+/// Runs a test with every etcdctl on this machine. It uses the colon-separated paths in `$ETCDCTL_BIN`, or
+/// the etcdctl on `PATH` if that variable is not set. It also uses the etcdctl next to each binary in
+/// `$ETCD_BIN`. The test gets a function that returns the help of a command.
 fn with_each_etcdctl(test: impl Fn(&dyn Fn(&[&str]) -> String)) {
     let named = std::env::var_os("ETCDCTL_BIN").unwrap_or_else(|| "etcdctl".into());
     let etcds = std::env::var_os("ETCD_BIN").unwrap_or_default();

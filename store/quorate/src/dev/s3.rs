@@ -3,8 +3,9 @@
 //! The access key is a setting of the members and is stored nowhere, so a cluster whose S3 is not used has
 //! the same data as one without S3.
 //!
-//! A command gets AWS's variables only with `--aws-env`. It may have credentials that nothing here can see,
-//! such as the role of its machine, and the variables would replace them and redirect its requests.
+//! A command gets AWS's variables only with `--aws-env`. The command may have AWS credentials of its own that
+//! cannot be detected here, such as its machine's role. The variables would override those credentials and
+//! redirect the command's requests.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -21,7 +22,7 @@ pub(super) const SECRET: &str = "quorate-dev-secret";
 /// proxies.
 pub(super) const PORT_DISTANCE: u16 = 7;
 
-/// Replaces the ports for S3 that are in use by free ones.
+/// Replaces each S3 port that is already in use with a free port.
 pub(super) fn avoid_taken_ports(configs: &mut [Config]) -> Result<(), String> {
     // The listeners are kept open, so that no two members get the same port.
     let mut reserved = Vec::new();

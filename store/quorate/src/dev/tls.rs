@@ -11,7 +11,8 @@ use quorate_tls::{KeyPair, TlsError};
 
 use super::command::Variables;
 
-/// The common name of the client's certificate. It does not log in: `--client-cert-auth` is off.
+/// The common name of the client's certificate. The name does not authenticate the client as a user, because
+/// `--client-cert-auth` is off.
 const CLIENT_NAME: &str = "root";
 
 pub(super) struct Certificates {

@@ -121,7 +121,7 @@ fn whole(value: &Yaml) -> Option<i64> {
 /// The bound up to which `f64` represents every integer exactly.
 const EXACT: f64 = (1_u64 << 53) as f64;
 
-/// Converts the booleans that only YAML 1.1 has, which etcd accepts, to `true` and `false`.
+/// Converts YAML 1.1's other spellings of booleans, which etcd accepts, to `true` and `false`.
 fn truth(text: String) -> String {
     match text.as_str() {
         "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => "true".into(),

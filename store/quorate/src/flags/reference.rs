@@ -217,7 +217,7 @@ pub(crate) fn markdown() -> String {
     for (title, flags) in sections() {
         let _ = write!(out, "\n## {title}\n\n| flag | default | |\n|---|---|---|\n");
         for flag in flags {
-            // A default that is not a literal value is part of the help text.
+            // If a default is not a literal value, the help text describes it in a trailing `[default: ...]`.
             let described = flag.help.strip_suffix(']').and_then(|help| help.split_once(" [default: "));
             let (help, default) = match described {
                 Some((help, default)) => (help, cell(default)),

@@ -177,8 +177,8 @@ impl Values {
     }
 
     fn advertise_client_urls(&self) -> Result<Vec<Url>, FlagError> {
-        // The list stays empty, so that validation rejects it: the default would advertise a URL without a
-        // listener.
+        // If the listen URLs are set but the advertised URLs are not, return an empty list, which validation
+        // rejects. The default would advertise a URL on which the member may not listen.
         let is_missing = self.is_set("listen-client-urls") && !self.is_set("advertise-client-urls");
         if is_missing { Ok(Vec::new()) } else { self.urls("advertise-client-urls") }
     }

@@ -84,7 +84,7 @@ fn flags_beat_the_environment_and_empty_is_unset() {
     assert!(serve1.warnings.iter().any(|w| w.contains("ETCD_NAME is ignored")), "{:?}", serve1.warnings);
     let serve2 = serve("", &pairs).expect("environment");
     assert_eq!(serve2.config.name, "e");
-    // A variable counts as set explicitly.
+    // A flag that is set by its environment variable counts as explicitly set.
     let error = serve("", &[("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:1")]).expect_err("no advertise");
     assert!(error.to_string().contains("--advertise-client-urls is required"), "{error}");
     let error = serve("", &[("ETCD_HEARTBEAT_INTERVAL", "x")]).expect_err("not a number");

@@ -30,7 +30,7 @@ where
         line.insert("level".into(), metadata.level().as_str().to_ascii_lowercase().into());
         line.insert("ts".into(), time.into());
         line.insert("caller".into(), caller(metadata).into());
-        // The placeholder puts the message before the fields.
+        // Insert a placeholder now, so that `msg` comes before the event's other fields in the output.
         line.insert("msg".into(), Value::Null);
         event.record(&mut Fields(&mut line));
         writeln!(out, "{}", Value::Object(line))

@@ -90,7 +90,7 @@ fn describe(
     }
 }
 
-/// Runs work whose duration grows with the data, and streams its progress for as long as the client listens.
+/// Runs a long operation, and streams its progress. The operation is cancelled if the client stops listening.
 pub fn with_progress(
     group: &Arc<KeyspaceReplica>,
     store: &S3Service,

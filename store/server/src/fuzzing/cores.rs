@@ -62,8 +62,8 @@ fn start<C: Consensus>(id: u64) -> C {
     C::recover(config, Recovered::default(), Random::new(id))
 }
 
-/// Returns the events that member 1 sees in a group that elects a leader and replicates: once as a follower,
-/// once as the leader.
+/// Returns seed inputs: the events that member 1 sees while a group elects a leader and replicates. There are
+/// seeds with member 1 as a follower, and seeds with it as the leader.
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for first in 1..=2 {
@@ -111,8 +111,8 @@ fn note<M: Encode>(event: &Event<M>, seen: &mut Writer) {
         Event::Durable(_) => seen.u8(1),
         Event::Propose(_) => seen.u8(2),
         Event::Receive { from, message } => {
-            // Encode the sender in a tag that `bombard` decodes modulo `NODES`. Tags below `2 * NODES` stand
-            // for other events.
+            // The tag encodes the sender, which `bombard` recovers modulo `NODES`. Add `2 * NODES`, because
+            // the lower tags stand for other events.
             seen.u8((2 * NODES + from.0 - 1) as u8);
             message.encode(seen);
         }

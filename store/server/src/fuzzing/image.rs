@@ -1,6 +1,7 @@
 //! The snapshot that a peer sends. This target adds the checksums and sequence numbers of its blocks.
 //!
-//! An input is a sequence of blocks, each its kind, its length in two bytes, and its payload.
+//! An input is a sequence of blocks. Each block consists of its kind, its length in two bytes,
+//! and its payload.
 
 use bytes::Bytes;
 use quorate_kv::{KeyValue, MemoryStorage, Meta, Record, Revision, Storage};

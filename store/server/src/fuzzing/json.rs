@@ -1,6 +1,7 @@
 //! Bodies of the JSON gateway, and the answers that are written as JSON.
 //!
-//! The first byte selects a message, the rest is JSON or, after a byte with the high bit, protobuf.
+//! The first byte selects a message type. The rest is protobuf if that byte's high bit is set, and
+//! JSON otherwise.
 
 use quorate_api::json::{from_protobuf, to_protobuf};
 use quorate_api::schema::{Schema, TypeId};
@@ -29,7 +30,7 @@ fn written(message: TypeId, encoded: &[u8]) -> String {
     text
 }
 
-/// Returns the requests of all methods.
+/// Returns the request types of all methods.
 fn messages() -> Vec<TypeId> {
     Schema::get().methods().iter().map(|method| method.input).collect()
 }

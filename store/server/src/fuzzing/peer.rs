@@ -1,8 +1,9 @@
 //! A connection to the peer port: the hello, and the packets after it.
 //!
-//! The first byte selects the sender of the hello (a member or not); with 0, the rest is sent unchanged. Then
-//! come packets, each its kind, its length in two bytes, and its payload. This target adds their checksums.
-//! The effects of a core's messages are fuzzed in [`cores`](super::cores).
+//! If the first byte is 0, the rest of the input is sent unchanged. Any other first byte selects whether the
+//! hello is a member's or not, and the rest is a list of packets. Each packet consists of its kind, its
+//! length in two bytes, and its payload. This target adds their checksums. The effects of a core's messages
+//! are fuzzed in [`cores`](super::cores).
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -31,7 +32,8 @@ pub fn run(data: &[u8]) {
     let address = listener.local_addr().expect("bound");
     let mut socket = TcpStream::connect(address).expect("connected");
     let served = listener.accept().expect("a connection").0;
-    // Set the linger time to zero, or the system runs out of ports.
+    // Close without lingering. Otherwise the sockets would stay in `TIME_WAIT`, and the system would
+    // run out of ports.
     [&socket, &served].iter().for_each(|end| drop(SockRef::from(*end).set_linger(Some(Duration::ZERO))));
     // This cannot block: the socket buffers hold more than any input.
     socket.write_all(&sent).and_then(|()| socket.shutdown(Shutdown::Write)).expect("room for the input");

@@ -1,7 +1,7 @@
 //! The messages of the frequent calls: decoded, converted to commands, and encoded as they stand in the log.
 //!
-//! The first byte selects the message, the rest is protobuf. [`COMMAND`] is for the log's own encoding, which
-//! peers send.
+//! The first byte selects the message, the rest is protobuf. If the first byte is [`COMMAND`], the rest is
+//! instead a command in the log's own encoding, as peers send it.
 
 use bytes::Bytes;
 use prost::Message;

@@ -62,7 +62,7 @@ fn assemble(
     raise_file_limit();
     let services = Services::new(table, &config)?;
     let listeners = services.listeners(&config);
-    // A new member asks the others before it binds the ports, so that they cannot reach it yet.
+    // A new member finds its identity before it binds its ports, so that the others cannot reach it yet.
     let asked = (!config.has_run()).then(|| first_bootstrap(&config, protocol, &listeners)).transpose()?;
     let peer_tls = tls::for_peers(&config)?;
     let Ports { runtime, clients, peers, binder } = Ports::bind(&config, &listeners)?;
@@ -124,8 +124,8 @@ fn first_bootstrap(
     protocol: &str,
     listeners: &[Vec<Listener>],
 ) -> Result<Bootstrap, StartError> {
-    // Check the ports first. Otherwise a member that is started a second time, with another data directory,
-    // would be told that it has lost its disk.
+    // Check the ports first. If a running member is started a second time with another data directory, the
+    // error should be that its ports are in use, not that it has lost its disk.
     check_free(config, &listeners.concat())?;
     bootstrap(config, protocol)
 }

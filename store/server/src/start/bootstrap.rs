@@ -14,9 +14,10 @@
 //! Every question has a timeout, and nothing has changed on disk when one fails.
 //!
 //! An initial member that has lost its directory and reaches no other member does start afresh, as in etcd
-//! (`docs/operate/README.md`). Only consensus on which members have already run would prevent that. As
-//! initial members start at different times, that would take one decision for each of them, by acceptors that
-//! have durable state before there is a log, and that stay available for as long as a member may come back.
+//! (`docs/operate/README.md`). Preventing that would need consensus on which members have already run.
+//! Initial members start at different times, so each would need a decision of its own. The acceptors of these
+//! decisions would need durable state before the log exists. They would also have to stay available for as
+//! long as a member may come back.
 //!
 //! Source: etcd 3.5, `server/etcdserver/bootstrap.go` and `ValidateClusterAndAssignIDs` in
 //! `membership/cluster.go`.
@@ -67,8 +68,8 @@ pub fn bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartErro
         Err(StartError::Log(error)) if config.replace_lost_disk && is_damage(&error) => {}
         Err(error) => return Err(error),
     }
-    // Validate the flags of the initial cluster, too. They may have been skipped, because an interrupted
-    // first start leaves a directory that looks as if the member had run.
+    // Validate the flags of the initial cluster now. The earlier validation skips them if the member seems to
+    // have run before, and an interrupted first start leaves a directory that looks like that.
     config.validate()?;
     if exists(&config.data_dir.join("member"))? {
         return Err(StartError::OfEtcd { directory: config.data_dir.clone() });

@@ -22,9 +22,9 @@
 //!
 //! # What is deleted here
 //!
-//! A group's state, only if the log says that the group is deleted, or the replicated directory says that its
-//! replica has left or is new. A state that cannot be read because of an I/O error stops the start. It is set
-//! aside only if it was read and found damaged.
+//! Only a group's state is ever deleted. That happens if the log says that the group is deleted, or if the
+//! replicated directory says that its replica here has moved away or is new. A state that cannot be read
+//! because of an I/O error stops the start. It is set aside only if it was read and found damaged.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -105,7 +105,8 @@ pub fn open(config: &Config, protocol: &'static str, bootstrap: Bootstrap) -> Re
         Bootstrap::Join(identity, roster) => data_dir.join(identity, &roster),
     }?;
     private::close_data(&config.data_dir);
-    // After a crash the log may not have recorded the state's level yet.
+    // Take the higher of the two levels: after a crash, the state may have a level that the log has
+    // not recorded yet.
     let level = opened.wal.level().max(opened.groups[0].state.meta().level);
     match level > config.max_level {
         true => Err(StartError::Level { directory: config.data_dir.clone(), level, known: config.max_level }),
@@ -261,7 +262,8 @@ impl DataDir<'_> {
             };
             states.insert(id, state);
         }
-        // Tell the log what each state has applied: damage to those entries does not matter.
+        // Tell the log which entries each state has applied. Damage to those entries does not matter, because
+        // they are not needed again.
         let applied =
             |state: &LoadedState| state.as_ref().map_or(LogId::default(), |state| applied_id(state.meta()));
         let applied: BTreeMap<_, _> = states.iter().map(|(id, state)| (*id, applied(state))).collect();
@@ -307,9 +309,9 @@ impl DataDir<'_> {
         Ok(Opened { identity, wal, groups, promises, roster: None })
     }
 
-    /// Asks the other members for the peers' addresses if the first group's state cannot be used, or is empty
-    /// because this member was stopped before a leader sent it anything. Otherwise returns none, since that
-    /// state lists the members.
+    /// Returns the peers' addresses, which it asks the other members for, if the first group's state has no
+    /// members table. That is so if the state is unusable, or if this member was stopped before a leader sent
+    /// it anything. Otherwise the result is empty, because the state has the addresses.
     fn find_peers(
         &self,
         identity: Identity,
@@ -339,8 +341,9 @@ impl DataDir<'_> {
         peers: PeerAddresses,
     ) -> Result<OpenedGroup, StartError> {
         let files = files(self.config, id);
-        // An empty state remains if an earlier start was interrupted in this function. Do not set it aside:
-        // it would replace the damaged state that the earlier start has set aside.
+        // If an earlier start was interrupted in this function, it has already set the damaged state
+        // aside and left an empty one. Do not set the empty state aside, because it would overwrite
+        // the damaged one.
         let is_empty = self.load(id).is_ok_and(|state| state.meta().applied_index == 0);
         let aside = if is_empty { None } else { quorate_storage::set_aside(&files.directory)? };
         tracing::warn!(

@@ -26,7 +26,7 @@ use quorate_node::volumes::{Folder, Known};
 /// There are such blocks.
 pub fn check_before_founding(config: &Config, found: &Bootstrap) -> Result<(), StartError> {
     match found {
-        // A state without a log is refused later, with a better error.
+        // Skip the check if a state exists. A state without a log is refused later, with a better error.
         Bootstrap::NewCluster(initial) if !exists(&data_dir::files(config, FIRST_GROUP).directory)? => {
             let known = Known { directory: Arc::default(), members: Arc::default(), is_confirmed: false };
             Ok(Folder::new(config, initial.identity, Origin::Founded, 0).preview(&known)?)
@@ -62,7 +62,8 @@ fn origin(config: &Config, first: &OpenedGroup, known: &Known) -> Origin {
         1 if has_no_log => Origin::Founded,
         // The state is lost, and the log shows that the member has run.
         0 => Origin::Restarted { has_volumes: true },
-        // After a crash the state may lag behind the log, so look for the creation of volumes there, too.
+        // After a crash the state may lag behind the log. So also search the log for an entry that
+        // creates volumes.
         _ => {
             Origin::Restarted { has_volumes: known.has_volumes() || log.entries.iter().any(creates_volumes) }
         }

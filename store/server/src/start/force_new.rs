@@ -8,9 +8,9 @@
 //! Data that only the others had is lost, including keyspaces without a replica here. A write that was in
 //! progress may be kept, although it was never acknowledged.
 //!
-//! The state is durable before the log is changed. After a crash in between, the state covers the old log,
-//! and the next start with the flag does the rest. The ids stay, as in etcd; a former member that comes back
-//! is told that it was removed.
+//! The state is durable before the log is changed. After a crash between these two steps, the state already
+//! contains the old log's entries, and the next start with the flag completes the work. The ids stay, as in
+//! etcd; a former member that comes back is told that it was removed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

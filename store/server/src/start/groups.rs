@@ -137,7 +137,8 @@ fn limits(config: &Config, is_first: bool, is_first_leader: bool) -> Limits {
     Limits {
         retain_entries,
         single_voter_ticks: 4 * election_ticks,
-        // Use the longest election timeout, so that the replica campaigns on its first tick.
+        // The randomized election timeout is at most `2 * election_ticks`. With that many extra ticks, the
+        // replica is sure to campaign on its first tick.
         first_leader_ticks: if is_first_leader { 2 * election_ticks } else { 0 },
         resting: (!is_first).then_some(resting),
         ..Limits::default()

@@ -1,8 +1,9 @@
 //! Handles the files that earlier runs have left in the data directory and in `--wal-dir`.
 //!
-//! Only two things are deleted: a state of the first group that was read and holds only the initial members
-//! from the flags, and a link to a log that is known not to exist. An I/O error never counts as "not found".
-//! Anything else stops the start, or is moved aside if `--replace-lost-disk` is set.
+//! Only two things are ever deleted. One is the first group's state, if reading it shows that it holds
+//! nothing but the initial members. The other is a symbolic link to a log that is known not to exist. An I/O
+//! error never counts as "not found". Anything else stops the start, or is moved aside if
+//! `--replace-lost-disk` is set.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -59,7 +60,8 @@ pub fn clear(config: &Config) -> Result<(), StartError> {
     if link.is_symlink() && !exists(&link)? {
         return Err(lost());
     }
-    // Check the revision as well: a state restored from a snapshot is also at index 1.
+    // The applied index alone does not prove that a state is new: one restored from a snapshot is also at
+    // index 1. So check the revision as well.
     let is_new = |meta: &Meta| meta.applied_index <= 1 && meta.revision == Meta::default().revision;
     match Store::open(&files.directory, &files.options).map(|store| is_new(&store.meta())) {
         Ok(true) => remove_state(&files),

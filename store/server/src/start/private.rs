@@ -20,7 +20,8 @@ pub fn create(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// Restricts the log, wherever it is, and the states to their owner.
+/// Makes the directories of the log and of the states accessible to their owner only. This includes a log
+/// in `--wal-dir`.
 pub fn close_data(data_dir: &Path) {
     close(&data_dir.join("wal"));
     if data_dir.metadata().is_ok_and(|found| found.permissions().mode() & OTHERS != 0) {
@@ -31,8 +32,8 @@ pub fn close_data(data_dir: &Path) {
     }
 }
 
-/// Restricts a directory of plain files to its owner, or warns. A missing directory is skipped: the code that
-/// opens it reports that.
+/// Makes a directory of plain files accessible to its owner only, or logs a warning if it cannot. A missing
+/// directory is skipped, because the code that opens it reports the error.
 pub fn close(directory: &Path) {
     let Some(found) = directory.metadata().ok().filter(fs::Metadata::is_dir) else { return };
     let (mode, path) = (found.permissions().mode(), directory.display());

@@ -334,8 +334,8 @@ impl ReplicaManager {
         TICK * moves.wait_ticks as u32
     }
 
-    /// Proposes a change of the directory, unless one is in flight. Its effect arrives with the next
-    /// directory.
+    /// Proposes a change of the directory, unless an earlier proposal is still in flight. Does not wait for
+    /// the result: the manager sees the change when the directory is next updated.
     fn propose(&mut self, change: DirectoryChange) {
         if self.proposal.as_ref().is_some_and(|last| !last.is_finished()) {
             return;

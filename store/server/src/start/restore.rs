@@ -2,8 +2,8 @@
 //!
 //! Every member of the new cluster is given the same file and the same flags, so all begin with the same
 //! state. The directory appears complete or not at all: a partial one would look like the first start of an
-//! empty cluster. Only the staging directory `<data-dir>.restoring` is ever deleted, and only a data
-//! directory that was read and is empty is replaced.
+//! empty cluster. Only the staging directory `<data-dir>.restoring` is ever deleted. An existing data
+//! directory is replaced only if listing it shows that it is empty.
 //!
 //! Source: etcd's `etcdutl/snapshot/v3_snapshot.go`.
 

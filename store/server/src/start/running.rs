@@ -118,9 +118,9 @@ impl Node {
     /// Transfers the leadership of all groups that this member leads, which would otherwise have no leader
     /// for an election timeout. Returns the time at which the transfers ended, or `None` if there were none.
     ///
-    /// A transfer is done when another member leads, not when this one has stepped down: the election may
-    /// need its vote, and the others have yet to learn which of their proposals it has accepted. As in etcd,
-    /// that may take as long as a request.
+    /// This waits until another member leads, not just until this one has stepped down. The election may need
+    /// this member's vote, and the others have yet to learn which of their proposals it has accepted. As in
+    /// etcd, the wait is limited by the request timeout.
     fn transfer_leadership(&self) -> Option<Instant> {
         let deadline = Instant::now() + self.node.request_timeout();
         let groups = self.all_groups();
@@ -131,8 +131,8 @@ impl Node {
                 let is_leader = group.leadership.is_leader();
                 *has_led |= is_leader;
                 // After each CheckQuorum no follower counts as active, so `successor` is `None` until they
-                // answer again. Keep asking the last target meanwhile: it may be campaigning, so writes
-                // accepted now would be lost.
+                // answer again. Meanwhile, keep transferring to the previous target. That target may already
+                // be campaigning, so writes that this leader accepted now would be lost.
                 if let Some(target) = group.view.successor().or(*asked).filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {
                         tracing::info!("transferring the leadership to member {:x}", target.0);
@@ -164,8 +164,8 @@ impl Node {
         if let Some(mut clients) = self.clients.take()
             && !runtime.block_on(clients.close(DRAIN_TIMEOUT))
         {
-            // This happens without a majority, for example. Waiting clients get an error before their
-            // connection closes.
+            // Requests remain unfinished if there is no majority, for example. Fail them, so that their
+            // clients get an error before the connection closes.
             tracing::warn!("requests have not finished within {DRAIN_TIMEOUT:?}, and fail");
             self.fail_requests();
             runtime.block_on(clients.close(ERROR_TIMEOUT));

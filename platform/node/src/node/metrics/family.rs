@@ -26,8 +26,8 @@ pub enum Value {
 }
 
 impl Family {
-    /// Sorts labels by name, and samples by their labels, as Go's Prometheus client does, because scripts
-    /// match whole lines.
+    /// Sorts labels by name, and samples by their labels. Go's Prometheus client uses this order, and scripts
+    /// that match whole lines depend on it.
     pub fn sort(&mut self) {
         self.samples.iter_mut().for_each(|(labels, _)| labels.sort_unstable());
         self.samples.sort_by(|(one, _), (other, _)| one.cmp(other));

@@ -49,7 +49,7 @@ impl Peers {
             }
             peers.end_sending(group);
             if sent.is_err() {
-                // Delay the report of the failure, because the core retries as soon as it gets it.
+                // Wait before reporting the failure, because the core retries as soon as it learns of it.
                 std::thread::sleep(RETRY_INTERVAL);
             }
             peers.report_sent(group, to, sent.is_ok());

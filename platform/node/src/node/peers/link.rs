@@ -143,8 +143,8 @@ impl Link {
         self.waker.wake();
     }
 
-    /// Dials now if the link is disconnected. Called when the peer has just dialled this member, and so is
-    /// up.
+    /// Dials at once if the link is disconnected. Called when the peer has just dialled this member, which
+    /// shows that the peer is up.
     pub fn redial(&self) {
         if self.connected().is_none() {
             self.waker.wake();

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Unused time that may be accumulated: enough that the delay of a thread's wake-up costs no throughput.
+/// How much unused time may be saved up. It is enough for a thread that wakes late to catch up, so that no
+/// throughput is lost.
 const BURST: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]

@@ -73,8 +73,8 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     };
     let _tracked = peers.track(from, socket.socket());
     drop(handshake);
-    // The peer may have been removed since the handshake, and its connections closed before this one was
-    // tracked under its id.
+    // Check again whether the peer has been removed. A removal closes all sockets tracked under the peer's
+    // id, but would have missed this one if it happened right after the handshake.
     if !peers.accepts(from) {
         return Err(removed(from));
     }

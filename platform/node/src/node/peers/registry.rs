@@ -188,8 +188,8 @@ impl Peers {
         self.images.lock().staged.insert((group, to), image);
     }
 
-    /// Drops a snapshot that will not be sent. While it is pinned, the space of all newer data cannot be
-    /// reused.
+    /// Drops a snapshot that will not be sent. As long as a snapshot is kept, the state file cannot reuse
+    /// space that is freed after the snapshot was taken.
     pub fn drop_staged_image(&self, group: GroupId, to: NodeId) {
         let dropped = self.images.lock().staged.remove(&(group, to));
         drop(dropped);

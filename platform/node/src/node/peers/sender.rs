@@ -29,8 +29,8 @@ const PING_INTERVAL: Duration = Duration::from_millis(500);
 const SILENT_PINGS: u32 = 2;
 
 impl Peers {
-    /// Returns true if a peer has answered pings before, but not for more than two intervals. This detects a
-    /// peer that hangs, whose connection stays open.
+    /// Returns true if a peer has answered pings before, but its last answer is more than two ping intervals
+    /// old. This detects a peer that hangs while its connection stays open.
     pub fn is_silent(&self, peer: NodeId) -> bool {
         let answered = self.link(peer).and_then(|link| *link.answered.lock());
         answered.is_some_and(|at| at.elapsed() > SILENT_PINGS * PING_INTERVAL)

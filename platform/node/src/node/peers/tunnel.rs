@@ -96,8 +96,9 @@ impl Tunnel {
 }
 
 /// Encrypts the bytes from `inner` and writes them to `socket`. No other thread writes to the socket, so
-/// TLS's own messages are sent with the next piece of data. The lock is not held while a socket blocks:
-/// otherwise two ends that both write could not decrypt, and would deadlock.
+/// TLS's own messages are sent with the next piece of data. The lock on `tls` is released before each write,
+/// because decrypting needs that lock, too. If both ends held it in a blocked write, neither could read, and
+/// they would deadlock.
 fn seal(tls: &Mutex<Connection>, inner: &mut impl Read, socket: &mut impl Write) -> io::Result<()> {
     let (mut piece, mut sealed) = (vec![0; PIECE_BYTES], Vec::new());
     loop {
@@ -130,7 +131,8 @@ fn open(tls: &Mutex<Connection>, socket: &mut impl Read, inner: &mut impl Write)
             connection.process_new_packets().map_err(io::Error::other)?;
             read_opened(&mut connection, &mut opened)?;
         }
-        // In the first iteration, the handshake may have left plaintext in the buffer.
+        // This read is for the first iteration: the handshake may have left decrypted bytes in
+        // the TLS buffer.
         read_opened(&mut connection, &mut opened)?;
         drop(connection);
         inner.write_all(&opened)?;

@@ -62,8 +62,8 @@ impl Incoming {
                 return Ok((token, frame.payload.slice(frame.payload.len() - input.remaining()..)));
             }
             let buffer = self.decoder.buffer();
-            // The decoder reserves room for a frame whose length it knows. Reserving more would move the
-            // bytes already received.
+            // Grow the buffer only when it is full. The decoder has already reserved room for a frame whose
+            // length it knows, and reserving more would copy the bytes received so far.
             if buffer.len() == buffer.capacity() {
                 buffer.reserve(READ_BYTES);
             }
@@ -75,8 +75,8 @@ impl Incoming {
 }
 
 impl Outgoing {
-    /// Writes queued frames, all that have accumulated at once. The value that comes with a frame is dropped
-    /// once the frame is written.
+    /// Writes the frames in `queue`, in batches of those that have accumulated. Each frame comes with a guard
+    /// of type `G`, which is dropped once the frame is written.
     pub async fn send_all<G>(mut self, mut queue: mpsc::Receiver<(Frame, G)>) -> io::Result<()> {
         let mut taken = Vec::new();
         while queue.recv_many(&mut taken, MAX_SEGMENTS).await > 0 {

@@ -142,8 +142,8 @@ impl KindHost for RecordLog {
 
 // The service, with its call between members, its worker, its metric and its port.
 
-/// Asks a member to append a record to its replica. The error is true if the record is certainly not
-/// appended.
+/// Asks a member to append a record to its replica. The error is a `bool`, which is true if the record has
+/// certainly not been appended.
 struct AppendCall;
 
 impl Interface for AppendCall {

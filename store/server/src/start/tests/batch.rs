@@ -106,8 +106,8 @@ fn txn(success: Vec<pb::request_op::Request>) -> pb::TxnRequest {
     pb::TxnRequest { success, ..Default::default() }
 }
 
-/// Returns requests of every kind, valid and invalid. None changes the answer to another, apart
-/// from revisions.
+/// Returns requests of every kind, valid and invalid. They are independent: no request affects the answer to
+/// another, except for its revisions.
 fn requests() -> Vec<(Method, Bytes)> {
     use pb::request_op::Request::{RequestPut, RequestRange};
     let ranges = [
@@ -290,7 +290,7 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     std::thread::sleep(Duration::from_millis(100));
     client.batch.run();
     assert!(client.answers.try_recv().is_err() && !served.is_finished());
-    // Simulate the installation of a snapshot, whose state is already on disk.
+    // End the back pressure, as the installation of a snapshot does: it leaves no unsaved bytes.
     group.replica.unsaved.set(0);
     assert_eq!(client.answer().0, 0);
     assert!(node.node.runtime.block_on(served).expect("it ends").is_ok());

@@ -20,8 +20,8 @@ fn start(config: Config) -> Node {
     Node::start(config).expect("a node")
 }
 
-/// Starts three members and writes some data. The last member is restarted, after its data are damaged if
-/// `is_damaged`; the others keep running.
+/// Starts three members, writes some data, and restarts the last member. With `is_damaged`, that member's
+/// data are damaged while it is stopped.
 fn cluster(directory: &Path, is_damaged: bool, adapt: impl Fn(Config) -> Config) -> Vec<Node> {
     let ports = free_ports(6);
     let config = |own| adapt(config(own, &ports, directory));

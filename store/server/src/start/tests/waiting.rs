@@ -30,7 +30,7 @@ fn single(directory: &tempfile::TempDir) -> Node {
 
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns a duration longer than the timeout of a request that does not wait for other clients.
+/// Returns a duration that is a little longer than the member's request timeout.
 fn long(group: &KeyspaceReplica) -> Duration {
     group.node.request_timeout() + Duration::from_millis(300)
 }

@@ -315,7 +315,7 @@ fn as_root(replay: &mut Replay<'_>, nobody: &Client, root: &Client, u1: &Client)
 #[test]
 fn answers_are_the_recorded_ones() {
     let single = Single::start(|_| {});
-    // The recorded store was at this revision.
+    // Advance the store to revision 14, where etcd's store was when the recording began.
     while single.group().revision() < 14 {
         single.block_on(single.client().call(put("z"))).expect("a put");
     }
