@@ -164,7 +164,7 @@ impl Node {
         if let Some(mut clients) = self.clients.take()
             && !runtime.block_on(clients.close(DRAIN_TIMEOUT))
         {
-            // Requests remain unfinished if there is no majority, for example. Fail them, so that their
+            // Without a majority, for example, requests remain unfinished. Fail them, so that their
             // clients get an error before the connection closes.
             tracing::warn!("requests have not finished within {DRAIN_TIMEOUT:?}, and fail");
             self.fail_requests();
