@@ -18,10 +18,11 @@ pub struct Config {
     /// The length r of the successor list: 2 log₂ of the expected number of nodes is ample (TON §V.A.3 proves
     /// it for O(log n)).
     pub successors: usize,
-    /// Mean ticks between two rounds of stabilisation; each wait is drawn from 0.5 to 1.5 times this. 0: only
-    /// [`Event::Stabilise`] starts a round.
+    /// Mean ticks between two rounds of stabilisation; each wait is drawn from 0.5 to 1.5 times this. If it
+    /// is 0, only [`Event::Stabilise`] starts a round.
     pub stabilise_ticks: u32,
-    /// Mean ticks between fixing two fingers, drawn likewise. 0 for never.
+    /// Mean ticks from fixing one finger to fixing the next; each wait is drawn from 0.5 to 1.5 times this.
+    /// If it is 0, fingers are never fixed.
     pub finger_ticks: u32,
     /// The timeout of a request, in ticks.
     pub timeout_ticks: u32,
@@ -33,7 +34,7 @@ pub struct Config {
 
 impl Config {
     /// Returns the default settings for ten ticks a second: stabilise every three seconds, fix a finger every
-    /// second, and consider a node dead that has not answered three times within a second each.
+    /// second, and consider a node dead after three unanswered tries of one second each.
     pub fn new(own: Peer, successors: usize) -> Self {
         Config {
             own,
@@ -54,8 +55,8 @@ pub struct LookupId(pub u64);
 /// The kind of lookup (§6.2: "iterative or recursive").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Manner {
-    /// The node queries one node after the other: twice the messages, but it notices a node that does not
-    /// answer, and tries another.
+    /// The node queries one node after another. That takes twice the messages of a recursive lookup, but the
+    /// node notices when a queried node does not answer, and tries another.
     Iterative,
     /// Each node forwards the request; the last one answers. After a timeout the lookup continues
     /// iteratively.
@@ -92,7 +93,7 @@ pub enum Refusal {
     NotMember,
     /// The maximum number of lookups is running.
     TooMany,
-    /// No node that could have answered did.
+    /// None of the nodes that were queried answered.
     NoAnswer,
     /// Another member has the same identifier: choose another one.
     Taken,

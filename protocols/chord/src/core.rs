@@ -34,7 +34,7 @@ pub struct View {
     pub successors: Vec<Peer>,
     /// The pending query for another node's pointers: its reason, the node queried, and its token.
     pub asking: Option<(Reason, Peer, Token)>,
-    /// A node whose `Notify` arrived during that query; it is handled afterwards.
+    /// A node whose `Notify` arrived while the query in `asking` was pending. It is handled after the query.
     pub notified: Option<Peer>,
     /// A neighbour that has announced its departure: late messages from it are ignored.
     pub departed: Option<Peer>,
@@ -209,8 +209,8 @@ impl<R: Rules> Chord<R> {
 
     /// Returns the answer to a query for this node's pointers.
     ///
-    /// A node can receive its own query if it has a pointer to itself from before a restart. It answers
-    /// `Absent`, because that incarnation is gone.
+    /// A node's pointer may name its own address, as used by an incarnation from before a restart. The node
+    /// then receives its own query. It answers `Absent`, because that incarnation is gone.
     fn pointers(&self, from: NodeId, token: Token) -> Message {
         if self.phase != Phase::Member || from == self.config.own.node {
             return Message::Absent { token };

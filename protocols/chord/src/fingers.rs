@@ -12,7 +12,7 @@ pub(crate) const FINGERS: u8 = 64;
 
 /// A node's fingers.
 ///
-/// Invariant: each leads to a node other than this one. `fix_finger` keeps them correct.
+/// Invariant: each finger points to a node other than this one. `fix_finger` keeps them correct.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fingers {
     /// Runs of consecutive fingers that point to the same node: the number of the run's first finger, and
@@ -28,7 +28,7 @@ pub(crate) fn start(own: Id, number: u8) -> Id {
 }
 
 impl Fingers {
-    /// Returns the fingers among `members`, which are sorted by identifier.
+    /// Builds the finger table of the node `own` in a ring of `members`, which are sorted by identifier.
     pub fn of(own: Id, members: &[Peer]) -> Self {
         let mut fingers = Fingers::default();
         for number in 0..FINGERS {
@@ -69,7 +69,8 @@ impl Fingers {
         number
     }
 
-    /// Points finger `number` to `peer`, and also every later finger whose start is at or before `peer`.
+    /// Points finger `number` to `peer`. Every later finger whose start (`own` plus 2^i) is at or before
+    /// `peer` is pointed to `peer` too.
     pub fn set(&mut self, own: Id, number: u8, peer: Peer) {
         let reaches = |other: u8| other >= number && start(own, other).within(own, peer.id);
         let peer_is_other = peer.id != own;

@@ -39,8 +39,8 @@ pub struct Peer {
 layout!(struct Id { 0 });
 layout!(struct Peer { id, node });
 
-/// Returns the successor list of a node at `own`, built from `peers`: sorted from `own` on, ending before the
-/// node itself, at most `limit` long. The result is valid whatever was received.
+/// Builds the successor list of the node at `own` from `peers`. The list is in ring order from `own` on, ends
+/// before it would reach `own` again, and has at most `limit` entries. This holds for any input.
 pub(crate) fn successors(own: Id, peers: impl IntoIterator<Item = Peer>, limit: usize) -> Vec<Peer> {
     let mut list: Vec<Peer> = Vec::new();
     for peer in peers {

@@ -34,10 +34,10 @@
 //!
 //! # Invariants
 //!
-//! Zave's invariants, of all members together, as long as no more nodes fail than she allows: every member
-//! has a live successor, and there are at least r + 1 *principals*, members that no successor list skips.
-//! From these two it follows that there is one ring, in order, and that every member can reach it. Invariants
-//! of one node:
+//! Zave's invariants concern all members together, and hold as long as no more nodes fail than she allows.
+//! Every member has a live successor. There are at least r + 1 *principals*: members that no successor list
+//! skips (r is the length of that list). It follows that there is one ring, in order, and that every member
+//! can reach it. The invariants of a single node are:
 //!
 //! 1. Its successor list is sorted from the node on, has no duplicates, never the node itself, and at most r
 //!    entries.

@@ -3,14 +3,15 @@
 //! Source: §4.3 and figure 4; "iterative or recursive", §6.2. A lookup finds the key's predecessor, which
 //! returns its successor. Each step goes to a node between the last one and the key. Each step by the best
 //! finger at least halves the distance, so there are about ½ log₂ N of them on average. An answer names
-//! several nodes, the nearest to the key first, so that a dead one costs a timeout and not the lookup.
+//! several nodes, the nearest to the key first. So a dead node only delays the lookup by a timeout, and does
+//! not make it fail.
 //!
 //! # Invariants
 //!
 //! 1. Every node queried is strictly between the one that named it and the key, and is queried once. So a
 //!    lookup ends.
-//! 2. Lookups change no pointers but fingers, which only make lookups faster, so they are answered at any
-//!    time.
+//! 2. Lookups change only fingers, and fingers only affect speed. So a node answers lookups at any time, even
+//!    while it waits for the answer to a query of its own.
 
 use alloc::vec::Vec;
 
@@ -35,7 +36,8 @@ enum Next {
 }
 
 impl<R: Rules> Chord<R> {
-    /// Returns the next nodes of a lookup: closest_preceding_finger, and alternatives.
+    /// Returns the nodes to which a lookup of `key` goes next: the paper's closest_preceding_finger, followed
+    /// by alternatives. Returns `Owner` if this node is the key's predecessor.
     fn next_hop(&self, key: Id) -> Next {
         let own = self.config.own.id;
         let Some(head) = self.successors.first() else { return Next::Owner };
@@ -44,8 +46,8 @@ impl<R: Rules> Chord<R> {
         }
         let count = if R::uses_fingers() && R::uses_successors() { self.successors.len() } else { 1 };
         let fingers = self.fingers.peers().filter(|_| R::uses_fingers());
-        // The fingers and the successors are both sorted, so the nodes nearest to the key are the last before
-        // it.
+        // The fingers and the successors are both in ring order. So in each list, the last nodes before the
+        // key are the nearest to it.
         let nearest = |peers: &mut dyn DoubleEndedIterator<Item = Peer>| -> Vec<Peer> {
             peers.rev().filter(|peer| peer.id.between(own, key)).take(NAMED).collect()
         };
@@ -100,7 +102,8 @@ impl<R: Rules> Chord<R> {
         self.phase = Phase::Joining;
         let key = self.config.own.id;
         let mut lookup = Lookup::new(Purpose::Join, key, Manner::Iterative);
-        // Give the contact node the identifier furthest from the key, so that every node it names is nearer.
+        // The contact node's identifier is unknown. Assume the one furthest from the key, so that every node
+        // that the contact names counts as nearer to the key.
         lookup.add_candidates([Peer { id: Id(key.0.wrapping_add(1)), node: through }]);
         let token = self.token();
         self.ask_next(token, lookup, effects);

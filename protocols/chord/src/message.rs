@@ -63,8 +63,8 @@ pub enum Message {
     /// A recursive lookup.
     Route {
         token: Token,
-        /// The intended receiver: if another node has the address by now, the request is dropped. Otherwise
-        /// it could be forwarded in a circle.
+        /// The identifier of the intended receiver. A node that has taken over the address under another
+        /// identifier drops the request, which could otherwise be forwarded in a circle.
         to: Id,
         asker: Peer,
         key: Id,

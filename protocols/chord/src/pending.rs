@@ -21,8 +21,8 @@ pub enum Reason {
     /// Rectification: the given peer claims to be this node's predecessor, and the query checks whether the
     /// current predecessor is alive.
     Rectify(Peer),
-    /// The receiver sent a notification after announcing its departure: check whether it is back or the
-    /// notification was late.
+    /// The receiver sent a `Notify` after it had announced its departure. The query checks whether it has
+    /// rejoined, or whether the `Notify` was only delayed.
     Returned,
 }
 

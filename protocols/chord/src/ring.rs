@@ -13,8 +13,9 @@
 //! | | no answer | the next node in the list becomes the first |
 //! | rectify, when notified | the predecessor, unless the notifying node is nearer | adopts the notifying node, if there is no answer |
 //!
-//! After its first node has died, a successor list stays short until it is next copied. Zave pads it with an
-//! unused identifier instead, which adds no live successor either.
+//! When the first successor dies, the successor list is one entry short until it is next copied. Zave
+//! pads the list with an unused identifier instead. That makes no difference, because the padding is not
+//! a live successor.
 
 use alloc::vec::Vec;
 
@@ -77,7 +78,8 @@ impl<R: Rules> Chord<R> {
         }
         match (self.successors.first(), self.predecessor) {
             (Some(head), _) => self.query(*head, Reason::Successor, effects),
-            // A lone node is its own successor; a node that notified it may be a nearer one.
+            // A lone node is its own successor. The node that has notified it is a candidate for a nearer
+            // successor, so query that node.
             (None, Some(predecessor)) if self.alone => self.query(predecessor, Reason::Nearer, effects),
             _ => {}
         }
@@ -131,7 +133,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Makes a node that has answered the first successor, followed by its own list.
+    /// Rebuilds the successor list: first `head`, which has answered a query, then the successors of `head`.
     fn set_first_successor(&mut self, head: Peer, list: &[Peer]) {
         let peers = core::iter::once(head).chain(list.iter().copied());
         self.successors = successors(self.config.own.id, peers, self.config.successors);
@@ -176,7 +178,7 @@ impl<R: Rules> Chord<R> {
             }
             Reason::Nearer => match self.successors.first() {
                 Some(head) => send(effects, head.node, Message::Notify { own: self.config.own }),
-                // This node is alone, and the only other one has left again.
+                // This node is alone again: the only other node, its predecessor, is gone.
                 None => self.predecessor = None,
             },
             Reason::Rectify(peer) => self.set_predecessor(peer, effects),
@@ -296,8 +298,8 @@ impl<R: Rules> Chord<R> {
         effects.push(Effect::Left);
     }
 
-    /// Handles the departure of a neighbour. `list` is its successor list when it left, and is treated as if
-    /// it had answered a query and then died.
+    /// Handles the departure of a neighbour. `list` is the neighbour's last successor list. This node acts as
+    /// if the neighbour had answered a query with that list and then died.
     pub(crate) fn on_leaving(&mut self, peer: Peer, list: &[Peer], effects: &mut Effects) {
         if self.phase != Phase::Member {
             return;

@@ -4,8 +4,8 @@
 //! source, and a simulator can run the same code with one rule broken, to prove that its checkers notice, and
 //! to measure what the mistake costs. Production runs [`Corrected`], which overrides nothing.
 
-/// The provided methods are Zave's and TON's rules; overriding one makes a known-bad variant, or the
-/// original.
+/// The default methods are the rules of Zave and of the journal version of the Chord paper (TON). Overriding
+/// one gives a known-bad variant, or the original protocol of 2001.
 pub trait Rules {
     /// A node points to another only after that node has answered it, not when a third node names it: the
     /// named node may have died meanwhile (Zave: StabilizeFromPredecessor queries first).

@@ -10,8 +10,8 @@
 //! appends it to the group's log, or to the process's own log on disk, and then passes it back with
 //! [`Event::Applied`]: on every replica, in the order of the log, and again after a restart. Applying a
 //! record is deterministic and always possible: a record that comes too late changes nothing. So two replicas
-//! that both drive do no harm. Every message is sent in the step that applies the state it refers to, or
-//! later: a host may send at once.
+//! that both drive do no harm. A message is emitted only after the state that it reports has been applied, so
+//! the host may send it at once.
 //!
 //! The driver's other state (timers, votes, transactions waiting for locks) is volatile. A host sends
 //! [`Event::Drive`] once a leader has applied everything its predecessors committed. Sending it earlier is
@@ -19,8 +19,8 @@
 //!
 //! # Time
 //!
-//! The host defines the length of a tick; each brings a reading of its hybrid logical clock. If the clock
-//! jumps, in either direction, nothing breaks: recorded timestamps always exceed earlier ones.
+//! The host defines the length of a tick. Each tick carries a reading of the host's hybrid logical clock. If
+//! the clock jumps, in either direction, nothing breaks: recorded timestamps always exceed earlier ones.
 //!
 //! # Messages
 //!
@@ -43,13 +43,13 @@ pub struct Config {
     /// Ticks a coordinator waits for votes before it aborts. In three-phase commit, also the ticks that it
     /// waits for acknowledgements of the pre-commit.
     pub vote_ticks: u64,
-    /// Ticks until an unanswered message is sent again, or a record that the log refused is proposed again;
-    /// up to four times that after several failures.
+    /// Ticks until an unanswered message is sent again, or a record that the log refused is proposed again.
+    /// After repeated failures the wait grows to four times this value.
     pub retry_ticks: u64,
     /// Ticks after its Yes until a participant enquires about the decision.
     pub doubt_ticks: u64,
-    /// Ticks between two proposals to advance the closed timestamp, at or before which no further transaction
-    /// commits. 0: only when a read waits for it.
+    /// Ticks between two proposals to advance the closed timestamp. (No further transaction commits at or
+    /// before the closed timestamp.) If it is 0, the timestamp advances only when a read waits for it.
     pub close_ticks: u64,
     /// How far the closed timestamp stays behind the clock, in the clock's units.
     pub close_lag: u64,
@@ -57,8 +57,8 @@ pub struct Config {
     pub read_ticks: u64,
     /// The maximum number of transactions that this site coordinates at a time.
     pub max_coordinating: usize,
-    /// The maximum number of transactions waiting for locks. It also enters the limit on records that are not
-    /// applied yet.
+    /// The maximum number of transactions waiting for locks. The limit on records that wait to be applied is
+    /// derived from it, too.
     pub max_waiting: usize,
     /// The maximum number of records proposed and not yet applied; others wait. At least 1.
     pub max_proposed: usize,
@@ -118,8 +118,8 @@ pub enum Event {
     Applied(Record),
     /// The log has refused this record, which was proposed here, for example because of overload.
     Lost(Record),
-    /// Raise the floor, the oldest epoch still accepted: transactions of earlier epochs may be forgotten, and
-    /// are refused from then on.
+    /// Raise the floor, which is the oldest epoch that the site accepts. Transactions of earlier epochs are
+    /// refused from then on, and may be forgotten.
     Floor(u64),
 }
 

@@ -1,9 +1,9 @@
 //! The coordinator: collects votes, decides, and notifies the participants until all have acknowledged.
 //!
-//! `Init → Preparing → Deciding → Committed | Aborted → Notifying → Forgotten`. Before the decision nothing
-//! is durable: the next driver does not know the transaction, so on an enquiry it records an abort and then
-//! answers Abort. Three-phase commit has one more step, `Ready`. It is durable, since from then on the
-//! participants may commit without the coordinator.
+//! `Init → Preparing → Deciding → Committed | Aborted → Notifying → Forgotten`. Nothing is durable before the
+//! decision, so a new driver does not know the transaction. When a participant enquires about it, that driver
+//! records an abort and then answers Abort. Three-phase commit has one more step, `Ready`. It is durable,
+//! since from then on the participants may commit without the coordinator.
 //!
 //! An abort needs no acknowledgement (presumed abort): a participant that has not received it will enquire.
 
@@ -185,7 +185,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(Record::Decide { txn, decision, reason, learnt, participants, answers }, effects);
     }
 
-    /// Three-phase commit: proposes the decision in the `Ready` record, after the pre-commit has timed out.
+    /// Three-phase commit: proposes the decision that the `Ready` record holds. Called when the pre-commit
+    /// has timed out.
     fn decide_ready(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(ready) = self.state.ready.get(&txn) else { return };
         let decision = if R::third_round_commits() { ready.decision } else { Decision::Abort };
@@ -353,8 +354,9 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Takes over coordinating every transaction that has a `Ready` record. Called when this replica begins
-    /// to drive, and when such a record is applied, which an earlier driver may have proposed.
+    /// Starts to coordinate every transaction that has a `Ready` record. Called when this replica
+    /// becomes the driver. Also called whenever a `Ready` record is applied, because an earlier driver
+    /// may have proposed it.
     pub(crate) fn resume_ready(&mut self) {
         for (txn, ready) in &self.state.ready {
             let asked = Coordination {

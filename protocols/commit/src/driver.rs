@@ -1,8 +1,8 @@
 //! The driver: the part of a site that is not replicated.
 //!
-//! Only a record changes the durable [`State`]; ticks, messages and requests read it. So a host whose state
-//! is shared with readers keeps the two apart, and needs a write lock for [`Driver::apply`] alone. Other
-//! hosts use a [`Site`](crate::Site), which has both.
+//! Only a record changes the durable [`State`]; ticks, messages and requests read it. If a host shares that
+//! state with readers, it keeps the driver and the state apart, and takes the write lock only for
+//! [`Driver::apply`]. Other hosts use a [`Site`](crate::Site), which holds both.
 
 use core::marker::PhantomData;
 
@@ -80,8 +80,8 @@ impl<R: Rules> Driver<R> {
         self.volatile.waiting.len()
     }
 
-    /// Returns true if the driver needs ticks: transactions have begun here and not ended, or wait for
-    /// something.
+    /// Returns true if the driver needs ticks, because a transaction or a proposed record is unfinished
+    /// at this site.
     pub fn is_active<S: Resource>(&self, state: &State<S>) -> bool {
         state.has_locks() || state.unfinished() + self.waiting() > 0 || self.volatile.is_active()
     }

@@ -39,7 +39,7 @@ impl<S: Resource> State<S> {
         self.locks.holds(txn)
     }
 
-    /// Returns true if the site has no transaction state, so that nothing would be lost by dropping it.
+    /// Returns true if the site has no transaction state, so that the host can discard it without loss.
     pub fn is_blank(&self) -> bool {
         let State { prepared, finished, ready, verdicts, floor, high, .. } = self;
         prepared.is_empty()
@@ -61,7 +61,8 @@ impl<S: Resource> State<S> {
         self.verdicts.get(&txn).map(|verdict| verdict.decision)
     }
 
-    /// Returns this site's decision as participant, as long as it is remembered. A No counts as an abort.
+    /// Returns the decision that this site knows as a participant, unless it has forgotten the transaction. A
+    /// No vote counts as an abort.
     pub fn fate(&self, txn: TxnId) -> Option<Decision> {
         self.finished.get(&txn).map(|finished| finished.decision)
     }

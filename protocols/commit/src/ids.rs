@@ -13,8 +13,9 @@ pub struct SiteId(pub u64);
 /// decision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxnId {
-    /// The coarse time of the transaction's start. A site remembers the decision until this is below its
-    /// *floor*, the oldest epoch that it accepts; from then on no transaction of this epoch may start there.
+    /// The coarse time of the transaction's start. Each site has a *floor*: the oldest epoch that it
+    /// accepts. Once the floor passes this epoch, the site may forget the decision, and refuses new
+    /// transactions of this epoch.
     pub epoch: u64,
     pub coordinator: SiteId,
     /// A number that is unique at the coordinator within the epoch.
@@ -22,8 +23,8 @@ pub struct TxnId {
 }
 
 /// The age of a transaction, for wait-die: the smaller, the older. A client that retries after a conflict
-/// takes a new [`TxnId`] and keeps the age, so that it is the oldest eventually (Rosenkrantz, Stearns and
-/// Lewis, §3).
+/// takes a new [`TxnId`] and keeps the age, so that its transaction eventually becomes the oldest
+/// (Rosenkrantz, Stearns and Lewis, §3).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Age(pub u64);
 

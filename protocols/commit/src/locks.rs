@@ -59,7 +59,7 @@ impl Locks {
         true
     }
 
-    /// Returns the transactions with locks that conflict with this one's work.
+    /// Returns the transactions, other than `txn`, that hold locks which conflict with `work`.
     pub fn conflicts(&self, txn: TxnId, work: &Work) -> BTreeSet<Seniority> {
         let mut found = BTreeSet::new();
         for (span, alone) in claims(work) {

@@ -70,9 +70,11 @@ pub enum Body {
     /// Answers `Query`: the participant is prepared, and does not know the decision.
     State {
         ballot: Ballot,
-        /// The latest attempt in which the participant pre-committed or pre-aborted, and which of the two.
+        /// The ballot of the latest attempt in which the participant pre-committed or pre-aborted, and the
+        /// decision that it accepted there.
         accepted: Option<(Ballot, Decision)>,
-        /// The participant has failed since it prepared, or may have.
+        /// The participant's driver has restarted or changed since the transaction prepared, so the site may
+        /// have been down.
         recovered: bool,
     },
 }

@@ -3,10 +3,10 @@
 //! Two-phase commit makes two things durable one after the other: the votes, then the decision. Here a record
 //! that marks the transaction as staged and lists its participants ([`Record::Ready`]) becomes durable
 //! *while* the votes are collected. Once that record and a Yes of every participant are durable, the
-//! transaction is committed: each of them is written once, so every observer comes to the same result. The
-//! driver tells the client at once, and records the decision afterwards. CockroachDB calls this parallel
-//! commits; Gray and Lamport's Paxos Commit (2006) saves the same round, with a consensus instance for each
-//! vote.
+//! transaction is committed. None of these records can be overwritten, so every observer comes to the same
+//! result. The driver tells the client at once, and records the decision afterwards. CockroachDB calls this
+//! parallel commits; Gray and Lamport's Paxos Commit (2006) saves the same round, with a consensus instance
+//! for each vote.
 //!
 //! The price: the coordinator can no longer abort on its own. After the timeout, or when it takes over from
 //! an earlier driver, it queries all participants for their votes. A participant that has not voted yet then

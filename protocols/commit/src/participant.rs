@@ -96,9 +96,9 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
     }
 
     /// Returns the ticks that a prepared participant waits for the decision before it enquires, or tries to
-    /// terminate the transaction. In three-phase commit such an attempt may abort a transaction that is
-    /// making progress. So a participant waits longer than the coordinator's timeout, and participants try in
-    /// the order of their ids.
+    /// terminate the transaction. In three-phase commit, termination may abort a transaction that is still
+    /// making progress. So there a participant waits longer than the coordinator's timeout, and the
+    /// participants take turns in the order of their ids.
     pub(crate) fn termination_delay(&self, protocol: Protocol, participants: &[SiteId]) -> u64 {
         let before = participants.iter().filter(|site| **site < self.config.own).count() as u64;
         match protocol {
@@ -109,8 +109,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Handles the reply that the coordinator is still deciding, so there is no need to enquire at the other
-    /// participants.
+    /// Handles `Wait`, the coordinator's reply that it is still deciding. The coordinator is alive, so this
+    /// site does not enquire at the other participants yet.
     pub(crate) fn on_wait(&mut self, from: SiteId, txn: TxnId) {
         let two = self.state.prepared.get(&txn).is_some_and(|prepared| !prepared.protocol.has_three());
         if let Some(doubt) = self.driver.doubts.get_mut(&txn)

@@ -1,14 +1,14 @@
 //! Records that the driver has proposed or will propose, and that are not applied yet.
 //!
-//! A group's log accepts a limited rate. Further proposals queue up in it in order of arrival: a decision
-//! would wait behind the votes of transactions that are not urgent, and every participant in doubt would wait
-//! with it. So no more than a *window* of records is proposed at a time. Among the waiting ones, records that
-//! end a transaction, or answer an enquiry, go before records that start one: they release locks. No record
-//! starves, since only transactions that have started can end.
+//! A group's log accepts a limited rate. Further proposals queue up in it in order of arrival. A decision
+//! could then wait behind the votes of new transactions, and delay every participant in doubt. So at most a
+//! *window* of records is proposed at a time, and the others wait here. Records that end a transaction or
+//! answer an enquiry go first, because they release locks. Records that start a transaction cannot starve:
+//! while none starts, the supply of records that end one runs out.
 //!
-//! A late record is not proposed again: it is late because the log is slow or has no quorum, and each
-//! repetition would delay all others once it continues. Only a record that the log has refused is repeated;
-//! the host reports that ([`Event::Lost`](crate::Event::Lost)).
+//! A record is not proposed again merely because it is late. It is late because the log is slow or has no
+//! quorum, and duplicates would delay all other records once the log makes progress again. Only a record that
+//! the log has refused is repeated; the host reports that ([`Event::Lost`](crate::Event::Lost)).
 //!
 //! Invariants: there is one record for each subject; a record waits only while the window is full.
 
@@ -19,8 +19,8 @@ use crate::contract::{Config, Effect, Effects, backoff};
 use crate::ids::SiteId;
 use crate::record::{Record, Subject};
 
-/// The maximum number of sites that wait to be answered when one record is applied; others will enquire
-/// again.
+/// The maximum number of enquiring sites that are remembered for one record, to be answered when it is
+/// applied. Further sites get no answer, and enquire again.
 const ASKERS: usize = 64;
 
 /// A record that is not applied yet.

@@ -5,9 +5,9 @@
 //! although no site knows the waits at others. A transaction that dies is retried with its original age, and
 //! eventually is the oldest.
 //!
-//! A transaction is blocked by conflicting transactions that are prepared, that have a proposed record, or
-//! that are older and wait. Without the last rule, young transactions that share a lock could starve an old
-//! one that needs it exclusively.
+//! A transaction is blocked by a conflicting transaction in three cases: that transaction is prepared, has a
+//! proposed record, or is older and waiting. Without the third case, a stream of young transactions that
+//! share a lock could starve an old one that needs the lock exclusively.
 //!
 //! Invariant: no waiting transaction is blocked by an older one.
 
@@ -128,8 +128,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
 }
 
 impl Volatile {
-    /// Returns the transactions that block `work`: prepared, proposed, or older and waiting, with conflicting
-    /// locks.
+    /// Returns the transactions that block `work`. A transaction blocks it if their locks conflict and it is
+    /// prepared, has a proposed record, or is older and waiting.
     fn blockers<S, R: Rules>(
         &self,
         state: &State<S>,

@@ -47,7 +47,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Proposes to advance the closed timestamp, if that is due or a read waits for it, and if possible.
+    /// Proposes to advance the closed timestamp, periodically or when a read waits for it. Does nothing if
+    /// the timestamp cannot advance, for example because a prepared transaction holds it back.
     pub(crate) fn tick_closing(&mut self, effects: &mut Effects) {
         let wanted = !self.reads.waiting.is_empty();
         let due = self.config.close_ticks > 0 && self.ticks >= self.reads.close_at;

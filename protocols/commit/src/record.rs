@@ -134,17 +134,20 @@ pub enum Record {
         decision: Decision,
         /// The reason for an abort.
         reason: Reason,
-        /// The decision came from the participants. Only such an abort takes effect after a `Ready` record.
+        /// The coordinator learned the decision from a participant. After a `Ready` record, an abort takes
+        /// effect only if this is true.
         learnt: bool,
         /// The participants to notify.
         participants: Vec<SiteId>,
         /// The results of reads, for a client that asks again.
         answers: Vec<(SiteId, Bytes)>,
     },
-    /// The transaction may be forgotten once its epoch is below the floor. A coordinator records this when
-    /// all participants know of the commit; a participant, when the coordinator knows of it.
+    /// The transaction may be forgotten once its epoch is below the floor. A coordinator records this
+    /// when all participants know of the commit. A participant records it when the coordinator knows
+    /// of the commit.
     Forget { txn: TxnId },
-    /// A transaction of this site alone, decided and carried out if no lock conflicts.
+    /// A transaction that involves only this site. It is decided and carried out at once, unless it conflicts
+    /// with a lock.
     Local { txn: TxnId, age: Age, work: Work, ts: Timestamp },
     /// No further transaction commits at or before this timestamp.
     Close { ts: Timestamp },

@@ -57,13 +57,13 @@ pub trait Rules {
         true
     }
 
-    /// A transaction prepares at a timestamp after the closed one and after everything committed here: a read
-    /// at a closed timestamp never changes.
+    /// A transaction's prepare timestamp is later than the closed timestamp and than every commit at this
+    /// site. So the result of a read at a closed timestamp never changes.
     fn prepares_above_closed() -> bool {
         true
     }
 
-    /// A transaction commits at the latest of its prepare timestamps, so that it is before none of them.
+    /// A transaction's commit timestamp is the greatest of its participants' prepare timestamps.
     fn commits_at_latest() -> bool {
         true
     }
@@ -73,8 +73,9 @@ pub trait Rules {
         true
     }
 
-    /// Parallel commit: the client is told only once the staging record is durable, not only the votes;
-    /// otherwise a new driver that does not know of the transaction may abort it on an enquiry.
+    /// Parallel commit: the client is told of the commit only once the votes and the staging record are
+    /// durable. Without that record, a new driver would not know the transaction, and could abort it when
+    /// a participant enquires.
     fn tells_once_staged() -> bool {
         true
     }

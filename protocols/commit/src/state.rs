@@ -46,8 +46,9 @@ pub struct Resolution {
     pub reason: Reason,
     /// The resource's result.
     pub result: Bytes,
-    /// A three-phase commit that this site did not learn from the coordinator. The entry is kept, even below
-    /// the floor, until the coordinator has confirmed that it knows of the commit.
+    /// True if this site learned of a three-phase commit from another source than the coordinator. The
+    /// entry is then kept, even if its epoch is below the floor, until the coordinator confirms that it
+    /// knows of the commit.
     pub held: bool,
 }
 
@@ -82,7 +83,8 @@ pub(crate) enum Change {
     Resolved(TxnId, Option<(Decision, Bytes)>),
     /// A `Promise` or `Accept` record of three-phase termination was applied.
     Joined(TxnId),
-    /// The coordinator has decided, or is ready. The participant's result is included if this site is both.
+    /// The coordinator has decided, or has a `Ready` record. For a `Local` record that was carried out just
+    /// now, the decision and the resource's result are included.
     Decided(TxnId, Option<(Decision, Bytes)>),
     /// Nothing changed, because the transaction's epoch is below the floor.
     Stale(TxnId),

@@ -113,7 +113,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         effects: &mut Effects,
     ) {
         let open = matches!(change, Change::Decided(txn, _) if !self.state.verdicts.contains_key(&txn));
-        // If another driver's record decided nothing, this driver's proposal is still needed.
+        // The applied record may be another driver's, and may have left the transaction undecided. This
+        // driver's own proposal is then still needed, so keep it.
         let proposal = if open && !own { None } else { self.driver.proposals.remove(subject) };
         match change {
             Change::Resolved(txn, Some((decision, result))) => {

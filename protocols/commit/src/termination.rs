@@ -14,8 +14,8 @@
 //! two majorities have a member in common. The coordinator's own attempt is the earliest, and always for
 //! Commit. A participant that has not voted votes No when queried, so that no commit is possible.
 //!
-//! In Skeen's protocol, a participant that has failed since it voted says so, and counts only if all have
-//! answered (BHG §7.5, recovery and total failure).
+//! In Skeen's protocol, a participant reports whether it has been down since it voted. The state of such a
+//! participant counts only if all participants have answered (BHG §7.5, recovery and total failure).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -83,8 +83,9 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             if !self.state.is_stale::<R>(txn) {
                 self.fence(from, txn, effects);
             } else if ballot.round == 0 && from == txn.coordinator {
-                // This site may have forgotten the transaction, but it cannot have committed: the coordinator
-                // still queries, so it has not decided. This site was told Abort, or never voted.
+                // This site either never voted or has forgotten the transaction. The transaction cannot have
+                // committed, because the coordinator is still asking for votes and so has not decided. A
+                // forgotten transaction was therefore aborted.
                 send(effects, from, txn, Body::Decision(Decision::Abort));
             }
             return;
@@ -151,8 +152,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             return send(effects, from, txn, Body::Decision(finished.decision));
         }
         let Some(prepared) = self.state.prepared.get(&txn) else {
-            // A pre-commit implies that this site voted Yes, so it has since forgotten the transaction. That
-            // means an abort: it would have kept a commit until the coordinator knew of it.
+            // A pre-commit implies that this site voted Yes, so it must have forgotten the transaction since.
+            // It never forgets a commit before the coordinator knows of it, so the transaction was aborted.
             if self.state.is_stale::<R>(txn) && from == txn.coordinator {
                 send(effects, from, txn, Body::Decision(Decision::Abort));
             }

@@ -4,8 +4,8 @@
 //! [`Resource`]. etcd's Txn is one-shot: comparisons and two branches, all given from the start. So all locks
 //! are taken at once, at prepare: those of the comparisons and of both branches. Under these locks the
 //! resource reports whether its comparisons hold and the results of reads. Once the transaction is decided,
-//! it learns which branch to apply, since the whole transaction takes one branch: the first if all
-//! comparisons of all participants hold.
+//! the resource is told which branch to apply. All participants apply the same branch: the first one if the
+//! comparisons hold at all of them, and otherwise the second.
 
 use alloc::vec::Vec;
 

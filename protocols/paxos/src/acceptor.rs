@@ -1,10 +1,10 @@
 //! Accepting a leader's proposals (phase 2b), and learning what is chosen.
 //!
 //! Slots are accepted in any order; an acceptor reports which it has accepted, and the index up to which it
-//! has all of them. It learns what is chosen from the leader's commit index, and applies that only as far as
-//! its slots hold what *this* leader proposes: a slot may hold another value, accepted under a lesser ballot.
-//! In a slot whose value is chosen, a leader proposes only that value. So it may send a value that was chosen
-//! long ago like any other proposal, and a follower that missed it accepts it.
+//! has all of them. It learns what is chosen from the leader's commit index. It commits only the slots that
+//! hold *this* leader's proposal, because other slots may hold a different value, accepted under a lesser
+//! ballot. Once a slot's value is chosen, every later leader proposes only that value there. So a leader can
+//! send an old chosen value as an ordinary proposal, and a follower that missed it accepts it.
 
 use alloc::vec::Vec;
 

@@ -46,9 +46,9 @@ pub struct Paxos<R: Rules = Paper> {
     pub(crate) members: Memberships,
     /// Every slot up to here is chosen or was accepted under the ballot promised.
     pub(crate) matched: Index,
-    /// The greatest ballot and index of the entries that the disk has lost, until all are restored; otherwise
-    /// zero. Every slot up to this index that is not chosen must be accepted anew under this ballot or a
-    /// greater one.
+    /// Describes the entries that the disk has lost: their greatest ballot and their greatest index. Zero if
+    /// none are lost. It is cleared once every slot up to this index is chosen, or accepted anew under at
+    /// least this ballot.
     pub(crate) lost: LogId,
     rules: PhantomData<R>,
 }
@@ -94,8 +94,8 @@ impl<R: Rules> Consensus for Paxos<R> {
 
     fn step(&mut self, event: Event<Message>, out: &mut Effects<Message>) {
         self.node.write_recovery(out);
-        // This runs before the event, so that the entries which a step commits are committed under the
-        // membership in force at its end.
+        // Propose a pending membership change before the event is handled, not after it. Otherwise a step
+        // could commit entries under one membership and end with another one in force.
         self.advance_change(out);
         match event {
             Event::Tick => self.tick(out),
@@ -140,7 +140,8 @@ impl<R: Rules> Consensus for Paxos<R> {
             last,
             commit: self.node.commit,
             membership: self.members.current().clone(),
-            // While entries are lost, `held` is at least one slot after the last entry.
+            // While entries are lost, report `held` as at least one slot past `last`, even if the lost slots
+            // lie before `last`.
             held: match self.has_lost_entries() {
                 true => LogId { index: self.lost.index.max(last.index.next()), ..self.lost },
                 false => last,
@@ -291,14 +292,16 @@ impl<R: Rules> Paxos<R> {
 ///
 /// The state machine may have been checkpointed before the slots that it applied were durable. After a crash
 /// those slots may be empty, or hold older accepted values that were not chosen. A slot is reliable if its
-/// ballot is at least that of the last applied entry: the leader of such a ballot knew the chosen value, and
-/// proposed no other. The last applied slot that fails this test is purged, with all slots before it.
+/// ballot is at least that of the last applied entry, because the leader of such a ballot knew the chosen
+/// value and proposed no other. Of the applied slots, the highest unreliable one is purged, together with all
+/// slots before it.
 fn unreliable_prefix(slots: &Slots, applied: LogId) -> Option<LogId> {
     let mut at = applied.index;
     while at > slots.base().index && slots.ballot(at).is_some_and(|ballot| ballot >= applied.ballot) {
         at = at.prev();
     }
-    // The new base gets the ballot of the last applied entry, by which all slots up to it were chosen.
+    // The new base gets the ballot of the last applied entry. All applied slots were chosen under that ballot
+    // or a lesser one.
     (at > slots.base().index).then_some(LogId { index: at, ..applied })
 }
 

@@ -91,7 +91,7 @@ impl<R: Rules> Paxos<R> {
 
     /// Answers a PreVote. An acceptor refuses if it has compacted slots that the candidate would need in
     /// phase 1, because it could not report them. It then also sends `Compacted`, so that the candidate can
-    /// ask it to lead instead, unless its disk has lost entries and it cannot lead either.
+    /// ask it to lead instead. An acceptor whose disk has lost entries cannot lead, so it only refuses.
     pub(crate) fn pre_vote(&mut self, from: NodeId, ballot: Ballot, commit: Index, out: Out) {
         if self.node.rejects_campaign(from) {
             return;

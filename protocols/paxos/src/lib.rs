@@ -13,8 +13,8 @@
 //!
 //! # What is added to the papers
 //!
-//! * **PreVote**: a node that would not be promised a ballot begins none, so that it does not disturb a
-//!   leader.
+//! * **PreVote**: a node begins a ballot only if a quorum says that it would promise it. So a node that
+//!   cannot win does not disturb a leader.
 //! * **CheckQuorum**: a leader that hears too few acceptors to choose anything within an election timeout
 //!   steps down.
 //! * **Reads by quorum round**, also through followers; **leases**; **parallel fsync**; forwarding; learners;

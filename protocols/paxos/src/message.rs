@@ -67,8 +67,8 @@ pub enum Body {
         round: u64,
         /// Every slot up to here holds what this ballot's leader proposes there.
         matched: Index,
-        /// The follower's earlier acknowledgements may no longer hold: it has restarted and cannot commit up
-        /// to the heartbeat's commit index, or its disk has lost entries.
+        /// The follower's earlier acknowledgements may no longer hold. Either its disk has lost entries, or
+        /// it has restarted and cannot commit up to the heartbeat's commit index.
         unsure: bool,
         /// The follower's disk has lost entries up to this index; 0 for none.
         lost_upto: Index,
@@ -91,11 +91,11 @@ pub enum Body {
         /// The last compacted slot. All slots up to it were chosen under its ballot or a lesser one.
         base: LogId,
     },
-    /// Asks an acceptor to campaign with a ballot greater than the message's, because that acceptor has
-    /// compacted slots that the sender would need in order to lead.
+    /// Asks the receiver to campaign instead of the sender, with a ballot greater than the message's. The
+    /// sender cannot lead, because it needs slots that the receiver has compacted.
     CampaignInstead {
-        /// The slot of the membership in which the sender found the acceptor to be a voter; 0 if the sender
-        /// has compacted that slot.
+        /// The slot of the membership entry that, as far as the sender knows, makes the receiver a voter; 0
+        /// if the sender has compacted that slot.
         since: Index,
     },
 }

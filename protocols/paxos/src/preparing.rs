@@ -8,10 +8,10 @@
 //!
 //! An acceptor that has compacted slots which the candidate needs does not promise, because its report would
 //! lack chosen values. It answers [`Body::Compacted`], and the candidate may find that it holds those values
-//! itself. If not, and if only the promises of such acceptors are missing, the candidate asks the one that
-//! has compacted most to campaign instead ([`Body::CampaignInstead`]). That acceptor needs no slot that any
-//! of the others has compacted, so they can all promise to it. It must be asked, because it may not have
-//! learned yet that it is a voter.
+//! itself. If it does not hold them, it cannot get that acceptor's promise. When only such promises are
+//! missing for a quorum, the candidate asks the acceptor that has compacted furthest to campaign instead
+//! ([`Body::CampaignInstead`]). That acceptor needs no slot that the others have compacted, so they can all
+//! promise to it. It has to be asked, because it may not know yet that it is a voter.
 //!
 //! Which promises form a quorum depends on the membership, and a reported value may be a later membership. So
 //! the quorum is checked again with each promise, and new voters of a later membership are asked too.
@@ -55,8 +55,8 @@ struct Asked {
     /// The acceptor has promised, and its whole report has arrived.
     promised: bool,
     commit: Index,
-    /// The index up to which the acceptor has compacted, if that includes slots that it was asked for;
-    /// otherwise 0.
+    /// If the acceptor has compacted slots that it was asked to report: the last slot that it has
+    /// compacted. Otherwise 0.
     compacted: Index,
 }
 
@@ -143,8 +143,8 @@ impl<R: Rules> Paxos<R> {
                     return self.node.violate("ChosenSafe: another value was accepted after one was chosen");
                 }
                 upto = entry.id.index;
-                // This is the only value that this ballot can propose in the slot, so it is accepted under
-                // this ballot.
+                // The value is chosen, so the candidate's ballot could propose no other in this slot. Store
+                // it as accepted under that ballot.
                 entry.id.ballot = self.promised;
                 learned.push(entry);
                 continue;
@@ -163,11 +163,12 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Handles the reply that `from` has compacted all slots up to `base`, which are therefore chosen. If
-    /// this node holds such a slot under the ballot of `base` or a greater one, the value came from a leader
-    /// that knew the chosen value, so it is committed here (recovery argues likewise, see
-    /// `unreliable_prefix`). Without this, if no other node can lead, a restarted node could hold the entries
-    /// that the others have compacted and never learn that they are chosen.
+    /// Handles the reply that `from` has compacted all slots up to `base`, which are therefore chosen.
+    ///
+    /// This node commits the slots among them that it holds under the ballot of `base` or a greater one. The
+    /// leader of such a ballot knew the chosen value, and proposed no other. A restarted node depends on
+    /// this when no other node can lead: it may hold the chosen entries, but has no leader to tell it that
+    /// they are chosen.
     pub(crate) fn on_compacted(&mut self, from: NodeId, base: LogId, out: Out) {
         let mut upto = self.node.commit;
         while upto < base.index && self.slots.ballot(upto.next()).is_some_and(|ballot| ballot >= base.ballot)
@@ -200,12 +201,12 @@ impl<R: Rules> Paxos<R> {
         self.delegate_campaign(out);
     }
 
-    /// Asks the acceptor that has compacted most to campaign instead, if this node would be elected but for
-    /// acceptors that refuse because they have compacted slots it needs. That acceptor needs no slot that any
-    /// of the others has compacted, so they can all promise to it.
+    /// Asks the acceptor that has compacted furthest to campaign instead of this node. This happens only if
+    /// the promises missing for a quorum are those of acceptors that have compacted slots which this node
+    /// needs. The acceptor asked needs no slot that the others have compacted, so they can all promise to it.
     ///
-    /// Only one acceptor is asked, because each new ballot interrupts the others. It might never campaign on
-    /// its own timeout: it may lack the slot that makes it a voter.
+    /// The acceptor might never campaign unasked, because it may lack the slot that makes it a voter. Only
+    /// one is asked, because competing ballots would preempt each other.
     pub(crate) fn delegate_campaign(&self, out: Out) {
         let own = self.node.id();
         let (ballot, elected, since, most) = match &self.state {
@@ -236,11 +237,11 @@ impl<R: Rules> Paxos<R> {
     /// slots that it needs. `from` is asked for a promise too, even if it is not a voter in the membership
     /// known here.
     ///
-    /// This node declines if it knows that it was removed: `since`, the slot of the membership in which
-    /// `from` found it to be a voter, is committed here, and the memberships from the commit index on give it
-    /// no vote. A removed server is needed only "until the C_new entry is committed" (Ongaro's dissertation
-    /// §4.2.2). After that enough other nodes hold the new membership, and campaign by themselves. They may
-    /// refuse this node, so that its ballots would only preempt theirs.
+    /// This node declines if it knows that it was removed. `since` is the slot of the membership in which
+    /// `from` saw this node as a voter. The node was removed if it has committed that slot and is not a voter
+    /// in any membership from its commit index on. A removed server is needed only "until the C_new entry is
+    /// committed" (Ongaro's dissertation §4.2.2). After that, enough other nodes hold the new membership and
+    /// campaign by themselves. Ballots of the removed node would only preempt theirs.
     pub(crate) fn campaign_instead(&mut self, from: NodeId, ballot: Ballot, since: Index, out: Out) {
         if ballot < self.promised {
             return self.answer_stale(from, out);
@@ -318,9 +319,8 @@ impl<R: Rules> Paxos<R> {
     }
 }
 
-/// Returns true if an acceptor can have accepted these entries from slot `start` on before it promised this
-/// ballot: ascending, under lesser ballots or this one, with no more holes than an acceptor leaves, and
-/// readable.
+/// Returns true if `entries` are a plausible report of the slots from `start` on. They must ascend and be
+/// decodable, no ballot may exceed `promised`, and no gap may exceed [`WINDOW`].
 fn is_report(start: Index, entries: &[Entry], promised: Ballot) -> bool {
     let mut next = start.0;
     entries.iter().all(|entry| {

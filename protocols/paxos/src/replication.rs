@@ -25,8 +25,8 @@ use crate::rules::Rules;
 /// count as not accepted.
 const MAX_AHEAD: usize = 64;
 
-/// The maximum number of no-ops proposed at a time to refill slots that a peer's disk has lost, and that lie
-/// beyond the end of the leader's log.
+/// The maximum number of no-ops proposed at a time for a peer whose disk has lost slots beyond the end of the
+/// leader's log. The peer must accept something in those slots before it promises again.
 const MAX_FILLED: u64 = 1024;
 
 #[derive(Clone, Debug, Hash)]
@@ -197,9 +197,9 @@ impl<R: Rules> Paxos<R> {
         if matched > last || upto > last || first > upto {
             return;
         }
-        // Two kinds of reply must not move the peer's progress. One accepts later slots that were sent before
-        // the pending probe, so it does not answer the probe. The other has a lower `matched` than the leader
-        // knows: it is old, or from a restarted peer that has forgotten what it acknowledged.
+        // Two kinds of reply must not change the peer's progress. The first acknowledges slots beyond the
+        // pending probe: it answers an earlier message, not the probe. The second has a lower `matched` than
+        // the leader has recorded: it is old, or the peer has restarted and forgotten what it acknowledged.
         let probing = peer.is_probing();
         let elsewhere = peer.state == ProgressState::Probe { paused: true } && first > peer.next;
         let answers = matched > peer.matched || matched == peer.matched && !elsewhere;
@@ -209,8 +209,8 @@ impl<R: Rules> Paxos<R> {
         if gap && peer.state == ProgressState::Replicate && peer.next > peer.matched.next() {
             peer.probe();
         }
-        // An answer that changes nothing triggers nothing, or messages that arrive twice would multiply
-        // without end.
+        // Send more only if the answer changed something. Otherwise every duplicated message would cause
+        // further messages, without end.
         if advanced || gap {
             peer.stalled = 0;
             self.advance_commit(out);
@@ -280,8 +280,8 @@ impl<R: Rules> Paxos<R> {
         self.confirm_read_round(out);
     }
 
-    /// Fills the slots up to `upto` that have no proposal yet with no-ops. An acceptor whose disk has lost
-    /// those slots promises nothing until it has accepted something in them.
+    /// Proposes no-ops in the slots from the end of the leader's log up to `upto`. An acceptor whose disk has
+    /// lost those slots promises nothing until it has accepted something in them.
     fn fill_slots(&mut self, upto: Index, out: Out) {
         let last = self.slots.last().index;
         let RoleState::Leader(leader) = &self.state else { return };

@@ -9,8 +9,8 @@
 
 use quorate_protocol::{Ballot, Entry, Index, Membership, NodeId, Random};
 
-/// The maximum number of rounds that [`Rules::next_round`] skips: more than other nodes begin within an
-/// election timeout, and far too few to ever exhaust the round numbers.
+/// The maximum number of rounds that [`Rules::next_round`] skips. Other nodes begin fewer rounds than this
+/// within an election timeout, yet the number is far too small to exhaust the round numbers.
 const MAX_ROUNDS_LEFT_OUT: u64 = 64;
 
 /// The provided methods are the papers' rules; overriding one makes a known-bad variant.
@@ -50,9 +50,9 @@ pub trait Rules {
     /// §2.5). `promised` is on disk, and so is every ballot begun, because its proposer promises it to itself
     /// first; `seen` is only in memory.
     ///
-    /// If `seen` is far ahead of `promised`, some more rounds are skipped. Another proposer is then beginning
-    /// rounds that this node is not asked to promise. It may begin more before this node campaigns, and would
-    /// otherwise always be ahead.
+    /// If `seen` is far ahead of `promised`, another proposer keeps beginning rounds that this node does not
+    /// promise. That proposer may begin more of them before this node campaigns. So this node skips some
+    /// extra rounds, or it might never overtake the other proposer.
     fn next_round(promised: Ballot, seen: u64) -> Option<u64> {
         let missed = seen.saturating_sub(promised.round);
         promised.round.max(seen).checked_add(1 + (missed / 4).min(MAX_ROUNDS_LEFT_OUT))
@@ -64,9 +64,9 @@ pub trait Rules {
         membership.has_election_quorum(promised)
     }
 
-    /// Returns how far a follower may take the leader's commit index: no further than its slots are known to
-    /// hold what this ballot's leader proposes (it may have accepted other values there under a lesser
-    /// ballot).
+    /// Returns the commit index that a follower may adopt from its leader. It is capped at `matched`, up to
+    /// which the follower's slots are known to hold this leader's proposals. Later slots may hold other
+    /// values, accepted under a lesser ballot.
     fn follower_commit(commit: Index, matched: Index) -> Index {
         commit.min(matched)
     }
@@ -79,8 +79,9 @@ pub trait Rules {
         true
     }
 
-    /// Returns whether a new leader may serve reads. It knows all chosen values once the values that it found
-    /// in phase 1, and its own no-op after them at `caught_up`, are chosen under its ballot.
+    /// Returns whether a new leader may serve reads. `caught_up` is the slot of its no-op, which follows
+    /// the values that it found in phase 1. Once the commit index reaches that slot, the leader knows
+    /// all chosen values.
     fn may_read(commit: Index, caught_up: Index) -> bool {
         commit >= caught_up
     }
@@ -105,8 +106,8 @@ pub trait Rules {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }
 
-    /// An acceptor that has restarted does not know whether it answered a heartbeat: it refuses candidates
-    /// for as long as an answer from before the restart can count.
+    /// An acceptor that has restarted does not know whether it has just granted a lease by answering a
+    /// heartbeat. So it refuses all candidates for as long as such a lease could last.
     fn honors_lease_after_restart() -> bool {
         true
     }

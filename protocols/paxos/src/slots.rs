@@ -101,8 +101,8 @@ impl Slots {
             .chain(beyond.into_iter().flatten().map(|(_, entry)| entry))
     }
 
-    /// Returns how many entries of the run from `from` on fit in one message of `max_bytes` (one always
-    /// does), and whether they fill it.
+    /// Returns how many consecutive entries, starting at `from`, fit in one message of `max_bytes`, and
+    /// whether they fill the message. The first entry always fits, whatever its size.
     pub fn batch(&self, from: Index, max_bytes: usize) -> (usize, bool) {
         self.run.batch(from.0.saturating_sub(self.base.index.0 + 1) as usize, max_bytes)
     }

@@ -9,16 +9,17 @@
 //! The core numbers its writes ([`Seq`]) and every [`Effect::Send`] carries the number of the write it must
 //! wait for; 0 means none. A host may sync as many writes together as it likes and must report completion in
 //! order: `Durable(n)` means that every write up to `n` is on disk. An [`Outbox`](crate::Outbox) holds the
-//! sends that wait. A write that fails is fatal to the replica, which may report and send nothing any more.
+//! sends that wait. A failed write is fatal: the host must not report or send anything more for that replica.
 //!
 //! # Snapshots
 //!
-//! The core never sees the state machine's bytes. When a peer needs entries that are compacted, the core asks
-//! with [`Effect::SendSnapshot`]; the host prepares a snapshot of its state and answers
-//! [`Event::SnapshotReady`] with the last entry that it covers; the core then sends a message for which
-//! [`Consensus::carries_snapshot`] names that entry, and the transport attaches the snapshot. The receiving
-//! host delivers the message only once the whole snapshot is staged; if the core wants it, it emits
-//! [`Effect::InstallSnapshot`], followed by the log's reset as an ordinary write.
+//! The core never sees the state machine's bytes. When a peer needs entries that are compacted, the core
+//! emits [`Effect::SendSnapshot`]. The host prepares a snapshot of its state, and answers
+//! [`Event::SnapshotReady`] with the last entry that the snapshot covers. The core then sends a message,
+//! to which the transport attaches the snapshot. The transport recognises that message by
+//! [`Consensus::carries_snapshot`]. The receiving host delivers the message only once the whole snapshot
+//! is staged; if the core wants it, it emits [`Effect::InstallSnapshot`], followed by the log's reset as
+//! an ordinary write.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -52,8 +53,8 @@ pub struct Config {
     /// no preference.
     pub priority: u8,
     /// Enables reads by lease, provided that the tick rates of any two replicas differ by at most this
-    /// percentage. Must be the same in the whole group. The host must then deliver every tick that is due
-    /// before any other event, also after it was suspended for a while.
+    /// percentage. Must be the same in the whole group. The host must then deliver all overdue ticks before
+    /// any other event, even after the process was suspended for a while.
     pub lease_drift_percent: Option<u8>,
 }
 

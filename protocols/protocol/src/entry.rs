@@ -121,10 +121,10 @@ pub struct Recovered {
     /// the replica does not campaign, and it votes as if its log ended with this entry, because a quorum that
     /// committed those entries may have included this replica.
     ///
-    /// In a log written by [`WriteOp::Put`] this is zero, unless damage was once found in the log. Then it
-    /// has the greatest ballot and, independently, the greatest index that the log had held by then. Until
-    /// every slot up to that index is chosen or accepted anew at that ballot or a later one, the replica
-    /// promises nothing.
+    /// A log written by [`WriteOp::Put`] uses this field differently. It is zero unless damage has been found
+    /// in the log. After damage it combines the greatest ballot and the greatest index that the log had held,
+    /// which may come from different entries. The replica then promises nothing until every slot up to that
+    /// index is chosen, or accepted anew under at least that ballot.
     pub held: LogId,
 }
 

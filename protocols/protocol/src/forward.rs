@@ -1,7 +1,7 @@
 //! Proposals that a follower forwards to its leader, each proposed at most once.
 //!
-//! When a connection breaks, the messages in flight are lost. A client cannot send a write again, because it
-//! might be applied twice; a node can, because its messages are numbered:
+//! When a connection breaks, the messages in flight are lost. A client cannot resend a write, because it
+//! might be applied twice. A node can resend, because it numbers its messages:
 //!
 //! * The sender numbers its messages to one leadership from 1, and keeps each until it is acknowledged. It
 //!   sends them again when the connection was lost, or when no acknowledgement comes for some heartbeat
@@ -15,9 +15,9 @@
 //!   have taken are not proposed again: they may have been committed, and only the client can decide what to
 //!   do.
 //!
-//! A table of requests in the replicated state, by which any leader would recognise a duplicate, would
-//! survive restarts too. But it would cost a record for every write, and etcd's snapshot format has no place
-//! for such a table.
+//! The alternative is a table of requests in the replicated state, with which any leader could recognise a
+//! duplicate, even after a restart. But that would cost a record for every write, and etcd's snapshot format
+//! has no place for such a table.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -31,8 +31,8 @@ use crate::ids::NodeId;
 /// Heartbeat intervals without an acknowledgement after which messages are sent again.
 const RETRY_HEARTBEATS: u32 = 3;
 
-/// When no acknowledgement comes for [`RETRY_HEARTBEATS`], at most this many times `max_message_bytes` are
-/// resent. After a lost connection all messages are resent.
+/// Limits a retransmission after a timeout ([`RETRY_HEARTBEATS`]) to this many times `max_message_bytes`. The
+/// limit does not apply after a lost connection, when all messages are resent.
 const RETRY_MESSAGES: usize = 8;
 
 /// Election timeouts after which the proposals of a message are no longer resent: the client has given up.
@@ -148,9 +148,8 @@ impl Forwards {
         self.streams.back_mut().expect("there is at least this one")
     }
 
-    /// Handles the reply of a current or former leader: it has proposed all messages up to `upto`, and if
-    /// `is_over`, will accept no more. Returns the proposals that this leader has not proposed and never
-    /// will.
+    /// Handles the reply of a current or former leader. That leader has proposed all messages up to `upto`;
+    /// with `is_over`, it will accept no more. Returns the proposals that it has not proposed and never will.
     pub fn answered(&mut self, leader: NodeId, upto: ForwardId, is_over: bool) -> Vec<Bytes> {
         let is_meant = |stream: &&mut Stream| {
             (stream.leader, stream.last.round, stream.last.stream) == (leader, upto.round, upto.stream)

@@ -236,9 +236,9 @@ impl<X> Leadership<X> {
         to != leader && membership.is_voter(to) && self.transfer.begin(to)
     }
 
-    /// Returns the target of the transfer once it has the leader's log up to `last`, and only the first time:
-    /// the caller must then ask it to campaign. With `revoke_lease` the leader's lease ends here, because
-    /// voters accept the target's campaign despite their promise to the leader.
+    /// Returns the target of the transfer once the target has the leader's log up to `last`. The target is
+    /// returned only once, and the caller must then ask it to campaign. With `revoke_lease` the leader's
+    /// lease ends here, because voters accept the target's campaign despite their promise to the leader.
     pub fn ready_transfer_target(&mut self, last: Index, revoke_lease: bool) -> Option<NodeId> {
         let peers = &self.peers;
         let is_ready = |id| peers.get(&id).is_some_and(|peer| peer.counts && peer.matched == last);
@@ -249,8 +249,8 @@ impl<X> Leadership<X> {
         Some(to)
     }
 
-    /// Returns the voter to transfer the leadership to, if any: of the voters that have caught up to `last`,
-    /// pass `is_able` and have a higher priority than the leader, the one with the highest priority.
+    /// Returns the voter to transfer the leadership to, if any. A voter qualifies if it has caught up to
+    /// `last`, passes `is_able`, and has a higher priority than the leader. The highest priority wins.
     pub fn successor_by_priority(
         &self,
         config: &Config,

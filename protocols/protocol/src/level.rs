@@ -3,13 +3,13 @@
 //! Messages, commands, snapshots, the log and the state have no versions of their own. Anything that a
 //! release adds to them belongs to the next level, and a release reads and writes a range of levels: its own,
 //! and at least the one before. So nodes are upgraded one by one, in any order: the cluster stays at the old
-//! level until all of them support the next. Then its leader raises the level by one, with an entry that
-//! earlier releases cannot read, and from then on they cannot be members. The level never falls.
+//! level until all of them support the next. Then its leader raises the level by one. Earlier releases cannot
+//! read the log entry that does so, and cannot be members from then on. The level never falls.
 //!
-//! A new cluster starts at the lowest level, since its first members may run different releases. Its level is
-//! then raised in the same way, one at a time.
+//! A new cluster starts at the lowest level, since its first members may run different releases. It then
+//! rises level by level, as in an upgrade.
 //!
-//! An encoding never changes at a level that exists. Each addition gets a tag of its own, so a decoder need
+//! Once a level exists, its encodings never change. Each addition gets a tag of its own, so a decoder need
 //! not know the level. An encoder is given the level, and refuses anything above it.
 
 /// The levels that a release reads and writes.

@@ -24,9 +24,9 @@ pub struct Log {
     base: LogId,
     run: Run,
     members: Memberships,
-    /// If the disk has lost entries: the last entry that the log held before the loss, until the log is
-    /// restored that far. Otherwise zero. (It does not track the entries that the log still has, because a
-    /// leader may legitimately truncate those.)
+    /// The last entry that the log held before the disk lost entries. Zero if nothing is lost, or once the
+    /// log is restored that far. It is not kept up to date for an intact log, because a leader may
+    /// legitimately truncate entries, and that must not look like a loss.
     lost: LogId,
     violation: Option<Violation>,
 }
@@ -40,8 +40,8 @@ impl Log {
         found.entries.into_iter().for_each(|entry| log.push(entry));
         let mut recovery = Vec::new();
         if !log.contains(applied) {
-            // The state machine was checkpointed before the log entries that it applied were durable, or it
-            // came from a snapshot. All that it has applied is committed, so the log restarts after that.
+            // The state machine is ahead of the log: its checkpoint became durable first, or it came from a
+            // snapshot. Everything that it has applied is committed, so the log restarts after `applied`.
             log.reset(applied, Membership::default());
             recovery.push(WriteOp::Reset { id: applied });
         }
@@ -122,8 +122,8 @@ impl Log {
         index.0.saturating_sub(self.base.index.0 + 1) as usize
     }
 
-    /// Returns how many entries from `from` on fit in one message of `max_bytes` (one always does), and
-    /// whether they fill it.
+    /// Returns how many entries, starting at `from`, fit in one message of `max_bytes`, and whether they fill
+    /// the message. The first entry always fits, whatever its size.
     pub fn batch(&self, from: Index, max_bytes: usize) -> (usize, bool) {
         self.run.batch(self.position(from), max_bytes)
     }

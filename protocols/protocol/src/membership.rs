@@ -70,9 +70,9 @@ impl Membership {
         Membership { outgoing: Voters::default(), outgoing_write_quorum: 0, ..self.clone() }
     }
 
-    /// Returns the membership to append next in order to reach `target`: `target` itself if only the learners
-    /// change, otherwise the joint membership that the protocol's rule `enter_joint` builds. Returns `None`
-    /// if `self` or `target` is joint, if `target` has no voters, or if it equals `self`.
+    /// Returns the membership to append next in order to reach `target`. If only the learners change, that is
+    /// `target` itself. Otherwise it is the joint membership built by `enter_joint`. Returns `None` if `self`
+    /// or `target` is joint, if `target` has no voters, or if `target` equals `self`.
     pub fn next_towards(
         &self,
         target: &Membership,
@@ -152,7 +152,8 @@ impl Membership {
             && (self.outgoing.is_empty() || enough(&self.outgoing, self.outgoing_write_quorum))
     }
 
-    /// Returns the largest value that a majority of each configuration has reached; `None` without voters.
+    /// Returns the largest `v` such that, in each configuration, a majority of the voters has a `value` of at
+    /// least `v`. Returns `None` without voters.
     pub fn reached<T: Ord>(&self, value: impl Fn(NodeId) -> T) -> Option<T> {
         let new = self.voters.reached(&value)?;
         match self.outgoing.reached(&value) {

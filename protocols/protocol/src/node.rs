@@ -187,9 +187,10 @@ impl Node {
 
     /// Brings the next campaign forward when the connection to `peer` is lost or established.
     ///
-    /// If `peer` was the leader, its process may have ended. A lost connection shows that at once, silence
-    /// only after a timeout. So the node campaigns unless it hears the leader within two heartbeats. If only
-    /// this connection is broken, PreVote makes the campaign harmless: voters that hear the leader refuse.
+    /// If `peer` was the leader, its process may have ended. A lost connection reveals that at once, whereas
+    /// missing heartbeats reveal it only after a timeout. So the node campaigns unless it hears the leader
+    /// within two heartbeats. If only this connection is broken, PreVote makes the campaign harmless: voters
+    /// that hear the leader refuse.
     ///
     /// A node that has just started also campaigns early, once it has a connection. If there is a leader,
     /// that leader has connected too, and its heartbeat arrives before the campaign begins.
@@ -211,7 +212,8 @@ impl Node {
         }
     }
 
-    /// Returns half a heartbeat interval, in ticks: the margin for the other voters to notice the same event.
+    /// Returns half a heartbeat interval, in ticks. An early campaign waits this long, so that the other
+    /// voters have also noticed that the leader is missing.
     fn half_heartbeat(&self) -> u32 {
         self.config.heartbeat_ticks.div_ceil(2)
     }

@@ -124,9 +124,9 @@ impl<X> Peer<X> {
     }
 
     /// Decides on the next message, and records it as sent. `count` entries from `next` on fit in it, and
-    /// `full` means that they fill it. Returns the index of the last entry to send, and whether another
-    /// message may follow; `None` if there is nothing to send now. An index just before `next` means a
-    /// message without entries.
+    /// `full` means that they fill it. Returns `None` if there is nothing to send now. Otherwise returns the
+    /// index of the last entry to send, and whether another message may follow. For a message without
+    /// entries, that index is `next - 1`.
     pub fn next_append(
         &mut self,
         (count, full): (usize, bool),
@@ -145,8 +145,8 @@ impl<X> Peer<X> {
         Some((upto, send_entries && !probing))
     }
 
-    /// Returns the commit index to put into a heartbeat, which goes only as far as the peer's log is known to
-    /// agree.
+    /// Returns the commit index to put into a heartbeat. It is capped at `matched`, because the peer's later
+    /// entries may differ from the leader's.
     pub fn heartbeat_commit(&mut self, commit: Index) -> Index {
         let commit = commit.min(self.matched);
         self.told_commit = self.told_commit.max(commit);
@@ -213,9 +213,10 @@ impl<X> Peer<X> {
         self.awaits_answer() && self.stalled >= intervals
     }
 
-    /// Probes the peer again, because the messages in flight may be lost. A lost probe is repeated at the
-    /// same index. Replication restarts after the last matched entry. After a snapshot the probe starts just
-    /// past the snapshot's end, because only the acknowledgement may have been lost.
+    /// Probes the peer again, because the messages in flight may be lost. If the peer was being probed, the
+    /// same probe is repeated. If it was being replicated to, the probe starts after `matched`. If it was
+    /// sent a snapshot, the probe starts after the snapshot's end, because the snapshot may have arrived and
+    /// only its acknowledgement been lost.
     pub fn probe(&mut self) {
         match self.state {
             ProgressState::Probe { .. } => self.state = ProgressState::Probe { paused: false },
@@ -263,9 +264,9 @@ impl<X> Peer<X> {
         needed
     }
 
-    /// Records whether the snapshot was delivered. A delivered snapshot stays in flight until it is
-    /// acknowledged or given up as stalled. A failed one is started again when the peer is next heard, not at
-    /// once.
+    /// Records whether the snapshot was delivered. A delivered snapshot counts as in flight until the peer
+    /// acknowledges it or is considered stalled. A failed snapshot is not retried at once, but when the
+    /// leader next hears from the peer.
     pub fn snapshot_sent(&mut self, delivered: bool) {
         self.snapshot_delivered = delivered;
         if !delivered {

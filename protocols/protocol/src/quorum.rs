@@ -62,7 +62,8 @@ impl Voters {
         self.0.iter().filter(|&&node| holds(node)).count() >= count
     }
 
-    /// Returns the largest value that a majority has reached; `None` without voters.
+    /// Returns the largest `v` such that a majority of the voters has a `value` of at least `v`. Returns
+    /// `None` without voters.
     pub fn reached<T: Ord>(&self, value: impl Fn(NodeId) -> T) -> Option<T> {
         let mut values: Vec<T> = self.0.iter().map(|&node| value(node)).collect();
         values.sort_unstable();

@@ -47,8 +47,8 @@ impl Run {
         }
     }
 
-    /// Returns how many entries from position `at` on fit in one message of `max_bytes` (one always does),
-    /// and whether they fill it.
+    /// Returns how many entries, starting at position `at`, fit in one message of `max_bytes`, and whether
+    /// they fill the message. The first entry always fits, whatever its size.
     pub fn batch(&self, at: usize, max_bytes: usize) -> (usize, bool) {
         if at >= self.ends.len() {
             return (0, false);

@@ -32,8 +32,8 @@ impl Transfer {
         self.0.as_ref().is_some_and(|transfer| transfer.to == node)
     }
 
-    /// Begins a transfer to `to`, replacing one to another target. Returns false if it is active already;
-    /// otherwise the target must be brought up to date.
+    /// Begins a transfer to `to`, which replaces any transfer to another target. Returns false if a transfer
+    /// to `to` is already active. After true, the caller must bring the target up to date.
     #[must_use]
     pub fn begin(&mut self, to: NodeId) -> bool {
         let is_new = !self.is_to(to);
@@ -47,7 +47,8 @@ impl Transfer {
         self.0 = None;
     }
 
-    /// Returns the target, only once, when it is up to date: it must be asked to campaign now.
+    /// Returns the target once it is up to date, and only the first time. The caller must then ask
+    /// it to campaign.
     #[must_use]
     pub fn take_ready_target(&mut self, is_up_to_date: impl FnOnce(NodeId) -> bool) -> Option<NodeId> {
         let transfer = self.0.as_mut().filter(|transfer| !transfer.sent && is_up_to_date(transfer.to))?;

@@ -230,9 +230,9 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Answers a message of an earlier term. Its sender must learn that the term is over, or a leader cut off
-    /// from the votes would send for ever, and a candidate behind a partition could never catch up (etcd
-    /// issues 8243 and 8501).
+    /// Answers a message of an earlier term, so that its sender learns the current term. Otherwise a deposed
+    /// leader that missed the election would keep sending for ever, and a candidate that was partitioned off
+    /// could never catch up (etcd issues 8243 and 8501).
     fn answer_stale(&mut self, from: NodeId, body: &Body, out: Out) {
         let reply = match body {
             Body::Append { .. } | Body::Heartbeat { .. } | Body::Snapshot { .. } => Body::Stale,

@@ -137,8 +137,8 @@ impl<R: Rules> Raft<R> {
     }
 
     /// Becomes leader if a quorum has voted for this node. Its own vote counts once it is on disk, like any
-    /// other: otherwise a quorum of one could lead, crash, forget its vote and vote for another in the same
-    /// term.
+    /// other vote. Otherwise a node that is a quorum by itself could lead, crash, forget its vote, and vote
+    /// for another node in the same term.
     pub(crate) fn lead_if_elected(&mut self, out: Out) {
         if let RoleState::Candidate { granted } = &self.state
             && self.node.is_meta_durable()
@@ -153,8 +153,9 @@ impl<R: Rules> Raft<R> {
         assert!(term > self.term, "a term is entered once");
         self.term = term;
         self.vote = None;
-        // `matched` is reset only here: a term has one leader, so it stays valid however often contact with
-        // that leader is lost. Only the committed entries are known to agree with the new leader's log.
+        // `matched` is reset only when the term changes. A term has one leader, so `matched` stays valid for
+        // the whole term, even if contact with the leader is lost. In the new term, only the committed
+        // entries are known to agree with the leader's log.
         self.matched = self.node.commit;
         self.node.write_meta(self.promised(), Ballot::default(), out);
         self.follow(leader, out);

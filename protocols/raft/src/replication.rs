@@ -84,8 +84,9 @@ impl<R: Rules> Raft<R> {
             peer.stalled = 0;
             return self.replicate(from, out);
         }
-        // Skip the terms that cannot agree: each rejection rules out at least one (§5.3). Always step back
-        // past the rejected entry too, or a probe at the base of our log would be repeated for ever.
+        // Skip back over whole terms in which the logs cannot agree, so that each rejection rules out at
+        // least one term (§5.3). Always move to before the rejected entry. Otherwise a rejected probe at the
+        // base of the leader's log would be repeated for ever.
         let agree = self.log.last_at_or_below(hint.index.min(prev), hint.ballot.round);
         if peer.rejected(prev, agree.index.min(hint.index).min(prev.prev())) {
             peer.stalled = 0;
@@ -133,7 +134,7 @@ impl<R: Rules> Raft<R> {
         peer.priority = priority;
         peer.round = peer.round.max(round);
         // A follower that has restarted has forgotten how far its log agrees with the leader's, so it cannot
-        // advance its commit index. A probe tells it again.
+        // advance its commit index. Accepting a probe gives it that knowledge back.
         let restarted = unsure && peer.state == ProgressState::Replicate && peer.inflight() == 0;
         if restarted || peer.is_stalled() {
             peer.stalled = 0;
@@ -207,8 +208,8 @@ impl<R: Rules> Raft<R> {
         if !self.take(entries, out) {
             return;
         }
-        // An append that ends before the commit index says nothing about what follows, but what is
-        // committed agrees with every leader's log (LeaderCompleteness, §5.4.3).
+        // An append proves agreement only up to its own last entry. But committed entries agree with every
+        // leader's log (LeaderCompleteness, §5.4.3), so report at least the commit index.
         let matched = matched.max(self.node.commit.min(self.log.last().index));
         self.matched = self.matched.max(matched);
         self.take_commit(commit, out);

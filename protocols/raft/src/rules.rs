@@ -73,8 +73,8 @@ pub trait Rules {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }
 
-    /// A voter that has restarted does not know whether it promised anything: it refuses candidates for as
-    /// long as a promise from before the restart can last.
+    /// A voter that has restarted does not know whether it has just promised a leader a lease. So it refuses
+    /// all candidates for as long as such a promise could last.
     fn honors_lease_after_restart() -> bool {
         true
     }
@@ -91,9 +91,9 @@ pub trait Rules {
         current.enter_joint(target)
     }
 
-    /// A change may begin once an entry of the leader's own term is committed (Ongaro's correction of 2015 to
-    /// dissertation §4.1); `since` is where the membership in force was appended, which must be committed as
-    /// well.
+    /// A membership change may begin once two entries are committed. One is an entry of the leader's own term
+    /// (Ongaro's correction of 2015 to dissertation §4.1). The other is the entry of the current membership,
+    /// at index `since`.
     fn may_change(committed: (Index, Term), since: Index, current: Term) -> bool {
         committed.1 == current && since <= committed.0
     }

@@ -9,10 +9,10 @@
 //! # Independent of history
 //!
 //! In the paper, the placement depends on the order in which keys arrive, so that equal sets may be placed
-//! differently. Here a full node keeps the keys that come first in a fixed order, and a displaced key
-//! continues on its walk, perhaps displacing another: Gale and Shapley's deferred acceptance, whose result
-//! does not depend on the order of proposals. So a directory is a function of its nodes and keys: any member
-//! can compute it, and an auditor can check it.
+//! differently. Here a full node keeps the keys that come first in a fixed order. A displaced key continues
+//! on its walk, and may displace another. This is Gale and Shapley's deferred acceptance, whose result does
+//! not depend on the order of arrival. So a directory is a function of its nodes and keys: any member can
+//! compute it, and an auditor can check it.
 //!
 //! # Invariants
 //!
@@ -154,9 +154,9 @@ struct Holder {
     held: BTreeSet<(u64, Key)>,
 }
 
-/// Returns the owner of each key, by deferred acceptance: a key tries the nodes on its walk around the ring
-/// that `may_hold` it, and a full node keeps the keys that come first in its own order. A key that no node
-/// keeps is not in the result.
+/// Returns the owner of each key, by deferred acceptance. Each key tries the nodes in ring order, skipping
+/// those for which `may_hold` is false. A full node keeps the keys that come first in its own ranking, and
+/// the displaced key moves on. A key that no node keeps is not in the result.
 pub(crate) fn place(
     ring: &Ring,
     factor: Factor,
@@ -175,11 +175,12 @@ pub(crate) fn place(
         let mut asking = Some(*key);
         while let Some(key) = asking.take() {
             let met = refused.get(&key).copied().unwrap_or(0);
-            // The total capacity covers all keys. So if every node may hold every key, a key runs out of
-            // nodes only on an empty ring.
+            // The capacities add up to at least the number of keys. So the walk can end without a node only
+            // if the ring is empty, or if `may_hold` excludes nodes.
             let Some(node) = ring.walk(key).filter(|node| may_hold(key, node.id)).nth(met) else { break };
             let Some(holder) = holders.get_mut(&node.id) else { break };
-            // Each node has its own order, so that no key is displaced everywhere.
+            // Each node ranks the keys differently. With a common ranking, every full node would displace
+            // the same keys.
             holder.held.insert((mix(key.0 ^ mix(node.id.0)), key));
             if holder.held.len() > holder.capacity
                 && let Some((_, last)) = holder.held.pop_last()

@@ -2,9 +2,10 @@
 //!
 //! Source: Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (2014), figure 1.
 //!
-//! Among n numbered buckets a key jumps from one to a later one, each time with the probability that keeps
-//! the next number of buckets balanced, until it would jump past the last. No table, no memory, perfect
-//! balance; but buckets are numbers, and only the last one can leave without moving other keys.
+//! Buckets are numbered from 0. When their number grows from n to n + 1, a key moves to the new bucket with
+//! probability 1/(n + 1), so all buckets keep equal shares. The algorithm computes these moves (*jumps*) for
+//! a key directly, and returns the last one that lands in an existing bucket. It needs no table, and its
+//! balance is perfect. But only the last bucket can be removed without moving the keys of others.
 //!
 //! # Nodes that leave
 //!

@@ -29,7 +29,8 @@
 //!    bit. So every platform returns the same, in this version and later ones. Golden vectors in the tests
 //!    verify it.
 //! 3. A preference list has no node twice, and has as many nodes as requested if there are enough. It takes a
-//!    further node from a zone only when every other zone with nodes left has supplied as many.
+//!    second node from a zone only after one from every other zone, a third only after two, and so on, as far
+//!    as those zones have nodes.
 //!
 //! # Caveats
 //!

@@ -10,9 +10,9 @@
 //!
 //! # Weights
 //!
-//! The paper has none. Here a node takes a turn in a round for every whole unit of `weight / heaviest` it has
-//! accumulated, so that the heaviest takes one in each round. With different weights, shares are proportional
-//! to within about an entry.
+//! The paper has none. Here each node earns `weight / heaviest` credits per round, and takes a turn whenever
+//! it has a whole credit to spend. So the heaviest node takes a turn in every round. With different weights,
+//! shares are proportional to within about an entry.
 
 use alloc::vec::Vec;
 

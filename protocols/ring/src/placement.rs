@@ -132,7 +132,8 @@ fn spread(walk: impl Iterator<Item = Node>, zones: usize, count: usize) -> Vec<N
             return chosen;
         }
     }
-    // Further rounds: the n-th node skipped in each zone belongs to round n.
+    // Take the skipped nodes in further rounds of one node per zone: the n-th skipped node of a zone belongs
+    // to round n.
     let mut turns: BTreeMap<Zone, u32> = BTreeMap::new();
     let mut rounds: Vec<(u32, NodeId)> = passed
         .into_iter()

@@ -1,9 +1,9 @@
 //! The replicas of many groups on the nodes of a cluster, and the choice of their leaders.
 //!
-//! Consistent hashing with bounded loads (see [`Bounded`](crate::Bounded)) for several nodes at a time: the
-//! replicas of a group are on the first nodes of its walk that have room, in different zones where there are
-//! enough. An existing replica holds data, so it stays where it is unless its node should have no replicas,
-//! or exceeds the bound. So the placement depends on history, and few replicas move.
+//! This is consistent hashing with bounded loads (see [`Bounded`](crate::Bounded)), but each key gets several
+//! nodes. A group's replicas go to the first nodes after its key on the ring that have room, in different
+//! zones if there are enough zones. An existing replica holds data, so it stays where it is unless its node
+//! should have no replicas, or exceeds the bound. So the placement depends on history, and few replicas move.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -30,9 +30,9 @@ pub fn rebalance(ring: &Ring, factor: Factor, groups: &mut [Group]) {
     bound(ring, groups, |replicas, weight, total| factor.capacity(replicas, weight, total));
 }
 
-/// Runs [`rebalance`] so that each node has its share, rounded up or down, as far as zones allow. With an
-/// upper bound alone, a joining node would get only the replicas that the others have above the bound, which
-/// with few groups is much less than its share.
+/// Runs [`rebalance`] so that each node has its share, rounded up or down, as far as zones allow. An upper
+/// bound alone would not achieve that: a joining node would get only the replicas by which other nodes exceed
+/// the bound. With few groups that is much less than its share.
 pub fn equalize(ring: &Ring, groups: &mut [Group]) {
     rebalance(ring, Factor::percent(100), groups);
     // A second pass, with shares rounded down, moves replicas from nodes above that share to nodes below it.
@@ -89,9 +89,9 @@ impl Balance<'_> {
         replicas.iter().filter(|other| zone(other) == own).count()
     }
 
-    /// Chooses the node for a group's next replica. In order of priority: its zone has the fewest of the
-    /// group's replicas; it has room, or else is least overloaded; it comes first on the ring after the
-    /// group's key.
+    /// Chooses the node for a group's next replica. Prefers the zone with the fewest replicas of this group.
+    /// Among those nodes it prefers one with room, or else the least overloaded one. Ties go to the first
+    /// node on the ring after the group's key.
     fn choose(&self, key: Key, replicas: &[NodeId]) -> Option<NodeId> {
         let others = self.ring.walk(key).map(|node| node.id).filter(|node| !replicas.contains(node));
         others.min_by_key(|node| {

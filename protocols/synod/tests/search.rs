@@ -398,8 +398,8 @@ fn three_proposers() {
     sound(Shape { proposers: 3, rounds: 1, ..SMALL }, 43_193, 24);
 }
 
-/// Two of four acceptors choose and three begin a ballot; then two of five choose and four begin one. Write
-/// quorums need not intersect each other.
+/// Tests two configurations: four acceptors with a write quorum of two and an election quorum of three, and
+/// five acceptors with quorums of two and four. Write quorums need not intersect each other.
 #[test]
 fn flexible_quorums() {
     let shape = Shape { rounds: 1, write_quorum: 2, ..SMALL };
@@ -482,8 +482,8 @@ fn an_answer_that_leaves_before_it_is_saved_is_caught() {
     caught::<Paper>(Shape { rounds: 1, slow: true, mistake: Mistake::SendsEarly, ..SMALL }, "ChosenSafe");
 }
 
-/// One rule is not needed for safety: promising a lesser ballot than before does no harm, because proposals
-/// are still checked against the greatest promise.
+/// The rule `may_promise` is not needed for safety. An acceptor that answers a prepare of a lesser ballot
+/// does no harm, because it still checks proposals against the greatest ballot that it has promised.
 #[test]
 fn promising_less_again_does_no_harm() {
     broken!(PromisesAnything {

@@ -156,9 +156,9 @@ impl<R: Rules> Zab<R> {
         self.confirm_read_round(out);
     }
 
-    /// Resumes sending after a message or its answer was lost. A snapshot is requested again. Other messages
-    /// resume within the session, after the last acknowledged entry, because a new session would invalidate
-    /// answers that are only late.
+    /// Resumes sending after a message or its answer was lost. If the peer needs a snapshot, its session
+    /// ends, and it asks to be synchronised again. Otherwise sending resumes in the same session, after the
+    /// last acknowledged entry. A new session would invalidate acknowledgements that are only delayed.
     fn resume(&mut self, to: NodeId, out: Out) {
         let RoleState::Leading(leader) = &mut self.state else { return };
         let Some(peer) = leader.peers.get_mut(&to) else { return };
@@ -271,8 +271,8 @@ impl<R: Rules> Zab<R> {
     }
 
     /// Appends the entries that the log does not have. Returns false if a new entry has an earlier epoch than
-    /// the log's last, or if an entry differs from the one that the log has at its index, which came from the
-    /// same leader.
+    /// the last entry of the log. Also returns false, and records a violation, if an entry differs from the
+    /// one that the same leader has already sent for that index.
     fn take(&mut self, mut entries: Vec<Entry>, out: Out) -> bool {
         let end = self.log.last();
         let last = end.index;

@@ -274,8 +274,8 @@ impl<R: Rules> Zab<R> {
 
     pub(crate) fn commit_to(&mut self, index: Index, out: Out) {
         if index > self.node.commit {
-            // Announce the leader first, so that the host knows it before applying the entries that it
-            // commits.
+            // Announce the leader before the commit, so that the host knows the leader when it
+            // applies the entries.
             self.node.commit = index;
             self.announce(out);
             out.push(Effect::Commit(index));

@@ -1,10 +1,11 @@
 //! Phase 1: a quorum accepts a new epoch, and none of its members has a better history than the leader.
 //!
-//! The elected node collects the epochs that a quorum of followers has accepted (CEPOCH) and picks a greater
-//! one. It accepts that epoch itself, durably, and asks the others to accept it (NEWEPOCH). Their
+//! The elected node collects the epochs that a quorum of followers has accepted (CEPOCH) and picks a
+//! greater one. It accepts that epoch itself, durably, and asks the others to accept it (NEWEPOCH). Their
 //! acknowledgements (ACK-E) promise to follow no earlier leader, and report their histories. The paper's
-//! leader then adopts the best of these histories. This leader, like ZooKeeper's, gives up instead if every
-//! quorum has a better history than its own, which the election makes unlikely.
+//! leader then adopts the best of these histories. Here, as in ZooKeeper, the leader adopts none. It
+//! gives up instead if every quorum contains a node with a better history than its own. The election
+//! makes that unlikely.
 //!
 //! Two nodes that are elected at once may pick the same epoch. A follower accepts it from one of them only,
 //! and records which; so at most one of them gets a quorum, and ⟨epoch, node⟩ identifies one attempt of one

@@ -124,8 +124,8 @@ impl<R: Rules> Zab<R> {
     ) {
         if transfer && vote.node == from && self.yields_to(from, vote.history) {
             self.leave(out);
-            // A transfer target that has restarted counts election rounds from 0 again. If its round is
-            // behind, this node votes for it at once, so that it learns the current round from the vote.
+            // Election rounds are not persisted, so a transfer target that has restarted may be in an older
+            // round than this node. In that case vote for it at once: the vote tells it the current round.
             let vote = (round < self.round).then_some(vote);
             self.round = self.round.max(round);
             self.state = RoleState::Looking(Looking { vote, transfer: true, ..Looking::default() });
@@ -151,22 +151,25 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Returns true if this follower ignores a vote from `asker`, normally because it has recently heard from
-    /// its leader. If it only took part in electing that leader and has not heard from it since, it does join
-    /// a later round: otherwise the followers could keep each other waiting for a node that has crashed.
+    /// Returns true if this follower ignores a vote from `asker`, normally because it has recently heard
+    /// from its leader.
+    ///
+    /// There is an exception for a follower that helped to elect its leader but has not accepted an epoch
+    /// from it yet. It joins a later election round, because the elected node may have crashed. Otherwise the
+    /// followers could keep each other waiting for that node.
     fn ignores_election(&self, asker: NodeId, round: u64, vote: Vote) -> bool {
         let RoleState::Following(following) = &self.state else { return false };
         if following.leader == asker {
-            // The asker has not learned yet that it was elected.
+            // The asker is this node's leader. If it still votes for itself, it has not learned yet that
+            // it was elected.
             return vote.node == asker && !following.accepted;
         }
         let unheard = following.vote.is_some() && !following.accepted;
         self.node.has_recent_leader() && !(unheard && round > self.round)
     }
 
-    /// Returns true if this node abandons a live leader, or its own leadership, for `from`, which campaigns
-    /// as the target of a leadership transfer. The `history` of `from` must be at least as good as this
-    /// node's.
+    /// Returns true if this node gives up its current leader, or its own leadership, in favour of `from`, the
+    /// target of a leadership transfer. The `history` of `from` must be at least as good as this node's.
     fn yields_to(&self, from: NodeId, history: History) -> bool {
         let knows = R::may_lead(history, self.history());
         match &self.state {
@@ -195,7 +198,8 @@ impl<R: Rules> Zab<R> {
         self.round = self.round.max(round);
         let RoleState::Looking(looking) = &mut self.state else { return };
         if renewed {
-            // A node that joins keeps the vote it received if its own history is no better.
+            // A node that is only now joining the election starts without a vote. Below it adopts the
+            // received vote, unless its own history is better.
             looking.votes.clear();
             looking.vote = if joins { None } else { own };
         }
@@ -239,8 +243,8 @@ impl<R: Rules> Zab<R> {
             |candidate: &&NodeId| self.log.membership().has_quorum(|node| votes_for(node, **candidate));
         let Some(&node) = candidates.iter().find(agreed) else { return };
         if node != own {
-            // This history is only passed on in notifications, so the one in this node's own vote is good
-            // enough.
+            // The elected node's history is not stored, so use the history from this node's own vote. That is
+            // good enough, because the value is only passed on in notifications.
             let history = looking.vote.map(|vote| vote.history).unwrap_or_default();
             return self.follow_elected(Vote { node, history }, out);
         }

@@ -7,10 +7,10 @@
 //! whatever order it arrives.
 //!
 //! Early messages and heartbeats, which carry the progress of the session, reveal that something is missing.
-//! Only if nothing arrives in order for a heartbeat interval does the follower ask to be synchronised again.
-//! The request names the last session it has heard of: if the leader has begun a later one since, the answer
-//! is on its way, and the request is ignored. So a request begins one session, however often it is repeated
-//! and however long answers take.
+//! The follower asks to be synchronised again only if nothing then arrives in order for a heartbeat interval.
+//! Its request names the last session that it has heard of. If the leader has begun a later session since, it
+//! ignores the request, because the answer is already on its way. So a request begins only one session,
+//! however often it is repeated and however long answers take.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -47,9 +47,9 @@ pub(crate) struct Following {
     pub early: Early,
     /// The leader's commit index, as last received.
     pub commit: Index,
-    /// Ticks since the latest of: a request to the leader, a message that arrived in order, and the moment
-    /// when a message was first found missing. The follower asks again when this reaches a heartbeat
-    /// interval.
+    /// The ticks that the follower has waited; it asks the leader again when this reaches a heartbeat
+    /// interval. The count restarts when it sends a request, when a message arrives in order, and when it
+    /// first finds a message missing.
     pub asked: u32,
 }
 

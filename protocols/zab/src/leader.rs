@@ -17,8 +17,8 @@ pub(crate) struct Leader {
     pub initial: Index,
     /// A quorum has acknowledged NEWLEADER.
     pub established: bool,
-    /// The write of the leader's currentEpoch. Once it is durable, so is the history, which was written
-    /// before.
+    /// The number of the write that stores the leader's currentEpoch. The history was written earlier, so it
+    /// is durable once this write is.
     joins: Seq,
     pub has_joined: bool,
     /// Sessions begun in this epoch.
@@ -36,7 +36,8 @@ pub(crate) struct Session {
     pub led: bool,
 }
 
-/// Hashes all fields except `joins`: the absolute number of a write only counts past writes.
+/// Hashes all fields except `joins`. That write number depends only on how many writes came before, and does
+/// not affect future behaviour.
 impl Hash for Leader {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.base, self.initial, self.established, self.has_joined, self.sessions).hash(state);

@@ -1,11 +1,12 @@
 //! Changing the membership: joint memberships, as in the other protocols here.
 //!
 //! A change of voters takes two entries: one that makes the membership joint, and, once that is committed,
-//! one that leaves the joint membership. Each is in force from the moment it is appended, on every node that
-//! appends it. A candidate counts quorums in the last membership of its own history. If that membership is
-//! outdated, each of its quorums contains a node with a better history, so the candidate cannot lead.
-//! (ZooKeeper's own reconfiguration, of 2012, makes the new configuration's quorum acknowledge the old one's
-//! history; joint memberships are what all three protocols here share.)
+//! one that leaves the joint membership. Each is in force from the moment it is appended, on every node
+//! that appends it. A candidate counts quorums in the last membership of its own history. If that
+//! membership is outdated, each of its quorums contains a node with a better history, so the candidate
+//! cannot lead. (ZooKeeper's own reconfiguration, of 2012, works differently: a quorum of the new
+//! configuration acknowledges the history of the old one. Joint memberships are used here because Raft and
+//! Paxos use them too.)
 //!
 //! A change of learners, which the papers call observers, takes one entry. A leader that inherits a joint
 //! membership leaves it as soon as an entry of its own is committed. A leader that the new membership

@@ -80,7 +80,7 @@ pub enum Body {
         id: LogId,
         membership: Membership,
     },
-    /// NEWLEADER: the end of the leader's history as of when the session began.
+    /// NEWLEADER: marks where the leader's history ended when the session began.
     NewLeader {
         session: u64,
         last: LogId,

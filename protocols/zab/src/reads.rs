@@ -9,9 +9,9 @@
 //!   for an election timeout. [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not
 //!   tick at the same instant, and by the configured bound on clock drift. If clocks drift more, reads can be
 //!   stale. That is why leases are off unless configured.
-//! * The promise has two exceptions: an election that the leader itself requested, because that leader has
-//!   revoked its lease; and an epoch that a quorum has accepted already, because no promise bound that quorum
-//!   any longer.
+//! * The promise has two exceptions. A voter joins an election that the leader itself requested, because that
+//!   leader has revoked its lease. And it accepts an epoch that a quorum has accepted already, because that
+//!   quorum's promises must have ended, and the lease with them.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 

@@ -57,8 +57,9 @@ pub trait Rules {
         (told <= next).then_some(told)
     }
 
-    /// Returns the commit index of a leader whose own log is durable up to `own`, and a quorum's up to
-    /// `quorum`: "upon receiving acknowledgements from a quorum" (§V-A, phase 3).
+    /// Returns the leader's commit index. `quorum` is the index up to which a quorum has the log durably, and
+    /// `own` is the same for the leader alone. A leader commits "upon receiving acknowledgements from a
+    /// quorum" (§V-A, phase 3).
     fn may_commit(quorum: Index, _own: Index) -> Index {
         quorum
     }
@@ -101,8 +102,8 @@ pub trait Rules {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }
 
-    /// A voter that has restarted does not know whether it promised anything: it refuses others for as long
-    /// as a promise from before the restart can last.
+    /// A voter that has restarted does not know whether it has just promised a leader a lease. So it refuses
+    /// all candidates for as long as such a promise could last.
     fn honors_lease_after_restart() -> bool {
         true
     }
@@ -117,8 +118,8 @@ pub trait Rules {
         current.enter_joint(target)
     }
 
-    /// A change may begin once an entry of the leader's own epoch is committed; `since` is where the
-    /// membership in force was appended, which must be committed as well.
+    /// A membership change may begin once two entries are committed: an entry of the leader's own epoch, and
+    /// the entry of the current membership, at index `since`.
     fn may_change(committed: (Index, u64), since: Index, current: u64) -> bool {
         committed.1 == current && since <= committed.0
     }

@@ -6,9 +6,9 @@
 //! earlier one, and each such exchange rules out at least one epoch. TRUNC, DIFF and SNAP then work as
 //! follows: the follower truncates its log after that entry, and is sent what follows it; or, if the leader's
 //! log does not reach back so far, a snapshot of the state machine first. NEWLEADER marks the end of the
-//! leader's history as of when the session began. The follower's currentEpoch becomes the leader's in a write
-//! after those of the entries, and its acknowledgement waits for both. With a quorum of acknowledgements, the
-//! leader's own included, the epoch is established.
+//! leader's history as of when the session began. The follower writes the entries first, and then the
+//! leader's epoch as its currentEpoch. It acknowledges NEWLEADER once both are durable. With a quorum of
+//! acknowledgements, the leader's own included, the epoch is established.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -72,7 +72,7 @@ impl<R: Rules> Zab<R> {
             return;
         }
         match contained {
-            // The follower's log is durable up to there.
+            // The follower has reported this entry, so its log is durable up to `prev`.
             true => _ = peer.acknowledged(prev.index),
             false => peer.sent(prev.index),
         }
@@ -189,8 +189,9 @@ impl<R: Rules> Zab<R> {
         self.state = RoleState::Following(Following::new(leader, vote, transfer));
     }
 
-    /// Handles the epoch of a leader's message, which `from` sends only once a quorum has accepted that
-    /// epoch. Returns true if `from` is this node's leader, in an epoch that this node has accepted.
+    /// Checks the epoch of a message from the leader `from`, and follows that leader if the epoch is
+    /// acceptable. Leaders send such messages only after a quorum has accepted their epoch. Returns true if
+    /// `from` is this node's leader, in an epoch that this node has accepted.
     pub(crate) fn heard_leader(&mut self, from: NodeId, epoch: u64, established: bool, out: Out) -> bool {
         let accepted = self.promised;
         let same = epoch == accepted.round;
@@ -237,9 +238,9 @@ impl<R: Rules> Zab<R> {
         true
     }
 
-    /// Asks the leader for its epoch, or to be synchronised. Does nothing until a heartbeat interval has
-    /// passed since the last request, or since a message was first missing, because that message may be on
-    /// its way.
+    /// Asks the leader for its epoch, or to be synchronised. Does nothing within a heartbeat interval of the
+    /// last request, or of the moment when a message was first found missing. The answer, or the missing
+    /// message, may still be on its way.
     pub(crate) fn ask(&mut self, out: Out) {
         let accepted = self.promised;
         let patience = self.node.config.heartbeat_ticks;
@@ -283,8 +284,8 @@ impl<R: Rules> Zab<R> {
             return self.acknowledge_epoch(end, out);
         }
         if !synced && prev.index < self.node.commit {
-            // The leader answers a request from before a restart, when this node had committed less.
-            // Truncating to `prev` would drop committed entries, so ask again.
+            // This `Sync` answers a request that this node sent before a restart, when its commit index was
+            // lower. Truncating to `prev` would drop committed entries, so ask again.
             return self.ask(out);
         }
         if !synced && prev.index < self.log.last().index {

@@ -1,13 +1,13 @@
 //! Exhaustive search of small rings: every order of exchanges, messages, joins, failures and departures
 //! within Zave's assumptions.
 //!
-//! The assumptions: a live node answers before it is considered dead; no node fails or leaves whose absence
-//! would leave a member without a live successor, or fewer than r + 1 principals (members that no successor
-//! list skips). Zave's invariant must hold in every state.
+//! There are two assumptions. First, a live node answers before it is considered dead. Second, a node fails
+//! or leaves only if every member keeps a live successor and at least r + 1 principals remain (members that
+//! no successor list skips). Zave's invariant must hold in every state.
 //!
-//! A state consists of the nodes' views and the messages in flight, each interned as a small number. Both
-//! omit tokens: a node has one query at a time, and no answer to an earlier one can come from the node
-//! queried.
+//! A state consists of the nodes' views and the messages in flight, each interned as a small number. The
+//! tokens of requests are left out of both. They are not needed: a node has one query at a time, and the
+//! queried node cannot still answer an earlier one.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -147,8 +147,9 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         self.places.iter().position(|place| *place == node.0).expect("known")
     }
 
-    /// Returns the nodes as they will be once the answers in flight have arrived. An answer that changes a
-    /// pointer counts from when it was sent, since its receiver reveals no pointers until it arrives.
+    /// Returns the nodes as they will be once the answers in flight have arrived. A pointer change counts
+    /// from the moment when the answer that causes it is sent. No node can observe the difference, because
+    /// the receiver does not reveal its pointers while it waits.
     fn effective(&mut self, state: &State) -> [u16; 5] {
         let mut nodes = state.nodes;
         for number in &state.flight {
@@ -423,7 +424,7 @@ const THREE: Scenario = Scenario {
 /// One member more than needed, so that one can leave.
 const FOUR: Scenario = Scenario { members: &[10, 20, 30, 50], joiners: &[40], losses: 1, ..THREE };
 
-/// r = 1: two principals are needed, and every pointer counts.
+/// r = 1: two principals are needed, and no node has a spare successor.
 const SINGLE: Scenario = Scenario { successors: 1, losses: 2, ..THREE };
 
 #[test]

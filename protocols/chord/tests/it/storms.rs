@@ -1,9 +1,9 @@
 //! Members join, leave and fail while messages are delayed, and Zave's invariant is checked after every step;
 //! then with losses and duplicates, after which the ring must recover.
 //!
-//! Within the assumptions (no live node is considered dead, and no node leaves whose absence would leave a
-//! member without a live successor, or too few principals) the invariant must always hold. Beyond them,
-//! service must recover once the faults end.
+//! The invariant must always hold under Zave's two assumptions. First, no live node is considered dead.
+//! Second, a node leaves only if every member keeps a live successor and enough principals remain (members
+//! that no successor list skips). If the assumptions are violated, the ring must recover once the faults end.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -96,8 +96,8 @@ broken_in_script! {
     who_is_in_doubt_aborts: asks_when_in_doubt, "11_coordinator_down_and_back.txt", "undecided";
 }
 
-/// Two transactions wait for each other without wait-die: only the coordinator's timeout ends this, and
-/// aborts both.
+/// Without wait-die, two transactions deadlock. Only the coordinator's timeout ends the deadlock,
+/// by aborting both.
 #[test]
 fn without_wait_die_crossing_transactions_wait_for_each_other() {
     break_rule("younger_dies");

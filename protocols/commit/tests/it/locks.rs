@@ -42,7 +42,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Returns all keys, long enough to distinguish any two spans.
+/// Returns all keys of up to three letters from `a` to `c`. That is one letter more than the bounds of a span
+/// have, so spans that differ also differ in one of these keys.
 fn keys() -> impl Iterator<Item = Bytes> {
     let letters = || ["", "a", "b", "c"].into_iter();
     let pairs = letters().flat_map(move |x| letters().map(move |y| (x, y)));

@@ -1,7 +1,7 @@
-//! A leader must not react to an answer that changes nothing. A follower that has restarted, and no longer
-//! knows what it had acknowledged, accepts what it is sent, and reports each time that it has matched
-//! nothing. The exchange must die out without a heartbeat (found by the simulator:
-//! `sim --protocol paxos --seed 589`).
+//! A leader must not react to an answer that changes nothing. A restarted follower has forgotten what it
+//! had acknowledged. It accepts what it is sent, but reports each time that nothing matches. Leader and
+//! follower must not keep answering each other: their messages must stop even if no heartbeat is sent
+//! (found by the simulator: `sim --protocol paxos --seed 589`).
 
 use bytes::Bytes;
 use quorate_paxos::{Body, Message, Paxos};

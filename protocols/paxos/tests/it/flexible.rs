@@ -105,9 +105,9 @@ fn quorums_change_as_voters_do() {
     assert_eq!(cluster.leaders().len(), 1, "three of five elect again");
 }
 
-/// Node 1 leads until its removal is chosen, with a write quorum of node 2 alone. Nodes 3 to 5 have not heard
-/// of the removal, and lack slots that 1 and 2 have compacted, so they ask node 1 to campaign. It must
-/// decline: node 2 may refuse it, and would be preempted by its ballots for ever.
+/// Node 1 leads until its own removal is chosen. The write quorum is 1, so only node 2 has to accept that.
+/// Nodes 3 to 5 have not heard of the removal. They lack slots that nodes 1 and 2 have compacted, so they ask
+/// node 1 to campaign. Node 1 must decline, or its ballots would preempt those of node 2 for ever.
 #[test]
 fn a_removed_node_does_not_campaign_in_place_of_others() {
     let mut cluster = five(1);

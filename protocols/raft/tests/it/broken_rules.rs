@@ -1,8 +1,8 @@
 //! Tests of the checks: each rule of `rules.rs` broken on its own, and two bugs in the host, must be caught
 //! by random runs within a thousand seeds and, where a script has the scenario, by that script. The same
-//! scripts and seeds pass under the paper's rules (`scripts.rs`, `random.rs`). One rule is broken in
-//! `directed.rs` instead: a follower that applies what it has not matched does no harm as long as leaders
-//! send no commit index beyond what has been matched.
+//! scripts and seeds pass under the paper's rules (`scripts.rs`, `random.rs`). One rule is tested in
+//! `directed.rs` instead: that a follower commits only up to its match index. Breaking it has no effect in
+//! these runs, because leaders never send a commit index beyond the match index.
 
 use crate::common::Adapter;
 use quorate_golden::broken::{assert_chaos_fails, assert_script_fails, read_script};

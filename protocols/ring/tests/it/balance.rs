@@ -1,10 +1,11 @@
 //! How evenly keys are distributed, compared with a reference: a hundred nodes, a million keys, measured once
 //! elsewhere.
 //!
-//! The reference is one sample of each method's distribution, and a *draw* is one sample of ours, with other
-//! node ids. The reference must be within four standard deviations of the mean of our draws, plus 0.002 for
-//! its rounding. And our mean must agree with theory: for n nodes and m keys, a relative deviation of √(1/V +
-//! n/m) on a ring with V virtual nodes, and √(n/m) for a method with sampling error only.
+//! The reference is a single measurement of each method. A *draw* is the same measurement of this crate's
+//! implementation, with its own set of node ids. The reference must be within four standard deviations of the
+//! mean of our draws, plus 0.002 for its rounding. And our mean must agree with theory: for n nodes and m
+//! keys, a relative deviation of √(1/V + n/m) on a ring with V virtual nodes, and √(n/m) for a method with
+//! sampling error only.
 
 use crate::common::{keys, loads, moments, nodes, spread};
 use quorate_protocol::NodeId;
@@ -33,8 +34,8 @@ fn compare<P: Placement>(
     let (deviation, error) = of(|drawn| drawn.0);
     println!("{}: sd/mean {deviation:.4} ± {error:.4}, max/mean {:.2}", P::NAME, of(|drawn| drawn.1).0);
     assert!((deviation - reference.0).abs() < 4.0 * error + 0.002, "{deviation} ± {error}, {reference:?}");
-    // The tolerance is that of a mean of `draws` samples, widened because few draws estimate their own error
-    // badly.
+    // Allow six standard errors of the mean of the draws. The margin is wide because so few draws give only a
+    // rough estimate of the standard deviation.
     assert!((deviation - theory).abs() < 6.0 * error / (draws as f64).sqrt() + 0.001, "{deviation} {theory}");
     if let Some(reference) = reference.1 {
         let (highest, error) = of(|drawn| drawn.1);

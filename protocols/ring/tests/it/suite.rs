@@ -123,8 +123,9 @@ fn a_departure_moves_only_the_nodes_share() {
     let (had, others) = left(Jump::of(&ten).unwrap(), NodeId(10));
     assert!((had - share).abs() < error(share) && others == 0.0, "the last one leaves Jump like any other");
     let (_, others) = left(Jump::of(&ten).unwrap(), NodeId(4));
-    // If a node other than the last leaves, the last node takes its bucket number. The last node's own keys
-    // then move too, except the ninth of them that hash to that number.
+    // If a node other than the last leaves, the last node takes its bucket number. Its own keys are then
+    // spread over the nine remaining buckets. One ninth of them land in its new bucket and stay with it; the
+    // other eight ninths move.
     let moved = share * 8.0 / 9.0;
     assert!((others - moved).abs() < error(moved), "{others}");
     let (_, others) = left(Maglev::of(&ten).unwrap(), NodeId(4));

@@ -79,7 +79,8 @@ const LOST: [&str; 6] = [
 
 #[test]
 fn leading_without_the_best_history_is_caught() {
-    // A leader may also be so far behind that the nodes with better histories never join it.
+    // The bug may also show as a cluster without a leader: the elected node is so far behind that the nodes
+    // with better histories never follow it.
     Bug::AnyHistoryLeads.fails_chaos(&[&LOST[..], &["leaders after the faults"]].concat());
     Bug::AnyHistoryLeads.fails_script("better_history.txt", &["expected leader 2"]);
 }
@@ -138,8 +139,9 @@ fn reading_without_a_quorum_is_caught() {
     Bug::ReadsAlone.fails_chaos(&["Linearizable reads"]);
 }
 
-/// This bug does no harm here: a leader serves nothing before its epoch is established, and then it knows
-/// what is committed. The script shows the difference all the same.
+/// Serving reads before the leader's own entry is committed is harmless in Zab. A leader serves nothing
+/// before its epoch is established, and by then it knows what is committed. The script only shows that
+/// the behaviour differs.
 #[test]
 fn reading_before_the_own_entry_is_seen() {
     let early = "expected read 2 1 waiting, but it is 'served'";
@@ -154,7 +156,8 @@ fn changing_voters_without_the_joint_step_is_caught() {
     Bug::SkipsJoint.fails_chaos(&properties);
 }
 
-/// This bug does no harm here, either: docs/learn/zab.md explains why. The script shows the difference.
+/// Beginning a membership change before the previous one is committed is harmless in Zab; `docs/learn/zab.md`
+/// explains why. The script only shows that the behaviour differs.
 #[test]
 fn changing_before_the_last_change_is_committed_is_seen() {
     let early = "expected members 1 1 2 3 learners 4, but it is '1 2 from 1 2 3'";

@@ -46,8 +46,8 @@ fn propose(session: u64, prev: u64, entries: Vec<Entry>, commit: u64) -> Body {
     Body::Propose { session, prev: Index(prev), entries, commit: Index(commit) }
 }
 
-/// Tells a follower that entries 2 and 3 are committed, which differ in the leader's history. Returns the
-/// follower's commit index.
+/// Tells a follower that entries 2 and 3 are committed, before it is synchronised. Its own entries 2 and 3
+/// differ from the leader's. Returns the follower's commit index.
 fn told_before_it_is_synchronised<R: Rules>() -> Index {
     let mut zab = follower::<R>(&[1, 1, 1], 2);
     let ping =
@@ -93,8 +93,8 @@ fn messages_of_another_session_or_out_of_order_are_not_taken() {
     // Once the gap is filled, the held-back entry is taken too.
     receive(&mut zab, 1, 2, propose(5, 1, vec![entry(2, 2)], 0));
     assert_eq!((zab.status().last, zab.status().commit), (id(3, 2), Index(3)));
-    // No proposal of a session is taken before its `Sync` has arrived, and no proposal of an earlier session
-    // once a later one is known.
+    // The follower takes no proposal of a session before that session's `Sync` has arrived. Once it knows of
+    // a later session, it takes no proposal of an earlier one either.
     receive(&mut zab, 1, 2, propose(6, 4, vec![entry(5, 2)], 0));
     receive(&mut zab, 1, 2, propose(5, 3, vec![entry(4, 2)], 0));
     assert_eq!(zab.status().last, id(3, 2));
@@ -169,8 +169,8 @@ fn one_request_begins_one_session() {
     assert_eq!([ask(2, 2), ask(2, 2), ask(2, 2), ask(2, 0), ask(2, 3)], [1, 0, 0, 0, 1]);
 }
 
-/// Entries unacknowledged for long are sent again within the session, so that answers which are only late
-/// still count.
+/// If entries stay unacknowledged for long, the leader resends them within the same session. So
+/// acknowledgements that are only delayed still count.
 #[test]
 fn a_session_outlives_late_answers() {
     let (mut zab, _) = leader();

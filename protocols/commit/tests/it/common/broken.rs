@@ -1,6 +1,7 @@
 //! The rules with one of them broken.
 //!
-//! The rule is chosen at run time: a type for each would compile the whole crate once more for each.
+//! The broken rule is chosen at run time. With one type per rule, the generic code of the whole crate would
+//! be compiled once per rule.
 
 use std::cell::Cell;
 

@@ -131,7 +131,8 @@ impl Ghost {
         }
         let durable = |record: &Record| match record {
             Record::Decide { txn: of, .. } | Record::Local { txn: of, .. } => *of == txn,
-            // Parallel commit: the staging record, and all votes, which were checked when they were sent.
+            // A parallel commit is durable once the staging record and all Yes votes are. `sends` has checked
+            // that each Yes was durable when it was sent.
             Record::Ready { txn: of, protocol: Protocol::Parallel, participants, .. } => {
                 *of == txn
                     && self.yes.get(of).is_some_and(|yes| participants.iter().all(|site| yes.contains(site)))

@@ -1,5 +1,5 @@
-//! The commands of this crate's scripts; those of `quorate-golden` are about one consensus group. An observer
-//! checks every step.
+//! The commands of this crate's scripts. The commands of `quorate-golden` do not fit here, because they drive
+//! a single consensus group. An observer checks every step.
 //!
 //! Sites and replicas are numbers; replicas start with 0. A transaction is `coordinator.number`, followed by
 //! `e` and the epoch if that is not 0. `deliver`, `dup` and `drop` select from the messages in flight at that
@@ -33,9 +33,9 @@ pub enum Verb {
         #[arg(key)]
         protocol: Option<String>,
     },
-    /// Deliver to the replica `r`, or to the driver.
+    /// Deliver the selected messages to the receiving site's driver, or to the replica that `r=` names.
     Deliver(#[arg(key, many, optional)] Keys),
-    /// Deliver, and keep for later.
+    /// Deliver the selected messages, and keep a copy of each in flight.
     Dup(#[arg(key, many, optional)] Keys),
     Drop(#[arg(key, many, optional)] Keys),
     /// Make all proposals durable, and apply them at all replicas; of all sites, if none is named.
