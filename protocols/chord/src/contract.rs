@@ -93,7 +93,7 @@ pub enum Refusal {
     NotMember,
     /// The maximum number of lookups is running.
     TooMany,
-    /// None of the nodes that were queried answered.
+    /// The request ran out of nodes to try, because nodes that it needed did not answer.
     NoAnswer,
     /// Another member has the same identifier: choose another one.
     Taken,

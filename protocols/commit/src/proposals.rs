@@ -3,8 +3,8 @@
 //! A group's log accepts a limited rate. Further proposals queue up in it in order of arrival. A decision
 //! could then wait behind the votes of new transactions, and delay every participant in doubt. So at most a
 //! *window* of records is proposed at a time, and the others wait here. Records that end a transaction or
-//! answer an enquiry go first, because they release locks. Records that start a transaction cannot starve:
-//! while none starts, the supply of records that end one runs out.
+//! answer an enquiry go first, because they release locks. Records that start a transaction cannot starve,
+//! because only the transactions that have already started can get ahead of them.
 //!
 //! A record is not proposed again merely because it is late. It is late because the log is slow or has no
 //! quorum, and duplicates would delay all other records once the log makes progress again. Only a record that

@@ -398,8 +398,8 @@ fn three_proposers() {
     sound(Shape { proposers: 3, rounds: 1, ..SMALL }, 43_193, 24);
 }
 
-/// Tests two configurations: four acceptors with a write quorum of two and an election quorum of three, and
-/// five acceptors with quorums of two and four. Write quorums need not intersect each other.
+/// Write quorums need not intersect each other. Tests a write quorum of two among four acceptors (election
+/// quorum three) and among five (election quorum four), and majorities of five for comparison.
 #[test]
 fn flexible_quorums() {
     let shape = Shape { rounds: 1, write_quorum: 2, ..SMALL };
