@@ -9,7 +9,8 @@ use url::Url;
 
 use crate::error::unreadable;
 
-/// A registry in which a bucket need not be registered beforehand: an executor first sees it in a plan.
+/// A registry that opens a bucket when it is asked for one. Buckets cannot be registered in advance, because
+/// an executor learns their names only from the plans that it receives.
 #[derive(Debug, Default)]
 pub struct Stores(DefaultObjectStoreRegistry);
 
