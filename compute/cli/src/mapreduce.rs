@@ -35,15 +35,8 @@ pub fn lines(cx: &Context, commands: &Commands) -> Result<Dataset<Text>, quorate
         |command: &String, is_map| Streaming { command: command.clone(), job: job.clone(), is_map };
     let lines = input::lines(cx, &commands.input)
         .stream(streaming(&commands.map, true))
-        .map(|line| match line.split_once('\t') {
-            Some((key, value)) => (Text::new(key), Some(Text::new(value))),
-            None => (line, None),
-        })
-        .sorted()
-        .map(|(key, value)| match value {
-            Some(value) => (Text::default(), key + "\t" + &value),
-            None => (Text::default(), key),
-        })
+        .sort_lines()
+        .map(|line| (Text::default(), line))
         .stream(streaming(&commands.reduce, false));
     Ok(lines)
 }

@@ -24,7 +24,7 @@
 //! | module | what |
 //! |---|---|
 //! | `context` | where datasets begin: files, tables, queries |
-//! | `dataset`, `keyed`, `sort`, `pipe`, `streaming`, `mapreduce` | the steps |
+//! | `dataset`, `keyed`, `sort`, `sort_lines`, `pipe`, `streaming`, `mapreduce` | the steps |
 //! | `action`, `output` | the actions, which run the steps and return or save the result |
 //! | `row`, `encode`, `line`, `escape` | records as columns, and as text |
 //! | `table`, `join`, `groups` | bringing the values of a key together, in memory and beyond it |
@@ -65,6 +65,7 @@ mod report;
 mod route;
 mod row;
 mod sort;
+mod sort_lines;
 mod source;
 mod spill;
 mod stage;

@@ -107,3 +107,16 @@ fn persisting() {
         Ok(())
     });
 }
+
+/// The table of counts is flushed several times, and the counting ends since the lines hardly repeat.
+#[test]
+fn sorting_lines() {
+    spills(|cx| {
+        let parts = pairs(cx).map(|(line, _)| line).sort_lines().collect_partitions()?;
+        assert_eq!(parts.iter().map(Vec::len).sum::<usize>() as u64, 2 * RECORDS);
+        for part in parts {
+            assert!(part.is_sorted() && part.chunk_by(|a, b| a == b).all(|equal| equal.len() == 2));
+        }
+        Ok(())
+    });
+}

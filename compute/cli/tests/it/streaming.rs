@@ -126,3 +126,28 @@ fn a_terminal_shows_how_a_job_gets_on() {
     assert_eq!(on_terminal("0", ""), "x\r\n");
     assert_eq!(on_terminal("2", "2>&1 | cat"), "x\r\n");
 }
+
+/// Each reduce command writes its partition before its lines.
+#[test]
+fn all_lines_of_a_key_reach_one_reduce_command_in_order() {
+    let endings = ["", "\t", "\ta", "\ta\tb", "\tb"];
+    let lines_of = |key: usize, repeats| {
+        endings.iter().flat_map(move |ending| vec![format!("k{key}{ending}"); repeats]).collect::<Vec<_>>()
+    };
+    let input: String =
+        (0..20).flat_map(|key| lines_of(key, key + 1)).map(|line| line + "\n").rev().collect();
+    let folder = folder(&[("a", input.as_bytes()), ("b", input.as_bytes())]);
+    let reduce = r#"sed "s/^/$mapreduce_task_partition /""#;
+    let files = below(&folder, "");
+    let output =
+        printed(&["mapreduce", "--partitions", "3", "--input", &files, "--map", "cat", "--reduce", reduce]);
+    let found: Vec<(&str, &str)> = output.lines().map(|line| line.split_once(' ').unwrap()).collect();
+    let groups: Vec<_> = found.chunk_by(|a, b| a.1.split('\t').next() == b.1.split('\t').next()).collect();
+    assert_eq!(groups.len(), 20, "{output}");
+    for group in groups {
+        let (partition, key) = group[0];
+        let key: usize = key[1..].parse().unwrap();
+        let expected = lines_of(key, 2 * (key + 1));
+        assert_eq!(group, expected.iter().map(|line| (partition, line.as_str())).collect::<Vec<_>>());
+    }
+}

@@ -1,0 +1,66 @@
+//! The shuffle between a map command and a reduce command.
+//!
+//! Map commands that count something write mostly equal lines. Equal lines are counted before the shuffle and
+//! repeated after the sort, so that only distinct lines are sent and sorted.
+
+use std::sync::Arc;
+
+use crate::dataset::Dataset;
+use crate::encode::Encoder;
+use crate::node::Node;
+use crate::row::{Row, Text};
+use crate::step::{Flow, Step};
+use crate::table::Table;
+
+/// The table of counts is flushed at this many distinct lines.
+const COUNTED_LINES: usize = 1 << 18;
+
+/// The text before a line's first tab, and the text after it if the line has a tab.
+type Split = (Text, Option<Text>);
+
+impl Dataset<Text> {
+    /// Brings the lines of a key together, and sorts each partition by key and value. As in Hadoop Streaming,
+    /// a line's key ends at its first tab.
+    #[track_caller]
+    pub fn sort_lines(&self) -> Dataset<Text> {
+        let step = Step::here("sort_lines");
+        let produce = self.produce.clone();
+        let counted = self.stage::<(Split, u64)>(Some(step), move |task, inputs, out| {
+            let mut table = Table::new(task, step.name);
+            let mut lines = 0;
+            let mut is_counting = true;
+            produce(task, inputs, &mut |line| {
+                if !is_counting {
+                    return send(line, 1, out);
+                }
+                table.add(line, 1, |a, b| a + b);
+                lines += 1;
+                if table.len() < COUNTED_LINES && !table.is_full() {
+                    return Ok(());
+                }
+                // Counting costs more than it saves unless it at least halves the lines.
+                is_counting = std::mem::take(&mut lines) >= 2 * table.len();
+                table.drain().try_for_each(|(line, count)| send(line, count, out))
+            })?;
+            table.drain().try_for_each(|(line, count)| send(line, count, out))
+        });
+        let shuffled = Arc::new(Node::Shuffle { keys: 1, partitions: None, input: counted });
+        let sorted = Arc::new(Node::Sort { columns: 0..Split::width(), input: shuffled });
+        let counts = Dataset::<(Split, u64)>::read(&self.engine, sorted, 0, step);
+        counts.flat_map(|((key, value), count)| {
+            let line = match value {
+                Some(value) => key + "\t" + &value,
+                None => key,
+            };
+            std::iter::repeat_n(line, count as usize)
+        })
+    }
+}
+
+fn send(line: Text, count: u64, out: &mut Encoder<(Split, u64)>) -> Flow {
+    let split = match line.split_once('\t') {
+        Some((key, value)) => (Text::new(key), Some(Text::new(value))),
+        None => (line, None),
+    };
+    out.push(&(split, count))
+}
