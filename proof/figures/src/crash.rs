@@ -45,7 +45,7 @@ const TICK: Time = MS / 4;
 /// "A broadcast time of roughly 15 ms".
 const BROADCAST: Time = 15 * MS;
 
-/// The time that a request needs to arrive, in the charts and in the rows that are compared with the paper.
+/// The one-way delay of a request. The charts and the comparison with the paper both use this value.
 const ARRIVAL: Time = 3 * MS;
 
 /// A little more than the range of the paper's upper chart.

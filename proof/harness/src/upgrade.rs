@@ -72,29 +72,22 @@ impl Upgrade<'_> {
     fn exchange(&mut self, at: usize, release: &Path) {
         self.advance_load();
         self.cluster.stop(at);
-        self.write("while one member is away");
+        // A member may still forward a write to the leader that has just stopped.
+        self.write("while one member is away", 3);
         self.cluster.set_binary(at, release);
         self.releases[at] = release.to_owned();
         self.cluster.restart(at);
-        self.write("after an exchange");
+        self.write("after an exchange", 1);
     }
 
-    /// Writes until it succeeds: a member may still forward the first attempt to a leader that has stopped.
-    fn write(&self, when: &str) {
+    fn write(&self, when: &str, attempts: usize) {
         let at = (0..self.cluster.len()).find(|&at| self.cluster.runs(at)).expect("two members run");
         let value = bytes::Bytes::copy_from_slice(when.as_bytes());
         let put = pb::PutRequest { key: "upgrade".into(), value, ..Default::default() };
         let endpoint = self.cluster.endpoint(at);
-        let mut written;
-        wait_until!(
-            {
-                written = self.runtime.block_on(async { raw::at(&endpoint).call(put.clone()).await });
-                written.is_ok()
-            },
-            TIMEOUT,
-            "no majority {when}: {written:?}: {}",
-            self.cluster.post_mortem()
-        );
+        let write = || self.runtime.block_on(async { raw::at(&endpoint).call(put.clone()).await });
+        let errors: Vec<_> = (0..attempts).map_while(|_| write().err()).collect();
+        assert!(errors.len() < attempts, "no majority {when}: {errors:?}: {}", self.cluster.post_mortem());
     }
 
     fn kill_leader(&mut self) {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use prost::Message;
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::{TIMEOUT, raw};
+use quorate_harness::raw;
 use tonic::{Code, Response, Status};
 
 use crate::common::{ok, refused, start};
@@ -24,7 +24,8 @@ async fn read(
 /// Returns the consistency that the answer names, and the milliseconds since the state was last known to be
 /// current.
 async fn served(endpoint: &str, consistency: &str) -> (String, Option<u64>) {
-    let answer = read(endpoint, consistency, TIMEOUT).await;
+    // Shorter than the member's request timeout, so that it cannot first wait for a majority in vain.
+    let answer = read(endpoint, consistency, Duration::from_secs(5)).await;
     let answer = answer.unwrap_or_else(|error| panic!("{consistency}: {error}"));
     assert_eq!(answer.get_ref().kvs[0].value, "v".as_bytes(), "{consistency}");
     let text = |name| Some(answer.metadata().get(name)?.to_str().expect("text").to_owned());

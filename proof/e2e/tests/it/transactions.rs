@@ -127,7 +127,10 @@ impl Bank {
     async fn await_recovery(&self) {
         for member in 0..self.members.len() {
             for keyspace in 0..KEYSPACES {
-                wait_until!(self.account(member, keyspace).await.is_ok(), TIMEOUT, "m{member} serves nobody");
+                let raw = self.members[member].with_keyspace(&name(keyspace)).with_timeout(CALL_TIMEOUT);
+                // A read of the account would also wait for the transactions in doubt that lock it.
+                let read = || raw.call(raw::range("unlocked", ""));
+                wait_until!(read().await.is_ok(), TIMEOUT, "m{member} serves nobody");
             }
         }
     }

@@ -179,7 +179,7 @@ impl<C: Consensus> Cluster<C> {
         self.update_endpoints(group, &members);
     }
 
-    /// Proposes a command at a leader of this site's group, if there is one.
+    /// Proposes a command at a leader of `group` in `site`. Does nothing if the group has no leader there.
     pub(super) fn propose(&mut self, site: usize, group: GroupId, command: &Command) {
         let Some((to, _)) = self.replicas(site, group).find(|(_, replica)| replica.role == Role::Leader)
         else {
