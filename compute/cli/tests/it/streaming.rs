@@ -139,8 +139,7 @@ fn all_lines_of_a_key_reach_one_reduce_command_in_order() {
     let folder = folder(&[("a", input.as_bytes()), ("b", input.as_bytes())]);
     let reduce = r#"sed "s/^/$mapreduce_task_partition /""#;
     let files = below(&folder, "");
-    let output =
-        printed(&["mapreduce", "--partitions", "3", "--input", &files, "--map", "cat", "--reduce", reduce]);
+    let output = printed(&["mapreduce", "--input", &files, "--map", "cat", "--reduce", reduce]);
     let found: Vec<(&str, &str)> = output.lines().map(|line| line.split_once(' ').unwrap()).collect();
     let groups: Vec<_> = found.chunk_by(|a, b| a.1.split('\t').next() == b.1.split('\t').next()).collect();
     assert_eq!(groups.len(), 20, "{output}");
