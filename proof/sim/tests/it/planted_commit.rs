@@ -81,7 +81,7 @@ macro_rules! finds {
 
 finds! {
     yes_forgotten: TwoPhase YesForgotten, PROCESSES, DECISIONS, 0, STORM;
-    enquiry_unfenced: TwoPhase EnquiryUnfenced, GROUPS, DECISIONS, 125, STORM;
+    enquiry_unfenced: TwoPhase EnquiryUnfenced, GROUPS, DECISIONS, 434, STORM;
     commit_before_record: TwoPhase CommitBeforeRecord, PROCESSES, DECISIONS, 1, STORM;
     votes_missing: TwoPhase VotesMissing, PROCESSES, DECISIONS, 0, STORM;
     decision_reversed: TwoPhase DecisionReversed, PROCESSES, DECISIONS, 7, STORM;
