@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use crate::dataset::Dataset;
-use crate::encode::Encoder;
+use crate::encode::{Encoder, decode};
 use crate::node::Node;
 use crate::row::{Row, Text};
+use crate::stage::{Input, Task};
 use crate::step::{Flow, Step};
 use crate::table::Table;
 
@@ -46,15 +47,22 @@ impl Dataset<Text> {
         });
         let shuffled = Arc::new(Node::Shuffle { keys: 1, partitions: None, input: counted });
         let sorted = Arc::new(Node::Sort { columns: 0..Split::width(), input: shuffled });
-        let counts = Dataset::<(Split, u64)>::read(&self.engine, sorted, 0, step);
-        counts.flat_map(|((key, value), count)| {
+        Dataset::new(&self.engine, vec![sorted], step, Arc::new(repeat))
+    }
+}
+
+/// Reads the sorted lines, and passes each on as often as it was counted.
+fn repeat(_: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(Text) -> Flow) -> Flow {
+    while let Some(batch) = inputs[0].next()? {
+        decode(&batch, 0, &mut |((key, value), count): (Split, u64)| {
             let line = match value {
                 Some(value) => key + "\t" + &value,
                 None => key,
             };
-            std::iter::repeat_n(line, count as usize)
-        })
+            std::iter::repeat_n(line, count as usize).try_for_each(&mut *sink)
+        })?;
     }
+    Ok(())
 }
 
 fn send(line: Text, count: u64, out: &mut Encoder<(Split, u64)>) -> Flow {

@@ -108,7 +108,7 @@ fn persisting() {
     });
 }
 
-/// The table of counts is flushed several times, and the counting ends since the lines hardly repeat.
+/// The table of counts fills up before a line repeats, so the counting ends at its first flush.
 #[test]
 fn sorting_lines() {
     spills(|cx| {
