@@ -33,6 +33,9 @@ cat "$output" >&2
 exit 1
 "#;
 
+/// The time after which a page is ended and fails, as an argument of `timeout`.
+const PAGE_TIMEOUT: &str = "600s";
+
 /// The script that runs before each page. All processes end with the shell.
 const BEGINNING: &str = r#"
 set -euo pipefail
@@ -107,7 +110,11 @@ fn read_along(script: &str) -> Option<String> {
     fs::write(&file, format!("{BEGINNING}{script}")).expect("a script");
     let mut command = isolated()?;
     let others = std::env::var("PATH").unwrap_or_default();
-    command.arg("bash").arg(&file).current_dir(path).stdin(Stdio::null());
+    command
+        .args(["timeout", "--verbose", PAGE_TIMEOUT, "bash"])
+        .arg(&file)
+        .current_dir(path)
+        .stdin(Stdio::null());
     command.env("PATH", format!("{}:{others}", programs.display())).env("HOME", path);
     command.env("QUORATE", program()).env("ETCDCTL_API", "3");
     let output = command.stdout(Stdio::piped()).stderr(Stdio::piped()).output().expect("bash runs");
