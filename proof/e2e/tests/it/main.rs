@@ -55,4 +55,5 @@ mod snapshot_saves;
 mod snapshots;
 mod tls;
 mod transactions;
+mod watch_start;
 mod websocket;

@@ -11,7 +11,9 @@ use quorate_api::ApiError;
 use quorate_api::convert::watch::{DUPLICATE_ID, EMPTY_RANGE, event, filters, range};
 use quorate_api::limits::in_etcds_words;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::etcdserverpb::watch_request::RequestUnion;
 use quorate_kv::{CancelReason, KeyRange, StreamId, WatchCreate, WatchMessage};
+use tokio::time::timeout;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
@@ -27,8 +29,14 @@ const MAX_UNREAD: usize = 4096;
 /// How often a stream checks whether it must end.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How long the response headers wait for a stream's first request. A client that sends no request before it
+/// has the headers gets them after this time.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The responses of one stream. Its watchers end when this is dropped.
 pub struct Responses {
+    /// The first response, if the headers have waited for it.
+    first: Option<Result<pb::WatchResponse, Status>>,
     stream: WatchStream,
     unread: Arc<AtomicU64>,
     /// Ends the stream with an error.
@@ -40,6 +48,9 @@ impl Stream for Responses {
     type Item = Result<pb::WatchResponse, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if let Some(first) = self.first.take() {
+            return Poll::Ready(Some(first));
+        }
         if self.ended {
             return Poll::Ready(None);
         }
@@ -66,17 +77,29 @@ impl pb::watch_server::Watch for Service {
         request: Request<Streaming<pb::WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let credentials = StreamCredentials::of(&request);
-        let (caller, requests) = self.admit_stream(request)?;
+        let (caller, mut requests) = self.admit_stream(request)?;
+        let first_request = timeout(FIRST_REQUEST_TIMEOUT, requests.next()).await.ok().flatten();
+        let creates_watcher = matches!(&first_request, Some(Ok(request)) if is_create(request));
+        let requests = tokio_stream::iter(first_request).chain(requests);
         let (ender, end) = tokio::sync::oneshot::channel();
         let unread = Arc::new(AtomicU64::new(0));
         let group = Arc::clone(caller.as_node());
         let stream = WatchStream::open(&group);
         let id = stream.id;
-        let responses = Responses { stream, unread: Arc::clone(&unread), end, ended: false };
+        let mut responses = Responses { first: None, stream, unread: Arc::clone(&unread), end, ended: false };
         let client = Client { credentials, requires_leader: caller.requires_leader() };
         tokio::spawn(serve_requests(group, client, id, requests, unread, ender));
+        // Returning sends the headers. etcd sends them with its first response, so its clients may take them
+        // as proof that the watcher exists and will see their next write.
+        if creates_watcher {
+            responses.first = responses.next().await;
+        }
         Ok(Response::new(responses))
     }
+}
+
+fn is_create(request: &pb::WatchRequest) -> bool {
+    matches!(request.request_union, Some(RequestUnion::CreateRequest(_)))
 }
 
 /// The client that has opened a stream.
@@ -102,7 +125,7 @@ async fn serve_requests(
     group: Arc<KeyspaceReplica>,
     client: Client,
     stream: StreamId,
-    mut requests: Streaming<pb::WatchRequest>,
+    mut requests: impl Stream<Item = Result<pb::WatchRequest, Status>> + Unpin,
     unread: Arc<AtomicU64>,
     mut ender: tokio::sync::oneshot::Sender<Status>,
 ) {
@@ -143,7 +166,6 @@ async fn serve_requests(
 }
 
 fn take(group: &KeyspaceReplica, client: &Client, stream: StreamId, request: pb::WatchRequest) {
-    use pb::watch_request::RequestUnion;
     let input = match request.request_union {
         Some(RequestUnion::CreateRequest(request)) => {
             let request = create(request);
