@@ -58,7 +58,8 @@ fn fuzz(target: &str, seconds: u32) -> Result<(), String> {
     let corpus_path = root().join(&corpus);
     fs::create_dir_all(&corpus_path).map_err(|error| format!("cannot create {corpus}: {error}"))?;
     let mut command = cargo::command(&["run", "--quiet", "--locked", "--manifest-path", "fuzz/Cargo.toml"]);
-    // With an explicit `--target`, the compiler flags do not apply to build scripts and macros.
+    // Name the target explicitly: Cargo then does not apply `RUSTFLAGS` to build scripts and procedural
+    // macros, which must not be instrumented.
     command.args(["--target", &host()?, "--target-dir", OUTPUT, "--", &corpus]);
     command.args(Some(&found).filter(|found| Path::new(&root().join(found)).exists()));
     command.arg(format!("-max_total_time={seconds}")).arg(format!("-artifact_prefix={OUTPUT}/{target}-"));

@@ -74,8 +74,8 @@ impl Source {
         found
     }
 
-    /// Counts the statements of the form `let (a, b) = (x, y);`. With `else`, a statement matches several
-    /// values at once, and does not count.
+    /// Counts the statements of the form `let (a, b) = (x, y);`. A `let ... else` of that form does not
+    /// count, because it needs the tuple to match several patterns at once.
     pub fn tuple_bindings(&self) -> usize {
         let is_binding = |at: &usize| {
             let value = after_parentheses(&self.code[at + "let".len()..]).and_then(|rest| {

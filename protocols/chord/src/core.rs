@@ -209,8 +209,9 @@ impl<R: Rules> Chord<R> {
 
     /// Returns the answer to a query for this node's pointers.
     ///
-    /// A node's pointer may name its own address, as used by an incarnation from before a restart. The node
-    /// then receives its own query. It answers `Absent`, because that incarnation is gone.
+    /// After a restart, one of this node's pointers may still lead to its earlier incarnation, which had the
+    /// same address. The node then receives its own query. It answers `Absent`, because that incarnation is
+    /// gone.
     fn pointers(&self, from: NodeId, token: Token) -> Message {
         if self.phase != Phase::Member || from == self.config.own.node {
             return Message::Absent { token };

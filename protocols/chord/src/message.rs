@@ -13,8 +13,8 @@ use crate::id::{Id, Peer};
 /// The maximum number of peers in a message.
 pub(crate) const LIST: usize = 256;
 
-/// The id of a request, repeated in its answer. It is counted from a random start in each incarnation, so
-/// that no late answer matches a later request.
+/// The id of a request, repeated in its answer. A node counts its tokens from a new random number after each
+/// restart, so that an answer to a request from before the restart does not match a new request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 

@@ -235,7 +235,9 @@ impl<R: Rules> Chord<R> {
             return;
         }
         if successor.id == own.id || predecessor.id == own.id {
-            // This may be an earlier incarnation of this node that the ring still refers to.
+            // The ring already has a node with this identifier. If the successor has this node's address, it
+            // is an earlier incarnation that the ring still refers to. Then report `NoAnswer`, so that the
+            // host retries instead of choosing another identifier.
             let why = if successor.node == own.node { Refusal::NoAnswer } else { Refusal::Taken };
             self.join_failed(why, effects);
         } else if R::joins_whole() {

@@ -96,9 +96,11 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
     }
 
     /// Returns the ticks that a prepared participant waits for the decision before it enquires, or tries to
-    /// terminate the transaction. In three-phase commit, termination may abort a transaction that is still
-    /// making progress. So there a participant waits longer than the coordinator's timeout, and the
-    /// participants take turns in the order of their ids.
+    /// terminate the transaction.
+    ///
+    /// In three-phase commit, an early termination could abort a transaction that is still making progress.
+    /// To avoid that, a participant waits longer than the coordinator's timeout. Participants with greater
+    /// ids wait longer still, so that they do not all start at once.
     pub(crate) fn termination_delay(&self, protocol: Protocol, participants: &[SiteId]) -> u64 {
         let before = participants.iter().filter(|site| **site < self.config.own).count() as u64;
         match protocol {

@@ -83,9 +83,10 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             if !self.state.is_stale::<R>(txn) {
                 self.fence(from, txn, effects);
             } else if ballot.round == 0 && from == txn.coordinator {
-                // This site either never voted or has forgotten the transaction. The transaction cannot have
-                // committed, because the coordinator is still asking for votes and so has not decided. A
-                // forgotten transaction was therefore aborted.
+                // The epoch is below the floor, so this site either never voted or has forgotten the
+                // transaction. The coordinator is still asking for votes, so it has not decided, and this
+                // site cannot have committed. If it has forgotten a decision, that was an abort. So Abort is
+                // the answer in both cases.
                 send(effects, from, txn, Body::Decision(Decision::Abort));
             }
             return;

@@ -45,7 +45,7 @@ pub(crate) type Yes = (Timestamp, bool, Bytes);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     Preparing,
-    /// The record of the decision is proposed or, in three-phase commit, the `Ready` record.
+    /// The coordinator has proposed the record of the decision or, in three-phase commit, the `Ready` record.
     Deciding,
     /// Three-phase commit: the coordinator is ready, and acknowledgements of the pre-commit are missing.
     PreCommitting,

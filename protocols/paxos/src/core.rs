@@ -140,8 +140,8 @@ impl<R: Rules> Consensus for Paxos<R> {
             last,
             commit: self.node.commit,
             membership: self.members.current().clone(),
-            // While entries are lost, report `held` as at least one slot past `last`, even if the lost slots
-            // lie before `last`.
+            // Callers recognise a damaged log by `held` differing from `last`. In Paxos the lost slots may
+            // all lie before `last`, so report at least the slot after `last` while entries are lost.
             held: match self.has_lost_entries() {
                 true => LogId { index: self.lost.index.max(last.index.next()), ..self.lost },
                 false => last,

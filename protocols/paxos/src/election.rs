@@ -138,8 +138,8 @@ impl<R: Rules> Paxos<R> {
         if !known && !R::may_promise(self.promised, ballot) {
             return self.answer_stale(from, out);
         }
-        // A node with lost entries does not answer, even for a ballot that it has already promised: part of
-        // its report may have been lost since.
+        // A node with lost entries does not answer, even for a ballot that it has already promised. A long
+        // report is fetched in parts, and the next part could lack entries that the node had accepted.
         if !self.has_complete_log() {
             return;
         }
@@ -153,8 +153,8 @@ impl<R: Rules> Paxos<R> {
             self.enter(ballot, None, out);
         }
         if self.node.leader.is_none() {
-            // The candidate fetches a long report in parts. Each restarts the election timer, so that this
-            // node does not campaign meanwhile.
+            // The candidate fetches a long report in parts. Restart the election timer at each request, so
+            // that this node does not campaign meanwhile.
             self.node.elapsed = 0;
             self.report(from, start, out);
         }

@@ -166,9 +166,10 @@ impl<R: Rules> Paxos<R> {
     /// Handles the reply that `from` has compacted all slots up to `base`, which are therefore chosen.
     ///
     /// This node commits the slots among them that it holds under the ballot of `base` or a greater one. The
-    /// leader of such a ballot knew the chosen value, and proposed no other. A restarted node depends on
-    /// this when no other node can lead: it may hold the chosen entries, but has no leader to tell it that
-    /// they are chosen.
+    /// leader of such a ballot knew the chosen value, and proposed no other.
+    ///
+    /// That matters after a restart: the node may hold the chosen entries without knowing that they are
+    /// chosen. If no other node can lead, this reply is its only way to find out.
     pub(crate) fn on_compacted(&mut self, from: NodeId, base: LogId, out: Out) {
         let mut upto = self.node.commit;
         while upto < base.index && self.slots.ballot(upto.next()).is_some_and(|ballot| ballot >= base.ballot)
@@ -183,7 +184,7 @@ impl<R: Rules> Paxos<R> {
             RoleState::Preparing(preparing) => {
                 preparing.values = preparing.values.split_off(&upto.next());
                 let Some(asked) = preparing.asked.get_mut(&from) else { return };
-                // An old message, about slots that are not asked for any more.
+                // Ignore an old reply: this node now asks `from` only for slots after `base`.
                 if asked.next > base.index {
                     return;
                 }

@@ -197,9 +197,10 @@ impl<R: Rules> Paxos<R> {
         if matched > last || upto > last || first > upto {
             return;
         }
-        // Two kinds of reply must not change the peer's progress. The first acknowledges slots beyond the
-        // pending probe: it answers an earlier message, not the probe. The second has a lower `matched` than
-        // the leader has recorded: it is old, or the peer has restarted and forgotten what it acknowledged.
+        // Two kinds of reply must not count as an acknowledgement of `matched`, which would end a probe. One
+        // has an unchanged `matched`, and names slots beyond the pending probe: it answers an earlier
+        // message, not the probe. The other has a lower `matched` than the leader has recorded: it is old, or
+        // the peer has restarted and forgotten what it acknowledged.
         let probing = peer.is_probing();
         let elsewhere = peer.state == ProgressState::Probe { paused: true } && first > peer.next;
         let answers = matched > peer.matched || matched == peer.matched && !elsewhere;

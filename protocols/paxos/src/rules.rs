@@ -9,8 +9,9 @@
 
 use quorate_protocol::{Ballot, Entry, Index, Membership, NodeId, Random};
 
-/// The maximum number of rounds that [`Rules::next_round`] skips. Other nodes begin fewer rounds than this
-/// within an election timeout, yet the number is far too small to exhaust the round numbers.
+/// The maximum number of extra rounds that [`Rules::next_round`] skips to overtake another proposer. It is
+/// more than other nodes begin within an election timeout, so the skip is large enough. It is also small
+/// enough that the round numbers never run out.
 const MAX_ROUNDS_LEFT_OUT: u64 = 64;
 
 /// The provided methods are the papers' rules; overriding one makes a known-bad variant.

@@ -189,8 +189,8 @@ impl Forwards {
             let was_present = stream.is_present;
             stream.is_present = present == (Some(stream.leader), stream.last.round);
             stream.waited += 1;
-            // Resend to a former leader more often. It cannot answer while it transfers its leadership, and
-            // it may shut down soon after the transfer.
+            // Resend to a former leader more often, because there may be little time to get its answer. It
+            // cannot answer while it transfers its leadership, and it may shut down soon after the transfer.
             let heartbeats = if stream.is_present { RETRY_HEARTBEATS } else { 1 };
             if was_present != stream.is_present || stream.waited >= heartbeats * config.heartbeat_ticks {
                 stream.waited = 0;

@@ -112,7 +112,7 @@ impl VoterLease {
     }
 }
 
-/// Hashes only the promise. The other fields are configuration, and the clock.
+/// Hashes only the promise, and leaves out the configuration and the clock.
 impl Hash for VoterLease {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.promise.hash(state);

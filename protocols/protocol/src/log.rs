@@ -25,8 +25,10 @@ pub struct Log {
     run: Run,
     members: Memberships,
     /// The last entry that the log held before the disk lost entries. Zero if nothing is lost, or once the
-    /// log is restored that far. It is not kept up to date for an intact log, because a leader may
-    /// legitimately truncate entries, and that must not look like a loss.
+    /// log is restored that far.
+    ///
+    /// The field does not track the end of an intact log. If it did, entries truncated at a leader's request
+    /// would look like lost ones.
     lost: LogId,
     violation: Option<Violation>,
 }

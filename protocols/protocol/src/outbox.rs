@@ -40,8 +40,8 @@ impl<M> Outbox<M> {
         self.durable = seq;
         let mut ready = Vec::new();
         let mut kept = VecDeque::new();
-        // A core's messages wait for ascending writes, so in practice the released ones are a prefix. Nothing
-        // depends on that.
+        // In practice the messages to release are at the front of the queue, because later messages wait for
+        // later writes. This loop does not rely on that, and checks every message.
         for (after, to, message) in self.waiting.drain(..) {
             match after <= seq {
                 true => ready.push((to, message)),

@@ -104,10 +104,12 @@ pub trait Rules {
         true
     }
 
-    /// Returns whether a node that refuses its vote in a later term restarts its election timer. In the paper
-    /// it does not: the timer runs "without receiving AppendEntries RPC from current leader or granting vote
-    /// to candidate" (figure 2). Safety does not depend on it, and with PreVote a candidate that would be
-    /// refused does not begin a term.
+    /// Returns whether a node restarts its election timer when it enters a candidate's later term but refuses
+    /// its vote. In the paper it does not: the timer runs "without receiving AppendEntries RPC from current
+    /// leader or granting vote to candidate" (figure 2).
+    ///
+    /// Safety does not depend on this rule. With PreVote the case is rare, because a candidate that a quorum
+    /// would refuse does not begin a term.
     fn resets_timeout_on_refusal() -> bool {
         true
     }

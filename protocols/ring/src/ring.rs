@@ -128,7 +128,8 @@ impl Placement for Ring {
 
     fn add(&mut self, node: Node) -> Result<(), Refused> {
         self.enter(node)?;
-        // The tokens are nearly sorted: the stable sort merges the two runs.
+        // The old tokens are already sorted. Sort the new ones at the end, so that the stable sort below only
+        // has to merge two sorted runs.
         let old = self.tokens.len() - (node.weight * self.virtual_nodes) as usize;
         self.tokens[old..].sort_unstable();
         self.tokens.sort();

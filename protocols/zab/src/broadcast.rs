@@ -67,8 +67,8 @@ impl<R: Rules> Zab<R> {
             return;
         }
         // The peer counts towards quorums only once it has acknowledged NEWLEADER (ACK-LD). If ACK-LD is
-        // lost, acknowledgements of later entries must not reset `stalled`, or NEWLEADER would never be
-        // resent.
+        // lost, the leader resends NEWLEADER when the peer has stalled. So until ACK-LD arrives,
+        // acknowledgements of entries after NEWLEADER must not reset `stalled`.
         if peer.counts || matched <= peer.extra.goal {
             peer.stalled = 0;
         }

@@ -77,7 +77,8 @@ impl<R: Rules> Zab<R> {
                 self.hear(from, accepted.round, out);
             }
             RoleState::Looking(looking) => {
-                // Following this node counts as a vote for it, because the vote itself may have been lost.
+                // The sender already follows this node, so count it as a vote for this node. Its actual vote
+                // may have been lost.
                 looking.votes.insert(from, self.node.id());
                 self.elect(out);
                 if let RoleState::Discovering(_) = self.state {

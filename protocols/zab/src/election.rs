@@ -160,8 +160,8 @@ impl<R: Rules> Zab<R> {
     fn ignores_election(&self, asker: NodeId, round: u64, vote: Vote) -> bool {
         let RoleState::Following(following) = &self.state else { return false };
         if following.leader == asker {
-            // The asker is this node's leader. If it still votes for itself, it has not learned yet that
-            // it was elected.
+            // The asker is this node's leader. If it still votes for itself before this node has accepted its
+            // epoch, it has only not learned yet that it was elected. Ignore that vote.
             return vote.node == asker && !following.accepted;
         }
         let unheard = following.vote.is_some() && !following.accepted;

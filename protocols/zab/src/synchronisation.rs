@@ -270,7 +270,7 @@ impl<R: Rules> Zab<R> {
             return;
         }
         if session == following.session {
-            // The first answer to this message may have been lost.
+            // This `Sync` is a repetition. Acknowledge it again, because the first answer may have been lost.
             return self.send(from, Body::Ack { session, matched: last }, self.node.seq, out);
         }
         let synced = following.synced;
@@ -314,8 +314,9 @@ impl<R: Rules> Zab<R> {
             return;
         }
         if id.index <= self.node.commit || self.log.contains(id) {
-            // The log already contains the snapshot's last entry, so the snapshot is not needed, but later
-            // entries may have to be truncated.
+            // The snapshot is not needed, because this node already has its last entry. If the log is not yet
+            // known to be a prefix of the leader's history, its later entries may have to be truncated. In
+            // that case ask to be synchronised again.
             return match following.synced {
                 true => {
                     self.enter_session(session);
@@ -324,8 +325,8 @@ impl<R: Rules> Zab<R> {
                 false => self.acknowledge_epoch(self.log.last(), out),
             };
         }
-        // The log does not have the snapshot's last entry, so none of its later entries can be committed, and
-        // the whole log is dropped.
+        // The log does not have the snapshot's last entry, which is committed. So whatever the log holds
+        // after that index cannot be committed, and the whole log is dropped.
         self.enter_session(session);
         if !R::history_before_epoch() {
             self.join(out);

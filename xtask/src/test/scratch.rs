@@ -20,7 +20,8 @@ impl Scratch {
     pub fn create() -> Result<Scratch, String> {
         let is_in_memory = std::env::var_os("TMPDIR").is_none() && is_suitable(&describe_mount(MEMORY));
         let parent = if is_in_memory { PathBuf::from(MEMORY) } else { std::env::temp_dir() };
-        // A directory that exists belongs to another run, and must not be removed by this one.
+        // Take the first name that is free. An existing directory belongs to another run, so it must not be
+        // reused: this run would remove it at the end.
         for number in 0..10_000 {
             let path = parent.join(format!("quorate-tests-{number}"));
             match std::fs::create_dir(&path) {

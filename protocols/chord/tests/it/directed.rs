@@ -156,7 +156,8 @@ fn joining_continues_to_the_best_predecessor() {
     let [Effect::Send { message: Message::Step { token, .. }, .. }] = effects[..] else {
         panic!("{effects:?}")
     };
-    // 10 still considers 40 its successor.
+    // Node 10 answers the lookup with an outdated successor, 40, as if 35 belonged right after 10. The
+    // joining node queries 10, finds the nearer node 30 in its list, and queries that node next.
     let effects = hear(&mut node, 10, Message::Owner { token, own: peer(10), successors: vec![peer(40)] });
     assert!(matches!(effects[..], [Effect::Send { to: NodeId(10), message: Message::Query { .. } }]));
     let token = asking(&node);
@@ -347,7 +348,8 @@ proptest! {
             let view = node.view();
             prop_assert!(view.successors.len() <= 3);
             prop_assert!(view.phase != Phase::Member || view.alone || !view.successors.is_empty());
-            // With a single node, only the order of the list can be wrong.
+            // The check sees only this node, so it may complain that no successor is alive. Ignore that
+            // complaint, and fail on any other, such as a successor list that is out of order.
             let what = wrong(&[view], 0);
             prop_assert!(what.as_ref().is_none_or(|what| what.contains("live successor")), "{:?}", what);
         }

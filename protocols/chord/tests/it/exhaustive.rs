@@ -77,8 +77,8 @@ struct Rings<R: Rules> {
     places: Vec<u64>,
     nodes: Numbered<Option<View>, Option<(Chord<R>, View)>>,
     messages: Numbered<(usize, usize, Message), (usize, usize, Message)>,
-    /// A cache for `effective`: maps an interned node and answer to that node after it has received the
-    /// answer.
+    /// A cache for `effective`. The key is an interned node and an interned answer. The value is the interned
+    /// node after it has received that answer.
     heard: HashMap<(u16, u16), u16>,
     /// Caches the invariant's violation, if any, for each result of `effective`, which many states share.
     verdicts: HashMap<[u16; 5], Option<String>>,

@@ -42,8 +42,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Returns all keys of up to three letters from `a` to `c`. That is one letter more than the bounds of a span
-/// have, so spans that differ also differ in one of these keys.
+/// Returns all keys of up to three letters from `a` to `c`. The bounds of a span have at most two letters. So
+/// if two spans cover different keys, one of the keys returned here shows the difference.
 fn keys() -> impl Iterator<Item = Bytes> {
     let letters = || ["", "a", "b", "c"].into_iter();
     let pairs = letters().flat_map(move |x| letters().map(move |y| (x, y)));

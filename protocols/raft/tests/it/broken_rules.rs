@@ -72,7 +72,8 @@ fn votes_without_the_log_check_are_caught() {
 #[test]
 fn counting_old_entries_is_caught() {
     Bug::CountsOldEntries.fails_chaos(&["LeaderCompleteness", "StateMachineSafety"]);
-    // The script's own expectation, that "old" is not committed, fails before the property does.
+    // The script expects that the entry "old" is not committed, and stops there, before any property is
+    // violated. So run it a second time without its `expect` lines, to see LeaderCompleteness fail.
     Bug::CountsOldEntries.fails_script("figure8.txt", &["expected commit 1 0, but it is '2'"]);
     let input = read_script("figure8.txt");
     let undemanding = input.lines().map(|line| if line.starts_with("expect") { "(queue)" } else { line });
@@ -117,7 +118,8 @@ fn extending_without_the_consistency_check_is_caught() {
 fn changing_voters_without_the_joint_step_is_caught() {
     let properties = ["ElectionSafety", "LeaderCompleteness", "StateMachineSafety", "Durable commit"];
     Bug::SkipsJoint.fails_chaos(&properties);
-    // Node 1 and its new voters commit entries that the old voters know nothing of.
+    // The script cuts node 1 off from the other old voters, and expects the change to stay joint. With the
+    // bug, node 1 switches to the new voters alone, so that expectation fails.
     let demand = "expected members 1 1 4 5 from 1 2 3, but it is '1 4 5'";
     Bug::SkipsJoint.fails_script("joint_needs_both.txt", &[demand]);
 }

@@ -57,7 +57,8 @@ fn the_ring_is_as_even_as_predicted() {
 #[test]
 fn rendezvous_and_jump_are_as_even_as_the_sample() {
     compare(|nodes| Rendezvous::of(nodes).unwrap(), (0.009, Some(1.03)), theory(f64::INFINITY), 4);
-    // Jump uses only the nodes' numbers, so all draws are equal.
+    // Jump ignores the nodes' ids, so all draws would be equal, and show no spread. Measure one draw, and
+    // take the standard error from theory.
     let (deviation, _) = spread(&loads(&Jump::of(&draw(0)).unwrap(), KEYS));
     let error = theory(f64::INFINITY) / (2.0 * NODES as f64).sqrt();
     assert!((deviation - 0.010).abs() < 4.0 * error, "{deviation}");

@@ -129,7 +129,8 @@ fn seeded(seed: u32, value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// The digest is that of the table of the crate `maglev` 0.2.1, with the same nodes and hash functions.
+/// The expected digest was computed from the table that the crate `maglev` 0.2.1 builds for the same nodes
+/// and hash functions.
 #[test]
 fn the_table_agrees_with_another_implementation() {
     let size = 4_093;

@@ -87,7 +87,8 @@ fn a_node_that_joins_takes_what_is_above_the_bound_and_one_that_is_drained_leave
 fn replicas_are_in_different_zones_while_there_are_enough() {
     let zones = |nodes: &[(u64, u32)]| ring(nodes.iter().map(|(id, zone)| Node::new(*id).at(*zone)));
     let even: Vec<(u64, u32)> = (0..9).map(|id| (id + 1, id as u32 % 3)).collect();
-    // One zone has a single node, which must exceed the bound to serve every group.
+    // In this layout zone 2 has a single node. Every group must still get a replica there, even though that
+    // node then exceeds the load bound.
     let uneven = [(1, 0), (2, 0), (3, 0), (4, 1), (5, 1), (6, 2)];
     for nodes in [&even[..], &uneven] {
         let zone: BTreeMap<u64, u32> = nodes.iter().copied().collect();

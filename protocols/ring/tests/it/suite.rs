@@ -81,7 +81,7 @@ fn preferences(placement: &impl Placement, key: Key) {
             let node = left.remove(at);
             twin.push(node);
         }
-        // Within a round the model follows the order of the walk, as the list does.
+        // The order must agree too: among equally used zones, both follow the order of the walk.
         assert_eq!(list, twin);
     }
 }
@@ -123,9 +123,9 @@ fn a_departure_moves_only_the_nodes_share() {
     let (had, others) = left(Jump::of(&ten).unwrap(), NodeId(10));
     assert!((had - share).abs() < error(share) && others == 0.0, "the last one leaves Jump like any other");
     let (_, others) = left(Jump::of(&ten).unwrap(), NodeId(4));
-    // If a node other than the last leaves, the last node takes its bucket number. Its own keys are then
-    // spread over the nine remaining buckets. One ninth of them land in its new bucket and stay with it; the
-    // other eight ninths move.
+    // If a node other than the last leaves, the last node takes its bucket number, and the last bucket
+    // disappears. The keys of that bucket are spread over the nine remaining ones. One ninth of them land in
+    // the last node's new bucket, and so keep their owner. The other eight ninths move.
     let moved = share * 8.0 / 9.0;
     assert!((others - moved).abs() < error(moved), "{others}");
     let (_, others) = left(Maglev::of(&ten).unwrap(), NodeId(4));
@@ -163,7 +163,8 @@ fn shares_are_proportional_to_weights() {
     };
     check(loads(&Rendezvous::of(&weighted).unwrap(), KEYS), 0.0);
     check(loads(&Maglev::of(&weighted).unwrap(), KEYS), 0.001);
-    // With 1000 w tokens, a node's share has a relative deviation of 1/√(1000 w).
+    // A node of weight w has 1000 w tokens, so its share has a relative standard deviation of 1/√(1000 w).
+    // Allow four times the deviation for w = 1, which is the largest.
     check(loads(&Ring::of(1_000, &weighted).unwrap(), KEYS), 4.0 / 1_000f64.sqrt());
     assert_eq!(Jump::of(&weighted).unwrap_err(), Refused::Weight(NodeId(2)));
 }
@@ -186,7 +187,8 @@ fn weight_zero_owns_no_keys() {
 
 #[test]
 fn a_changed_weight_moves_the_fewest_keys() {
-    // With equal weights no logarithm is taken. A joining node of another weight switches the logarithm on.
+    // Rendezvous compares raw hashes while all weights are equal, and their logarithms otherwise. Adding a
+    // node of another weight switches to logarithms. Check that no key moves between the old nodes.
     let (taken, others) = joined(Rendezvous::of(&nodes(1..=10)).unwrap(), Node::new(77).weighing(5));
     assert!((taken - 5.0 / 15.0).abs() < error(5.0 / 15.0), "{taken}");
     assert_eq!(others, 0.0);

@@ -90,8 +90,7 @@ impl<'a> Modules<'a> {
     }
 }
 
-/// Returns true if a path leads to something below the module `own`. If `own` is the crate's root, that is
-/// true of every path.
+/// Returns true if `path` leads to something below the module `own`. Every path leads below the crate's root.
 fn is_child(path: &[String], own: &[String]) -> bool {
     path.len() > own.len() && path.starts_with(own)
 }
