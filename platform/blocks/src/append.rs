@@ -21,8 +21,8 @@ use crate::error::BlockError;
 use crate::format::{Checksums, Key, Location, MAX_BLOCK_BYTES, PackName, Slot, piece_checksums};
 use crate::pack::Pack;
 
-/// The pack header's mark of durable slots is advanced after this much data. That bounds the data that must
-/// be checked on opening.
+/// A pack's header records up to which slot all blocks are durable. The header is updated each time this many
+/// more bytes have been written, which bounds the data that must be checked on opening.
 const CHECKPOINT_BYTES: u32 = 16 << 20;
 
 /// A block that is written, but perhaps not durable.

@@ -53,7 +53,8 @@ impl PackFile {
         let open = || {
             let mut options = OpenOptions::new();
             let file = options.read(true).write(self.space.is_some()).custom_flags(DIRECT).open(&self.path);
-            // The path may lead to another file by now.
+            // The path may lead to another file by now. So a descriptor for writing is kept only if the path
+            // still leads to the file that `cached` has open.
             file.ok().filter(|_| self.space.is_none() || self.cached.is_at(&self.path).unwrap_or(false))
         };
         let result = transfer(self.direct.get_or_init(open).as_ref()?);

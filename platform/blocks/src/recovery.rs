@@ -8,9 +8,9 @@
 //! | the space between a pack's blocks | every slot was read and decoded, and none refers to that space |
 //! | a pack | every slot was read and decoded, and none has a block |
 //!
-//! Once an operation on a pack has failed, nothing more is written to it. A block that may be torn is kept in
-//! doubt: it cannot be told from one that was acknowledged and is damaged. Its pack's header is not marked as
-//! closed, so that the next start checks it again.
+//! Once an operation on a pack has failed, nothing more is written to it. A block that a crash may have torn
+//! is kept, and marked as in doubt, because it looks the same as a block that was acknowledged and damaged
+//! later. Its pack's header is not marked as closed, so that the next start checks the block again.
 
 use std::io;
 use std::ops::Range;
@@ -28,8 +28,9 @@ use crate::notice::{Finding, Notice};
 use crate::pack::Pack;
 use crate::table::Table;
 
-/// Recovery checks this many blocks, and then rewrites and syncs them as one batch. This bounds the memory,
-/// and the number of syncs for a pack without a header, in which all blocks must be checked.
+/// Recovery checks this many blocks, and then rewrites and syncs them as one batch. A smaller batch would
+/// need more syncs, and a larger one more memory. That matters most for a pack without a header, in which all
+/// blocks must be checked.
 const REWRITE_BLOCKS: usize = 64;
 
 /// A copy of a block found in a pack: its key, its location, and the reason to doubt it, if any.

@@ -12,9 +12,9 @@
 //! | `generation` | an older copy of the data directory, which would take newer blocks for garbage |
 //! | `store`, `member` | without a copy of the label: whether a former member of this store had the folder |
 //!
-//! The copy is written before the label, so the label's generation is never the greater one. Only a folder's
-//! first label is written before the copy; it has generation 0, and is ignored until a copy exists. Release
-//! 0.3 wrote no labels, and ignores them.
+//! The copy is written before the label, so the label's generation never exceeds the copy's. The one
+//! exception to that order is a folder's first label. It has generation 0, and is ignored until a copy
+//! exists. Release 0.3 wrote no labels, and ignores them.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -149,7 +149,8 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
             return Verdict::Refuse(Refusal::Missing);
         }
         _ if !facts.has_packs => Verdict::Unused(new),
-        // After a crash, the recovered state may not have the store's id yet, while the label's copy does.
+        // After a crash, the recovered state may not have the store's id yet. Fall back to the id in the data
+        // directory's copy of the label.
         (Some(copy), Some(label)) => Verdict::Refuse(stranger(&label, member, store.or(copy.store))),
         (Some(_), None) => Verdict::Refuse(Refusal::Unproven),
         (None, Some(label)) => judge_inherited(facts, &label, kept),

@@ -123,8 +123,8 @@ fn at_most<const MAX: usize>(text: &str) -> Result<usize, String> {
 }
 
 impl Common {
-    /// Returns the number of connections. It defaults to a quarter of the clients, as in etcd's published
-    /// figures (1, 16, 64 and 100 for 1, 64, 256 and 1,000).
+    /// Returns the number of connections. The default is a quarter of the clients, at most 100, as in etcd's
+    /// published figures: 1, 16, 64 and 100 connections for 1, 64, 256 and 1,000 clients.
     pub(super) fn connections(&self) -> u32 {
         self.connections.unwrap_or((self.clients / 4).clamp(1, 100)).min(self.clients)
     }

@@ -33,8 +33,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadToEnd<S> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         match ready!(Pin::new(&mut self.0).poll_read(cx, buf)) {
-            // A reset counts as a normal end of the stream: which of the two occurs depends on the data in
-            // flight.
+            // Treat a reset like a normal end of the stream. When a server closes, the client sees a reset or
+            // a normal end depending only on what data was in flight.
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Poll::Ready(Ok(())),
             result => Poll::Ready(result),
         }

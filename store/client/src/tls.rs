@@ -62,8 +62,9 @@ impl TlsOptions {
         self.is_required() || self.insecure_skip_tls_verify
     }
 
-    /// Returns true if an endpoint without a scheme must use TLS. `--insecure-skip-tls-verify` alone asks for
-    /// TLS only where the server supports it, because scripts set that flag for all clusters.
+    /// Returns true if an endpoint without a scheme must use TLS. `--insecure-skip-tls-verify` alone does not
+    /// require TLS, because scripts set that flag for plaintext clusters, too. With only that flag, TLS is
+    /// used if the server supports it.
     pub(crate) fn is_required(&self) -> bool {
         self.cacert.is_some() || self.cert.is_some() || self.insecure_transport == Some(false)
     }

@@ -260,7 +260,7 @@ impl Dev {
         }
         let s3_endpoints: Vec<&str> = rows.iter().map(|row| row.s3_endpoint.as_str()).collect();
         let _ = write!(out, "\nS3: {}\n", s3_endpoints.join(" "));
-        // With `--tls`, a browser would need a client certificate.
+        // Omit the console's URL with `--tls`, because a browser would need a client certificate.
         if let Some(row) = rows.first().filter(|_| !self.tls) {
             let _ = writeln!(out, "In a browser: {}/console/", row.endpoint);
         }

@@ -155,8 +155,9 @@ impl Slots {
         Arc::new(Slots { of, max, taken: AtomicUsize::new(0), has_warned: AtomicBool::new(false) })
     }
 
-    /// Takes a slot. Returns `None` if all are taken; the caller must then close the connection. A refusal is
-    /// logged as a warning, which is not repeated until a quarter of the slots have been free in between.
+    /// Takes a slot. Returns `None` if all are taken; the caller must then close the connection. The first
+    /// refusal is logged as a warning. The next warning comes only after the usage has dropped below three
+    /// quarters of the limit.
     pub fn take(self: &Arc<Self>) -> Option<Slot> {
         let slot = Slot(Arc::clone(self));
         // The connection is counted even if it is refused: dropping the slot undoes the count.

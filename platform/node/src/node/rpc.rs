@@ -30,12 +30,13 @@ use crate::node::peers::tunnel::Purpose;
 use frames::{Frame, Incoming};
 use server::Handlers;
 
-/// The maximum number of requests in flight on a tunnel for bulk data. `MAX_SMALL` is the same for the other
-/// tunnel.
+/// The maximum number of requests in flight on a tunnel for bulk data. `MAX_SMALL` is the limit on a tunnel
+/// for small requests.
 const MAX_BULK: usize = 32;
 const MAX_SMALL: usize = 1024;
 
-/// How long a request may wait for a permit to be in flight and for its tunnel to open.
+/// How long a request may wait before it is sent. It waits until its tunnel is below the limit of requests in
+/// flight, and is open.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A tunnel with requests in flight is closed if it is silent for the request timeout plus this margin.

@@ -85,7 +85,8 @@ mod tests {
         workers.spawn(&Handle::current(), ("b", Box::pin(std::future::pending())));
         record_failure("outside");
         assert_eq!(workers.statuses()["a"].tasks, 2);
-        // The runtime has one thread, so the task has ended by the time this is woken.
+        // The runtime has one thread, so `failing` runs to its end before this `await` returns. It is
+        // therefore not counted among the running tasks below.
         has_failed.await.expect("it runs");
         let statuses = workers.statuses();
         assert_eq!([statuses["a"].tasks, statuses["b"].tasks], [1, 1]);

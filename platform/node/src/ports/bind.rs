@@ -99,7 +99,7 @@ pub fn check_free(config: &Config, listeners: &[Listener]) -> Result<(), BindErr
     let ipv6_ports = ipv6_ports(config, listeners);
     let clients = listeners.iter().map(|listener| (listener.flag, listener.urls.as_slice()));
     for (flag, urls) in clients.chain([("listen-peer-urls", config.listen_peer_urls.as_slice())]) {
-        // URLs may share an address.
+        // Several URLs of one flag may have the same address, so bind each address only once.
         let mut open: Vec<(SocketAddr, Socket)> = Vec::new();
         for url in urls {
             let Some(address) = url.bind_address() else { continue };
@@ -123,7 +123,7 @@ fn bind(address: SocketAddr, ipv6_ports: &[u16]) -> io::Result<Socket> {
     if is_dual {
         socket.set_only_v6(false)?;
     }
-    // Connections of a former process may still be closing.
+    // Allow the bind even while connections of a former process on this port are still closing.
     socket.set_reuse_address(true)?;
     socket.bind(&address.into())?;
     Ok(socket)
@@ -209,7 +209,8 @@ mod tests {
         let free =
             TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
         let _port = ListenAddress::Tcp(free).bind(&[], Acceptor::plain()).expect("it is free");
-        // The connections are not accepted yet. Those that the system drops are retried after a second.
+        // Nothing accepts these connections, so all 500 must fit into the listen backlog. One that does not
+        // fit would be retried only after a second, and so would exceed the timeout of 500 ms.
         let connect = |_| TcpStream::connect_timeout(&free, Duration::from_millis(500));
         let connected: Result<Vec<_>, _> = (0..500).map(connect).collect();
         assert_eq!(connected.expect("there is room").len(), 500);

@@ -266,7 +266,8 @@ impl<C: Core> Driver<C> {
                 entries.last().inspect(|last| replica.committed.store(last.id.index.0, Ordering::SeqCst));
                 self.machine.submit(ApplyInput::Entries(entries));
             }
-            // Bypass the machine: it would give the same answer, but only after its current work.
+            // The read index is applied already, so complete the reads here. The machine would do the same,
+            // but only after its current work.
             Output::ReadsConfirmed { ids, index } if replica.applied.load(Ordering::SeqCst) >= index.0 => {
                 replica.reads.complete(ids.into_iter().map(|id| (id.0, true)));
             }

@@ -176,7 +176,7 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
             round,
             last: Index(last),
         }));
-        // The sender does not wait for this answer.
+        // `Rest` is a notification: its sender waits for no answer, so this value is only a placeholder.
         PeerResponse::InSync { ready: true }
     }
 

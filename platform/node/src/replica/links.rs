@@ -46,7 +46,9 @@ impl Replica {
         }
     }
 
-    /// Gives the orderer its target. A target from the directory is first confirmed by a linearizable read.
+    /// Gives the orderer its target, the membership that the group should have. For a group other than the
+    /// first, the target comes from the directory, after a linearizable read has confirmed that the
+    /// directory is current.
     pub fn update_target(self: &Arc<Self>) {
         let at = Index(self.applied.load(Ordering::SeqCst));
         let Some(first) = self.first.clone() else {

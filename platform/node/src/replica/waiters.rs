@@ -249,8 +249,9 @@ mod tests {
         assert_eq!(waiters.sent_to_others(waiters.next(), 2), [before]);
     }
 
-    /// If the answer came before `act`, a client could send its next write before the quota counts
-    /// the first one.
+    /// Checks that `complete_after` runs its callback before it answers the client. A keyspace uses the
+    /// callback to count a write's size against the quota. If the answer came first, the client could send
+    /// its next write before the previous one is counted.
     #[test]
     fn what_is_done_before_an_answer_comes_before_it() {
         let waiters: Waiters<()> = Waiters::new(1, 1);

@@ -15,8 +15,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub async fn watch_folder(cluster: Arc<Cluster>, folder: Arc<Folder>, volumes: Volumes) {
     let mut is_confirmed = false;
     loop {
-        // A linearizable read is needed only to decide who owns the folder. An undecided folder reports a
-        // failure, so skip the read for a healthy one.
+        // The linearizable read is needed only while it is undecided who owns the folder. `has_failed` is
+        // true for such a folder, so skip the read if it is false.
         is_confirmed = is_confirmed || (folder.has_failed() && cluster.first.confirm_read().await.is_ok());
         let Some(known) = known(&cluster, is_confirmed) else { return };
         let checked = Arc::clone(&folder);

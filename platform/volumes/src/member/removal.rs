@@ -121,8 +121,9 @@ impl Volumes {
     async fn secure_own_blocks(&self) -> Result<(), Error> {
         self.host.confirm_directory().await?;
         let disk = self.host.disk();
-        // A disk that has failed may hold blocks that it does not list, so treat it like one that reports
-        // unlisted blocks.
+        // The loop below covers only the blocks that the disk lists. A disk that has failed, or could not
+        // load all its packs, may hold more. In that case, also require that every block which the owners
+        // list in this member's volumes has a copy elsewhere.
         let has_unlisted = disk.has_unlisted || disk.failure.is_some();
         if has_unlisted && self.count_without_copy(self.host.member()).await != Some(0) {
             return Err(Error::Unconfirmed);

@@ -108,7 +108,7 @@ impl Volumes {
         let asked = self.owners_to_ask(rounds);
         let mut answering = self.survey(rounds, asked).await;
 
-        // Garbage first: the disk may be full.
+        // Remove garbage before fetching blocks, because the disk may be full.
         let unclean: Vec<&mut OwnerHandle> =
             answering.iter_mut().filter(|owner| !rounds.owners[&owner.id].is_clean).collect();
         let examined: Vec<u32> = unclean.iter().map(|owner| owner.id).collect();
@@ -152,7 +152,8 @@ impl Volumes {
             rounds.owners.insert(owner.id, known);
             asked.extend(is_asked.then_some(owner));
         }
-        // A hint can name an owner that is newer than this member's directory.
+        // A hint can name an owner that was not in this member's directory above, because it is too new.
+        // Carry such a hint over to the next round.
         let last_id = self.host.directory().last_id();
         let is_pending = |id: &u32| !rounds.owners.contains_key(id) && (*id > last_id || self.is_owner(*id));
         stale.owners.into_iter().filter(is_pending).for_each(|id| self.compare(Some(id)));

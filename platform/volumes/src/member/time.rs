@@ -24,8 +24,8 @@ const LEVEL: u32 = 6;
 const INTERVAL_MS: u64 = 10_000;
 const SHORT_INTERVAL_MS: u64 = 1_000;
 
-/// The timeout for an answer. It also bounds the error of a reading, which is behind by the time that the
-/// answer took to arrive.
+/// The timeout for a member's answer with its clock. A reading is outdated by the time that the answer took
+/// to arrive, so this also bounds the error of a reading.
 const TIMEOUT_MS: u64 = 4_000;
 
 /// Which answers a round waits for.

@@ -25,8 +25,8 @@ pub struct Options {
     pub block_bytes: u32,
     /// The number of blocks that a download reads at a time; at least 1.
     pub read_blocks: usize,
-    /// The number of volumes, which are created with the first owner. Members get whole volumes, so there
-    /// should be many more than members.
+    /// The number of volumes, which are created with the first owner. Data is spread over the members in
+    /// whole volumes, so an even spread needs many more volumes than members.
     pub volumes: u32,
     /// The interval at which an owner raises its epoch.
     pub sweep_ms: u64,

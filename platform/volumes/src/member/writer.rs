@@ -236,7 +236,8 @@ impl<O: Owner> Writer<O> {
             if result.is_ok() {
                 break;
             }
-            // The volume may have moved, and the replicas that were left out may be needed now.
+            // Too few replicas have stored the block. The volume may have moved, so bring the directory up to
+            // date. Then send the block again, also to the replicas that were left out.
             self.volumes.host.confirm_directory().await?;
             let generation = self.volumes.volume(sent.block.volume).map(|volume| volume.generation);
             if attempt > 0 && generation == Some(sent.generation) {

@@ -230,7 +230,8 @@ impl Following {
                 change = changes.recv() => copier.copy(next(change)?).await?,
                 _ = check.tick() => {
                     copier.check()?;
-                    // The task that reads the changes reports the loss of the source.
+                    // Ignore an error here: if the source is lost, the task that reads its
+                    // changes reports that.
                     let Ok(newest) = revision(&self.source).await else { continue };
                     let behind = newest - copier.applied();
                     progress.show(copier.applied(), newest);

@@ -72,7 +72,8 @@ impl Lease {
             Action::List => list(context).await,
             Action::KeepAlive { lease, once } => tokio::select! {
                 result = keep_alive(context, lease, once) => result,
-                // A single renewal that is interrupted must not look like a success.
+                // A signal is the normal end of a continuous keep-alive. With `--once` it is not caught, so
+                // that an interrupted renewal does not look like a success.
                 () = super::interrupted(), if !once => Ok(()),
             },
         }

@@ -99,7 +99,8 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
 
 /// Writes the server's snapshot to a file. Returns its size.
 async fn save(connection: &Connection, path: &Path) -> Result<u64, ClientError> {
-    // A file left by an interrupted run may be accessible to other users, or be a link to another file.
+    // Remove a file left by an interrupted run instead of reusing it: it may be accessible to other users, or
+    // be a link to another file.
     let _ = std::fs::remove_file(path);
     let options = File::options().write(true).create_new(true).mode(0o600).open(path);
     let mut file = options.map_err(failed(path))?;

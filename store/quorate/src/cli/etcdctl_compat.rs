@@ -124,7 +124,8 @@ mod tests {
         assert_eq!(translated("x get --prefix=maybe").0, "x get --prefix=maybe");
     }
 
-    /// An empty key or value is a real argument, and is kept.
+    /// A shared flag with an empty value is dropped. An empty positional argument, such as the value
+    /// of a `put`, is kept.
     #[test]
     fn empty_values_are_left_out_where_all_commands_have_the_flag() {
         assert_eq!(translated("x --cacert= get  --user  --prefix").0, "x get  --prefix");

@@ -9,7 +9,8 @@ use quorate_server::config::Config;
 use super::home::Home;
 use crate::ending::{End, ExitReasons};
 
-/// A healthy cluster elects a leader sooner than this; later, a hint is printed.
+/// If the members are not ready after this long, a message says that there is no leader yet. The
+/// wait then continues.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Cluster<'a> {

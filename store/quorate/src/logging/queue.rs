@@ -139,7 +139,8 @@ mod tests {
             queue.push(line.to_string().into_bytes());
         }
         let dropped = queue.counts.dropped.load(Ordering::SeqCst);
-        // The writer thread holds one line.
+        // 100 lines exceed the capacity. Only 99 are dropped if the writer thread has already taken a
+        // line from the queue.
         assert!((99..=100).contains(&dropped), "{dropped}");
         queue.flush();
         assert!(begun.elapsed() >= STALL_TIMEOUT);

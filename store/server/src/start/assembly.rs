@@ -62,7 +62,7 @@ fn assemble(
     raise_file_limit();
     let services = Services::new(table, &config)?;
     let listeners = services.listeners(&config);
-    // A new member finds its identity before it binds its ports, so that the others cannot reach it yet.
+    // A new member finds its identity before it binds its ports, so that no peer can connect to it earlier.
     let asked = (!config.has_run()).then(|| first_bootstrap(&config, protocol, &listeners)).transpose()?;
     let peer_tls = tls::for_peers(&config)?;
     let Ports { runtime, clients, peers, binder } = Ports::bind(&config, &listeners)?;

@@ -199,9 +199,9 @@ struct DataDir<'a> {
 type LoadedState = Result<State<Store>, String>;
 
 impl DataDir<'_> {
-    /// Creates the data directory of an initial member. The first state is made durable before there is a
-    /// log: a log without it would lack the initial members. `snapshot` is the initial content of the first
-    /// group.
+    /// Creates the data directory of an initial member. The first group's state is made durable before the
+    /// log is created. Only that state lists the initial members, so a crash must not leave a log without it.
+    /// `snapshot` is the initial content of the first group.
     fn create(self, initial: &InitialCluster, snapshot: Option<&Snapshot>) -> Result<Opened, StartError> {
         let member = |initial: &InitialMember| Member {
             id: initial.id,
@@ -309,9 +309,9 @@ impl DataDir<'_> {
         Ok(Opened { identity, wal, groups, promises, roster: None })
     }
 
-    /// Returns the peers' addresses, which it asks the other members for, if the first group's state has no
-    /// members table. That is so if the state is unusable, or if this member was stopped before a leader sent
-    /// it anything. Otherwise the result is empty, because the state has the addresses.
+    /// Asks the other members for the peers' addresses, if the first group's state has no members table. The
+    /// table is missing if the state is unusable, or if this member was stopped before a leader sent it
+    /// anything. If the state has the table, no member is asked and the result is empty.
     fn find_peers(
         &self,
         identity: Identity,

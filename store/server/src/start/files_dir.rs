@@ -60,7 +60,8 @@ fn origin(config: &Config, first: &OpenedGroup, known: &Known) -> Origin {
         0 if has_no_log && config.replace_lost_disk => Origin::Replaced,
         0 if has_no_log => Origin::Joined,
         1 if has_no_log => Origin::Founded,
-        // The state is lost, and the log shows that the member has run.
+        // The log shows that the member has run, but its state is lost. Whether there were volumes is
+        // unknown, so assume that there were.
         0 => Origin::Restarted { has_volumes: true },
         // After a crash the state may lag behind the log. So also search the log for an entry that
         // creates volumes.

@@ -10,8 +10,8 @@ pub struct Family {
     /// The metric's name, without `_total` for a counter.
     pub name: &'static str,
     pub help: &'static str,
-    /// The metric's type. A counter whose name lacks `_total` is `Unknown`, because OpenMetrics requires that
-    /// suffix of counters.
+    /// The metric's type. OpenMetrics appends `_total` to the name of every `Counter`. So a counter that must
+    /// be exported without that suffix, as some of etcd's are, has the type `Unknown`.
     pub kind: MetricType,
     pub samples: Vec<(Labels, Value)>,
 }

@@ -109,8 +109,9 @@ fn for_each_packet(
             let packet = Packet::decode(frame).map_err(io::Error::other)?;
             match packet {
                 Packet::Message { .. } => _ = corked.get_or_insert_with(cork),
-                // Flush the queued messages first: answering a request may block on other members, which may
-                // be waiting for them.
+                // Dropping the cork sends the messages that this thread has held back. Do that before
+                // handling a request: its handler may block on other members, which may be waiting
+                // for those messages.
                 _ => corked = None,
             }
             if let ControlFlow::Break(purpose) = take(packet, socket)? {

@@ -114,7 +114,8 @@ fn is_large(change: &Change) -> bool {
 
 impl Writer {
     async fn run(mut self) -> Result<(), ClientError> {
-        // A change with many operations waits until everything before it is applied.
+        // A change with many operations is held here until all earlier changes are applied. Only then can
+        // `condensed` compare its deletions with the target's keys.
         let mut held: Option<Change> = None;
         loop {
             if self.waiting.is_empty() {

@@ -122,7 +122,8 @@ pub(super) async fn switch(
     changes: &mut Changes,
 ) -> Result<(), ClientError> {
     let Following { source, target, leases, .. } = following;
-    // The endpoint that was asked first may be gone.
+    // Drop the connections to the source, because the endpoint used so far may be gone. The next call
+    // then finds a live one.
     source.start_over();
     check_users(following).await?;
     following.moving.set(Move::Begun);

@@ -320,7 +320,7 @@ fn another_kind_is_served_replicated_moved_and_restarted() {
     wait_for_metric(&new, "records_here -1");
     wait_for_metric(&new, r#"quorate_worker_tasks{worker="record-count"} 1"#);
 
-    // The new replica begins with a snapshot.
+    // Move the group from the first member to the second. The new replica begins with a snapshot.
     drain(new.id(), false);
     drain(old.id(), true);
     wait_for_metric(&old, "records_here -1");

@@ -181,7 +181,7 @@ fn answers_are_those_of_the_services() {
     let node = node(directory.path(), 1);
     let group = &node.first();
     let mut client = Client::new(group);
-    // The first put is visible to all reads.
+    // Complete one put first, so that all reads below see it, in whatever order they run.
     client.call(0, Method::Put, &HeaderMap::new(), put("a", 10).encode_to_vec().into());
     assert!(client.answer().1.is_ok());
     let requests = requests();
@@ -298,7 +298,8 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     node.shutdown();
 }
 
-/// A keyspace's replica can be removed from the member while calls wait, which drops their batch.
+/// A batch that is dropped must answer all its waiting calls with an error. That happens when a keyspace's
+/// replica is removed from the member.
 #[test]
 fn a_batch_that_ends_answers_its_calls() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -307,7 +308,8 @@ fn a_batch_that_ends_answers_its_calls() {
     let group = &node.first();
     let mut client = Client::new(group);
     let calls = [(Method::Range, range("a", "").encode_to_vec()), (Method::Put, put("a", 1).encode_to_vec())];
-    // Two calls are in flight, and two have just arrived.
+    // Run the batch after the second of four calls. So two calls are in flight when the batch is dropped, and
+    // two are only queued.
     for number in 0..4 {
         let (method, message) = &calls[number % 2];
         client.call(number, *method, &HeaderMap::new(), message.clone().into());

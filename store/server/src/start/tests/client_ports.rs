@@ -138,7 +138,8 @@ fn a_connection_has_as_many_calls_as_allowed() {
     let (node, port) = node(directory.path(), 2);
     node.node.runtime.clone().block_on(async {
         let (mut client, _ended) = connect(port).await;
-        // The member's HTTP/2 settings have arrived by the time of its first answer.
+        // Complete one call first. By the time of its answer, the member's HTTP/2 settings have arrived, with
+        // the stream limit that is checked below.
         let (response, mut stream, rest) = begin_put(&mut client);
         stream.send_data(rest, true).expect("an open stream");
         assert!(is_answered(response).await);

@@ -173,7 +173,8 @@ fn a_killed_node_recovers_both() {
         assert_eq!(nodes[2].ask_until_ok(&format!("get b k{n}")), format!("-{n}"));
     }
 
-    // With another member gone, each group needs the one that came back.
+    // Kill member 0. Each group then has a majority only with the restarted member 2, so the puts below show
+    // that this member takes part in both groups.
     nodes[0].kill();
     nodes[1].ask_until_ok("put default k third");
     nodes[1].ask_until_ok("put b k fourth");
@@ -258,6 +259,7 @@ fn an_idle_keyspace_does_not_pin_the_log() {
         largest = largest.max(size(&wal));
     }
     node.shutdown();
-    // Without rewriting, 80 MiB of entries would be kept for the one entry of the idle keyspace.
+    // The log must stay small. If the idle keyspace's entry were not written again at the end of the log,
+    // that entry would keep all 80 MiB of later segments from being reused.
     assert!(largest < 30 * segment_bytes, "{} segments", largest / segment_bytes);
 }
