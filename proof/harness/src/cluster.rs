@@ -293,7 +293,8 @@ impl Cluster {
             count.expect("a count of checkpoints")
         };
         let before: Vec<u64> = members.iter().map(|&at| count(at)).collect();
-        // A state without changes needs no checkpoint. A lease is a change that takes no revision.
+        // Grant a lease to change the state, because an unchanged state gets no checkpoint. Unlike a put, the
+        // grant leaves the revision as it is.
         self.client(members[0]).await.lease_grant(3600, None).await.expect("a lease");
         for (&at, before) in members.iter().zip(before) {
             wait_until!(count(at) > before, TIMEOUT, "m{at} writes no checkpoint");

@@ -23,7 +23,7 @@ pub fn find() -> Vec<PathBuf> {
     let on_path = std::env::split_paths(&path).map(|directory| directory.join("etcd"));
     let mut found: Vec<PathBuf> = Vec::new();
     for candidate in named.into_iter().chain(on_path) {
-        // Directories of PATH may be links to each other.
+        // Resolve links, so that no binary is listed twice: directories of PATH may link to each other.
         let Ok(candidate) = candidate.canonicalize() else { continue };
         if version(&candidate).is_some() && !found.contains(&candidate) {
             found.push(candidate);

@@ -86,7 +86,8 @@ async fn everything(endpoints: Vec<String>, first: usize, seen: Arc<Seen>) -> St
     };
     let mut at = first;
     while !seen.over.load(Ordering::SeqCst) {
-        // However the stream ended, the next member continues after the last revision.
+        // Ignore why the stream has ended. The watch resumes at the next member,
+        // after the last revision seen.
         let _ = listen(&endpoints[at % endpoints.len()], &seen, &mut stream).await;
         if seen.over.load(Ordering::SeqCst) {
             break;

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::net::TcpSocket;
 
-/// Finds free ports for `pairs` members, and returns the first port, p. Member i gets four ports from p + 10
-/// i on: for clients, for peers, for a proxy, and for S3.
+/// Finds free ports for `pairs` members, and returns the first port, `p`. Member `i` gets four consecutive
+/// ports, starting at `p + 10 * i`: for clients, for peers, for a proxy, and for S3.
 ///
 /// The ports are below the ephemeral range. Test processes that run at the same time begin their search
 /// at different ports.

@@ -105,7 +105,7 @@ async fn accept(listener: TcpListener, to: usize, port: u16, rules: watch::Recei
         };
         let rules = rules.clone();
         tokio::spawn(async move {
-            // Either way both sides are closed, and the member dials again.
+            // Errors are ignored: both sockets are closed in any case, and the member dials again.
             let _ = connection(socket, to, port, rules).await;
         });
     }

@@ -11,8 +11,9 @@
 //! The directory is not restored from a copy: starting a member appends to its log, and a member with an
 //! older copy of its disk has lost promises it made since, which is a different fault.
 //!
-//! Every [`PHASE`] flips more is written and compacted. Sometimes the member is stopped right after that,
-//! when its log has much that its state file lacks, and sometimes once the state file has caught up.
+//! After every [`PHASE`] flips, the cluster writes more keys and compacts. Sometimes the member is stopped
+//! right after that, while its log has many entries that its state file lacks. At other times it is stopped
+//! once the state file has caught up.
 
 mod bits;
 mod tally;
@@ -142,7 +143,7 @@ impl Field {
         let hash = self.runtime.block_on(raw::hash_kv(&self.cluster.endpoint(self.leader), 0));
         self.compacted = hash.map_or(0, |(.., compacted)| compacted);
         if phase % 2 == 1 {
-            // The state file catches up within this time after the last change.
+            // Wait for a checkpoint, so that the state file catches up with the log before the kill.
             std::thread::sleep(Duration::from_secs(6));
         }
         self.cluster.kill(self.victim);
@@ -272,7 +273,8 @@ impl Field {
         let hash = member.call(pb::HashKvRequest { revision: 0 });
         let answer = answered(hash).await?;
         let revision = answer.header.map_or(0, |header| header.revision);
-        // A compaction changes the hash without a new revision, so a member that has not applied it differs.
+        // Compare hashes only once the member has both the last revision and the last compaction. A
+        // compaction changes the hash without adding a revision.
         if (revision, answer.compact_revision) != (self.expected.1, self.compacted) {
             return Ok(false);
         }

@@ -210,7 +210,8 @@ impl Client {
     /// otherwise spend its time in page faults.
     pub fn send_reusing(&mut self, request: &Request, buffer: Vec<u8>) -> Result<Response, Failure> {
         let (mut connection, sent) = self.begin(request)?;
-        // A server that refuses a body may close the connection before it has read it all.
+        // Read the response even if sending has failed. A server that refuses a request may answer and close
+        // the connection before it has read the whole body.
         let response = connection.receive(request.method == "HEAD", buffer).map_err(Failure::Lost)?;
         if sent.is_ok() && response.header("connection") != Some("close") {
             self.connection = Some(connection);

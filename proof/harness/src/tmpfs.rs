@@ -49,7 +49,8 @@ impl Tmpfs {
     pub fn fill(&self) {
         let file = fs::File::create(self.filler()).expect("one more file");
         let mut length = 0;
-        // Write smaller and smaller pieces, since other processes write at the same time.
+        // Allocate all free space, and repeat until none is left. An attempt can fail because other
+        // processes write at the same time.
         for _ in 0..1_000 {
             let free = statvfs(&self.at).map_or(0, |disk| disk.f_bavail * disk.f_frsize);
             if free == 0 {

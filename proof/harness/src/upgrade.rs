@@ -63,7 +63,7 @@ pub fn run(
 }
 
 impl Upgrade<'_> {
-    /// Lets the load proceed to its next part.
+    /// Waits until the writers have taken another 5% of the records, up to 95%.
     fn advance_load(&mut self) {
         self.steps += 1;
         self.progress.reaches((self.steps * 5).min(95));
@@ -72,7 +72,7 @@ impl Upgrade<'_> {
     fn exchange(&mut self, at: usize, release: &Path) {
         self.advance_load();
         self.cluster.stop(at);
-        // A member may still forward a write to the leader that has just stopped.
+        // Allow three attempts: a member may still forward a write to the leader that has just stopped.
         self.write("while one member is away", 3);
         self.cluster.set_binary(at, release);
         self.releases[at] = release.to_owned();
@@ -130,7 +130,7 @@ impl Upgrade<'_> {
             let status = self.runtime.block_on(raw::status(&self.cluster.endpoint(to)));
             let target_id = status.and_then(|status| status.header).map_or(0, |header| header.member_id);
             let (endpoint, request) = (self.cluster.endpoint(leader), pb::MoveLeaderRequest { target_id });
-            // Another leader may have been elected meanwhile.
+            // The call fails if another leader has been elected meanwhile. The loop then tries again.
             let _ = self.runtime.block_on(async { raw::at(&endpoint).call(request).await });
         }
     }

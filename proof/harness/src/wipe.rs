@@ -91,7 +91,8 @@ pub async fn all_vote(cluster: &Cluster, at: usize, lost: usize) -> Result<(), S
     let id = status.and_then(|status| status.header).map_or(0, |header| header.member_id);
     let votes = format!("member {id:x}, which came back after a lost disk, votes again");
     loop {
-        // The line may be missing if the leader has changed, so the wait for it is bounded.
+        // Look for the promotion in the members' logs. Stop requiring it after a while, because it may never
+        // be logged if the leader has changed.
         let said = (0..cluster.len()).any(|at| cluster.log(at).contains(&votes))
             || begun.elapsed() > RECOVERY_TIMEOUT / 4;
         let member = cluster.raw(at);

@@ -287,7 +287,8 @@ mod tests {
         let mut stale = operations();
         stale[2] = read(30, 2, "1", 1);
         assert_eq!(property(judge(&stale, &[], &[], &history())), "RevisionOrder");
-        // The same stale read is valid if it was serializable, but not with another value.
+        // Recorded as a serializable read, the same stale read is valid. It must still return the value that
+        // the key had at that revision.
         assert_eq!(judge(&operations(), &[read(30, 2, "1", 1)], &[], &history()), Ok(()));
         assert_eq!(property(judge(&operations(), &[read(30, 2, "9", 1)], &[], &history())), "Replay");
         let half = [vec![(bytes("a"), bytes("3")), (bytes("b"), bytes("4"))]];

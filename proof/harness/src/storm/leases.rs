@@ -1,10 +1,11 @@
 //! Lease holders.
 //!
 //! A holder grants a lease, attaches a key to it, keeps it alive for a while, and then lets it expire or
-//! revokes it. It reads the key throughout. As long as less than the time to live has passed between
-//! *sending* the last successful renewal and *receiving* an answer without the key, the key must exist: the
-//! lease was renewed after the sending, and the read took place before the answer (property LeaseNotEarly).
-//! After an acknowledged revocation the key must be gone.
+//! revokes it. It reads the key throughout. After an acknowledged revocation the key must be gone.
+//!
+//! The key must not vanish early (property LeaseNotEarly). The holder measures the time from *sending* the
+//! last successful renewal to *receiving* an answer without the key. The renewal and the read both took
+//! effect within that time. So if it is shorter than the time to live, the lease has expired too early.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,7 +66,7 @@ impl Holder {
         let mut held = self.grant().await?;
         for _ in 0..self.random.below(8) {
             tokio::time::sleep(Duration::from_millis(300 * held.ttl_s)).await;
-            // A renewal without an answer proves nothing.
+            // If the renewal gets no answer, switch to the next member. The lease does not count as renewed.
             if self.keep_alive(&mut held).await.is_err() {
                 self.at += 1;
             }

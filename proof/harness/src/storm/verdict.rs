@@ -93,7 +93,8 @@ pub(super) async fn one_state(cluster: &Cluster, since: Instant) -> Result<(u32,
             }
             seen.push(answer);
         }
-        // There are no writes any more, so equal revisions mean equal states.
+        // Fail if two members have different hashes at the same revision. Otherwise it is enough to wait for
+        // equal revisions, since there are no more writes.
         different.map_or(Ok(()), Err)?;
         if let Some(&Some((hash, revision, _))) = seen.first()
             && seen.iter().all(|other| other.is_some_and(|(_, at, _)| at == revision))

@@ -45,7 +45,8 @@ macro_rules! rpc {
 }
 pub(crate) use rpc;
 
-// A keep-alive stream with a single renewal can be made as a unary call.
+// `LeaseKeepAlive` is a streaming method. This extra definition lets a client make a
+// single renewal as a unary call.
 rpc!(Unary, "/etcdserverpb.Lease/LeaseKeepAlive", pb::LeaseKeepAliveRequest => pb::LeaseKeepAliveResponse);
 
 pub type RpcResult<T> = Result<Response<T>, Status>;

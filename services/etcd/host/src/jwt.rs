@@ -136,7 +136,7 @@ mod tests {
         }
     }
 
-    /// The example of RFC 7515, A.1, has no user; a token with the method `none` has no signature.
+    /// Tokens with a wrong method, with missing or invalid claims, or without a signature are refused.
     #[test]
     fn other_tokens_are_refused() {
         let directory = tempfile::tempdir().expect("a directory");

@@ -194,7 +194,8 @@ impl Transactions {
                 return None;
             }
             Outcome::Aborted(reason) => TxnResult::Aborted(reason),
-            // The transaction may have been committed under another leader: the request will be repeated.
+            // Give no answer, since the transaction may have been committed under another leader. The
+            // client's member will repeat the request.
             Outcome::Unknown | Outcome::Refused(Refusal::NotDriving | Refusal::Stale) => return None,
             Outcome::Refused(_) => TxnResult::Aborted(Reason::Overloaded),
         };

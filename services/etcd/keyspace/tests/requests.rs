@@ -277,7 +277,7 @@ proptest! {
     fn arbitrary_bytes_never_panic(mut data in vec(any::<u8>(), 0..200), kind in 0u8..14) {
         let _ = peek_origin(&data);
         let _ = decode_request(data.clone().into());
-        // Repeat behind a valid header, so that the command's decoder is reached.
+        // Decode the same bytes again after a valid header, so that they reach the command's decoder.
         data.splice(0..0, [&[1u8; 17][..], &[kind]].concat());
         let _ = decode_request(data.into());
     }

@@ -79,7 +79,8 @@ pub fn measure(view: &View) -> Result<FilePlan, SnapshotError> {
     Ok(FilePlan { root, pages: pages.next() })
 }
 
-/// Writes the file. Returns its SHA-256, which follows the content. `measured` must come from the same view.
+/// Writes the file's content. Returns its SHA-256, which the caller must append to the file. `measured`
+/// must come from the same view.
 ///
 /// # Errors
 /// The state cannot be read, or `out` fails.

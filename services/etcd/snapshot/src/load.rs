@@ -48,7 +48,7 @@ pub fn commands(
 ) -> Result<(), SnapshotError> {
     let mut database = open_file(snapshot, name, false)?;
     let (mut slice, mut checksum) = (Slice::default(), Checksum::default());
-    // The first command discards an unfinished load, even if there are no records.
+    // Begin with a command without records. It discards what an earlier, unfinished load has left.
     send(slice.take())?;
     let last = read_records(&mut database, &mut |revision, record| {
         let more = bytes(&record);

@@ -23,7 +23,8 @@ pub struct S3Builder;
 impl ServiceBuilder for S3Builder {
     fn listeners(&self, config: &Config) -> Vec<Listener> {
         let urls = config.files.listen_s3_urls.clone();
-        // Requests are signed, and most clients of S3 cannot present a certificate.
+        // The port asks for no client certificate: requests are signed, and most clients
+        // of S3 cannot present one.
         vec![Listener { flag: "listen-s3-urls", urls, has_http2: false, asks_for_certificates: false }]
     }
 

@@ -1,8 +1,8 @@
 //! A panic of `s3s` while it reads a request fails that request, and nothing else.
 //!
-//! Any other panic ends a member. This one must not, because anybody can send a request, and it need not,
-//! because the library has no state that could be left half changed. Quorate's operations run inside the
-//! library's future and do change state, so they are wrapped in [`unguarded`].
+//! Any other panic ends a member. A panic of `s3s` must not, because anybody can send a request. Continuing
+//! is safe, because the library has no state that could be left half changed. Quorate's operations run inside
+//! the library's future and do change state, so they are wrapped in [`unguarded`].
 
 use std::cell::Cell;
 use std::future::poll_fn;

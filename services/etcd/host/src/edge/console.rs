@@ -131,7 +131,8 @@ fn members(group: &KeyspaceReplica, asked: Option<&AskedHost>) -> Vec<String> {
 
 /// Returns the page's Content Security Policy (level 3), which allows connections to these member URLs.
 fn policy(members: &[String]) -> String {
-    // Any other character could end the directive. The brackets are for IPv6 addresses.
+    // Leave out URLs with unusual characters, since one such as `;` would end the `connect-src` directive.
+    // Brackets are allowed for IPv6 addresses.
     let is_source = |url: &&String| {
         url.starts_with("http")
             && url.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":/.-_[]".contains(&byte))

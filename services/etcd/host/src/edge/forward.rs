@@ -52,7 +52,7 @@ impl Incoming {
                     }
                     joined.extend_from_slice(&next);
                 }
-                // An error is returned again by the next poll.
+                // Return the data so far. If this was an error, the stream reports it again at the next poll.
                 _ => break,
             }
         }

@@ -220,7 +220,8 @@ impl<S> Lenient<S> {
 impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        // Returning without bytes would mean the end of the stream.
+        // Read until the filter lets some bytes through: the caller would take an empty read
+        // for the end of the stream.
         while buf.remaining() > 0 && !this.copy_ready(buf) {
             if this.turn >= TURN_BYTES {
                 this.turn = 0;

@@ -78,8 +78,8 @@ impl KeyspaceRouter {
     /// Returns the target of a request, or `None` for the default keyspace.
     ///
     /// # Errors
-    /// [`ApiError::KeyspaceNotFound`], and [`ApiError::KeyspaceUnreachable`] if the replica that another
-    /// member expects has moved.
+    /// [`ApiError::KeyspaceNotFound`] if there is no such keyspace. [`ApiError::KeyspaceUnreachable`] if
+    /// another member has relayed the request, but this member has no replica of the keyspace.
     pub fn choose<B>(&self, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
         if let Some((name, id)) = &self.own {
             // A connection to a keyspace's port can outlive that keyspace, and a new keyspace can have the

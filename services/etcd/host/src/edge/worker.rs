@@ -156,8 +156,8 @@ impl Drop for Worker {
     }
 }
 
-/// Runs the batch whenever it has work, until the worker is gone. Tasks run in turn, so all ready connections
-/// are read first.
+/// Runs the batch whenever it has work, until the worker is gone. The thread runs its tasks one after the
+/// other, so the connections that are ready add their calls before the batch runs.
 async fn run_batch(worker: Weak<Worker>, work: Arc<Notify>) {
     let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
     sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -62,8 +62,8 @@ fn own_port(group: &KeyspaceReplica) -> u16 {
 }
 
 /// Removes a member. Returns the remaining members and, if known, the number of blocks left without a copy.
-/// The future must run to completion even if the client has gone, because the member accepts no blocks until
-/// its removal is completed or cancelled.
+/// The future must run to completion even if the client has gone. The member that is being removed accepts no
+/// blocks until its removal is completed or cancelled.
 async fn remove(
     group: Arc<KeyspaceReplica>,
     volumes: Volumes,

@@ -59,8 +59,9 @@ impl Condition {
 }
 
 impl Caller<'_> {
-    /// Asks the members that hold a keyspace for its status, until one knows the leader: a follower learns of
-    /// a new leader a little later. Returns `None` if no member answers.
+    /// Asks the members that hold a keyspace for its status. A follower may not know a new leader yet,
+    /// so members are asked until one names a leader. If none does, returns the first answer. Returns
+    /// `None` if no member answers.
     pub async fn ask_remote(&self, keyspace: GroupId, members: &[NodeId]) -> Option<Condition> {
         let peers = &self.as_node().node.peers;
         let mut leaderless = None;

@@ -23,7 +23,7 @@ impl pb::lock_server::Lock for Service {
         let mut revision = place.revision;
         if !place.is_first {
             caller.wait_for_turn(&waiters, &mut place).await.map_err(without_code)?;
-            // The caller's lease may have ended meanwhile.
+            // Check that the caller's key still exists: its lease may have ended during the wait.
             let own = Range { range: single(&place.key), ..Range::default() };
             let (now, found) = caller.find(own).await.map_err(without_code)?;
             if found.is_none() {

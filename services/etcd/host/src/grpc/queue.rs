@@ -136,8 +136,8 @@ impl Service {
     /// Enters the queue, or finds the position that the lease already has. A `lease` of 0 requests a new
     /// lease.
     ///
-    /// This runs in its own task, so that if the caller goes away meanwhile, the position is still known and
-    /// is given up.
+    /// The work runs in its own task, which finishes even if the caller goes away. The resulting position is
+    /// then dropped, which deletes the key if this call has created it.
     pub async fn enter(
         &self,
         caller: &Caller<'_>,

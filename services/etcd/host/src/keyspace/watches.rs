@@ -46,7 +46,7 @@ impl Watches {
         loop {
             let wake_at = match self.streams.is_empty() {
                 true => None,
-                // While a watcher is behind there is work without any input.
+                // Do not wait for input while a watcher is behind: it must be served from history.
                 false if self.hub.has_lagging() => Some(Instant::now()),
                 false => Some(self.next_progress),
             };

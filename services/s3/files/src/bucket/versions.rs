@@ -76,8 +76,8 @@ impl Change<'_> {
         })
     }
 
-    /// Executes each delete independently. A delete fails before it writes anything, so the others can
-    /// continue.
+    /// Executes each delete independently. A delete that is refused has written nothing,
+    /// so the others can continue.
     pub fn delete_each(&mut self, deletes: Vec<Delete>) -> Result<Vec<(Changed, Option<Error>)>, Error> {
         self.each(deletes, |change, delete| match change.delete(&delete) {
             Ok(changed) => Ok((changed, None)),
@@ -193,7 +193,8 @@ impl Change<'_> {
         let Some(found) = found else { return Ok(Changed { version: Some(version), ..Changed::default() }) };
         let changed = self.changed(&found.1.summary);
         self.erase(name, found)?;
-        // The previous version may be the latest now.
+        // If the key has no latest object now, promote its newest remaining version,
+        // unless that is a delete marker.
         if self.get::<Summary>(&keys::latest(name))?.is_none()
             && let Some(key) = self.keys(&keys::of_name(keys::NONCURRENT, name), 1).pop()
             && let Some(object) = self.get::<Object>(&key)?.filter(|object| !object.summary.is_delete_marker)

@@ -9,9 +9,8 @@ use crate::command::Command;
 use crate::error::Error;
 
 impl ObjectStore {
-    /// Applies the lifecycle rules, and sweeps every bucket now. It takes two calls to remove all
-    /// garbage that exists before the first. After two calls, uploads and downloads that began before
-    /// the first may fail.
+    /// Applies the lifecycle rules, and sweeps every bucket now. It takes two calls to remove all garbage
+    /// that exists now. Uploads and downloads that last across both calls may fail.
     ///
     /// # Errors
     /// A bucket does not answer.

@@ -108,8 +108,8 @@ impl ObjectStore {
                 && bucket.entry().is_none();
             return if is_gone { Ok(()) } else { Err(error) };
         }
-        // Listings follow the directory, so the deletion is complete only after this change. If this fails,
-        // the next request for the bucket repeats it.
+        // Buckets are listed from the directory, so the deletion is complete only once the bucket is removed
+        // there. If the removal fails, the next request for the bucket repeats it.
         let removed = self.host().change_directory(DirectoryChange::Remove { id: bucket.id }).await;
         removed.map_err(|_| Error::OutcomeUnknown)
     }

@@ -27,9 +27,9 @@ fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
     List { after, after_version, limit: MAX_PAGE, ..List::default() }
 }
 
-/// The version that counts as the successor of the next one in the listing, which runs from newest to oldest.
-/// It is the last listed version of the key that does not expire, or else the key's latest version. The next
-/// version counts as noncurrent since `modified_ms`.
+/// The nearest newer version of the one being examined, which counts as noncurrent since `modified_ms`. A
+/// listing has each key's versions from newest to oldest. Noncurrent versions that are about to expire are
+/// passed over, and never become a successor.
 struct Successor {
     key: String,
     sequence: u64,

@@ -211,7 +211,8 @@ fn wrong_clocks_of_a_minority_expire_nothing_early_whoever_writes_and_sweeps() {
                 cluster.world().down.extend(down);
                 assert_eq!(cluster.sweep(sweeper), Ok(()));
                 assert_eq!((cluster.versions().len(), cluster.uploads()), (1, 1), "{case}");
-                // Where no majority agrees, expiry is late by the difference between the clocks.
+                // With three members that all run, expiry must happen on day 7. In the other cases a wrong
+                // clock may delay it by up to a year.
                 cluster.pass_days(if clocks.len() == 3 && down.is_empty() { 1 } else { 366 });
                 assert_eq!(cluster.sweep(sweeper), Ok(()));
                 assert_eq!((cluster.versions().len(), cluster.uploads()), (0, 0), "{case}");

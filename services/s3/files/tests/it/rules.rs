@@ -74,7 +74,7 @@ fn completing_keeps_the_named_parts_and_can_be_repeated() {
     }
     assert_eq!(bucket.apply(part("b", 1, 40)), Err(Error::NoSuchUpload));
     assert_eq!(bucket.blobs(), [11, 20, 30]);
-    // The bucket lists the parts' blobs, so sweeps do not expire them.
+    // The upload must still complete after three sweeps: the parts' records keep their blobs from expiring.
     (0..3).for_each(|_| sweep(&mut bucket));
     let mut complete = |first: &str, condition| {
         let (key, parts) = ("a".into(), vec![(1, first.into()), (300, "30".into())]);

@@ -62,7 +62,8 @@ pub struct World {
     pub silent: BTreeSet<u32>,
     /// The number of linearizable queries, which wake a group.
     pub queries: u64,
-    /// Another member removes a closed bucket before its replica has answered.
+    /// If set, `Command::Close` removes the bucket from the directory and fails with `OutcomeUnknown`. This
+    /// simulates another member that removes the closed bucket before the replica has answered.
     pub overtakes_close: bool,
     first: State<MemoryStorage>,
     buckets: BTreeMap<u32, State<MemoryStorage>>,

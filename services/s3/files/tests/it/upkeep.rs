@@ -50,7 +50,8 @@ fn a_bucket_that_has_not_changed_is_not_asked_again() {
     (0..3).for_each(|_| next_epoch(&cluster));
     assert_eq!(cluster.world().queries, queries);
 
-    // This changes the disks, but not the bucket.
+    // An upload that is never committed adds a block without changing the bucket. The sweep
+    // must still remove that block.
     cluster.run(cluster.upload(1, "never committed", b"data")).expect("an upload");
     (0..3).for_each(|_| next_epoch(&cluster));
     assert_eq!(cluster.block_count(2), 1);
@@ -98,7 +99,8 @@ fn a_slow_scrub_goes_on_after_a_restart() {
     let turn_begins_in_ms = 100_000 - cluster.world().now_ms;
     cluster.pass(turn_begins_in_ms);
     cluster.machine(1, |machine| machine.reads.clear());
-    // Each incarnation has time for 400 of the 1,000 blocks.
+    // Between two restarts the scrub has time for at most 400 of the 1,000 blocks. So it reads them all only
+    // if it resumes where it has stopped.
     for _ in 0..4 {
         cluster.pass(4_000);
         cluster.restart(1);

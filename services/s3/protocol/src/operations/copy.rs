@@ -128,8 +128,8 @@ async fn silence(mut bucket: Bucket) {
 }
 
 /// Returns true if a copy to the same key rewrites the current object, and false if it restores a version. A
-/// source without a version id is the current object. So is the null version while it is the latest, because
-/// it is the only version that a write can replace.
+/// source without a version id is the current object. The null version also counts as the current object
+/// while it is the latest, because a write can replace it. A write never replaces a numbered version.
 async fn is_in_place(source: &mut Found, at: &Location) -> S3Result<bool> {
     match parse_version(at.version_id.as_deref())? {
         None => Ok(true),

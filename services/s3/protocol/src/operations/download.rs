@@ -53,8 +53,8 @@ pub async fn body(
     let length = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
     let mut download = bucket.download(content, range);
     if length <= SMALL_BYTES {
-        // Copy the bytes. A small slice would keep the whole buffer alive that was read to
-        // verify its checksum.
+        // Copy the bytes. They are a slice of a larger buffer that was read to verify a checksum, and the
+        // slice would keep that whole buffer alive.
         let mut bytes = Vec::with_capacity(length);
         while let Some(piece) = download.next().await.or_s3()? {
             bytes.extend_from_slice(&piece);

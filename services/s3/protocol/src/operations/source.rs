@@ -32,7 +32,8 @@ pub async fn find_readings(
     version: Option<VersionId>,
 ) -> S3Result<Readings> {
     let action = Action::GetObject.of_version(version.is_some());
-    // A caller who may read neither name learns nothing about them.
+    // If the caller may read neither name, look up nothing, so that the result does not
+    // reveal which of them exists.
     let readable = [spaced, literal].into_iter().find(|name| spaced != literal && rights.can(action, *name));
     let Some(readable) = readable else { return Ok(Readings::Spaced) };
     let mut bucket = rights.open(action, readable).await?;

@@ -106,7 +106,8 @@ impl Intake {
             }
             Kind::Form => state.room = MAX_FORM_BYTES as u64,
             _ => {
-                // When an upload is completed, the checksum in the headers is the object's.
+                // In a `CompleteMultipartUpload`, the checksum headers describe the whole object, not this
+                // request's body. So the verifier checks only `Content-MD5`.
                 let is_completion = request.method == Method::POST
                     && request.uri.query().is_some_and(|query| query.contains("uploadId"));
                 let verifier =

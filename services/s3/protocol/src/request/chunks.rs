@@ -1,8 +1,9 @@
 //! Bounds the chunks of an `aws-chunked` body, each of which `s3s` keeps in memory until it is complete.
 //!
-//! Some SDKs send a whole object as one unsigned chunk, so unsigned chunks are split again, as their bytes
-//! arrive. A signed chunk cannot be split, and a large one is refused. Its small pieces are gathered: each
-//! would keep a whole buffer of the connection alive.
+//! Some SDKs send a whole object as one unsigned chunk, so unsigned chunks are split again, as their
+//! bytes arrive. A signed chunk cannot be split, and a large one is refused. If a signed chunk arrives
+//! in small pieces, they are copied into larger ones. Otherwise each piece would keep a whole read
+//! buffer of the connection alive.
 
 use std::collections::VecDeque;
 

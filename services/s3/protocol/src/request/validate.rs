@@ -228,8 +228,8 @@ pub fn correct_region(headers: &HeaderMap) -> Option<Response<Body>> {
     response.header("content-type", "application/xml").body(xml.into()).ok()
 }
 
-/// Copies `x-amz-` parameters from the query to the headers. A signature of version 4 covers them in the
-/// query, and one of version 2 in the headers.
+/// Copies `x-amz-` parameters from the query to the headers. They are signed either way: a signature of
+/// version 4 covers the query, and a signature of version 2 covers the `x-amz-` headers.
 fn hoist(headers: &mut HeaderMap, target: &Target) -> S3Result<()> {
     for (name, value) in &target.query {
         let name = name.to_ascii_lowercase();
@@ -253,7 +253,7 @@ pub(super) fn check_headers(headers: &HeaderMap) -> S3Result<()> {
     for (name, value) in headers {
         let Some(rest) = name.as_str().strip_prefix("x-amz-") else { continue };
         let value = str::from_utf8(value.as_bytes());
-        // `s3s` would leave such a header out of the signature.
+        // Refuse a value that is not UTF-8: `s3s` would leave its header out when it verifies the signature.
         let value = value.map_err(|_| s3_error!(InvalidArgument, "the header {name} is not UTF-8"))?;
         if rest.ends_with("expected-bucket-owner") && !rest.starts_with("meta-") && value != OWNER {
             return Err(s3_error!(AccessDenied, "the owner of every bucket is {OWNER:?}"));

@@ -174,7 +174,7 @@ impl<'a> Deserialize<'a> for NewBucket {
                     b"Tags" => reader.list_content("Tag").map(|tags| new.tags = tags),
                     b"Location" => reader.content::<dto::LocationInfo>().map(drop),
                     b"Bucket" => reader.content::<dto::BucketInfo>().map(drop),
-                    // Every name of a region means this cluster.
+                    // The requested region is ignored: any region means this cluster.
                     _ => reader.content::<String>().map(drop),
                 }
             })

@@ -128,7 +128,7 @@ impl<'a> Walk<'a> {
         if value < full {
             return Some(value);
         }
-        // Four more bytes can encode a number larger than any block.
+        // Read at most four more bytes. They are enough for any length that fits into a header block.
         for shift in [0, 7, 14, 21] {
             let byte = self.byte()?;
             value += usize::from(byte & 0x7f) << shift;

@@ -174,7 +174,7 @@ pub fn random_letters() -> Result<Secret, ApiError> {
     while letters.len() < LETTERS {
         let mut random = [0; 2 * LETTERS];
         SystemRandom::new().fill(&mut random).map_err(|_| ApiError::Stopped)?;
-        // Only bytes below a multiple of 52 give every letter the same probability.
+        // Discard bytes of 208 (4 * 52) or more, so that all 52 letters are equally likely.
         let fair = random.iter().filter(|byte| **byte < 208).map(|byte| ALPHABET[usize::from(*byte) % 52]);
         letters.extend(fair.take(LETTERS - letters.len()));
     }
