@@ -3,10 +3,10 @@
 //! Source: Raft, fig. 3, "if a log entry is committed in a given term, then that entry will be present in the
 //! logs of the leaders for all higher-numbered terms" (TLA+ `LeaderCompleteness`).
 //!
-//! Fed with commits and with each new leader's log at the time of its election. The order of feeding does not
-//! matter for the latest [`LEADERS_KEPT`] elections: a deposed leader may learn of a commit (from earlier
-//! acknowledgements) after its successor was elected. That entry must be in the successor's log, too, so
-//! those logs are kept and checked again at every later commit.
+//! Fed with commits and with each new leader's log at the time of its election. A commit may be reported
+//! late: a deposed leader can learn of it, from earlier acknowledgements, after its successor was elected.
+//! The entry must be in the successor's log, too. So the logs of the latest [`LEADERS_KEPT`] leaders are kept
+//! and checked again at every commit.
 //!
 //! It also holds for Zab (PrimaryIntegrity: a primary has delivered what earlier epochs delivered before it
 //! broadcasts) and for Multi-Paxos, where a leader with a quorum of promises has every chosen value (Lamport

@@ -3,10 +3,10 @@
 //! A check that has never failed proves nothing. Each [`Plant`] is a mistake known from textbooks, errata or
 //! public issue trackers. A test demands that each is found within a bounded number of seeds.
 //!
-//! Bugs in the rules of a protocol are types that implement the `Rules` of a core with one method broken. So
-//! they exist only in this crate and, unlike switches in the core, cannot be enabled in a product. Unlike
-//! patches, which would soon stop applying, they are compiled with the core. Bugs in the host (disk,
-//! recovery, watches) are implemented by the simulated host, for all protocols.
+//! A bug in the rules of a protocol is a type that implements the `Rules` of a core with one method broken.
+//! These types exist only in this crate, so the product cannot enable a bug, as it could with a switch in the
+//! core. They are compiled with the core, so they stay up to date, whereas patches would soon stop applying.
+//! Bugs in the host (disk, recovery, watches) are implemented by the simulated host, for all protocols.
 //!
 //! | bugs in | file |
 //! |---|---|
@@ -26,10 +26,11 @@
 //! * A Paxos membership change that is proposed while earlier slots are not chosen yet. To do harm, the
 //!   proposal would have to be lost with its leader and be recovered after many other changes. A script shows
 //!   that the core waits (`protocols/paxos/tests/scripts/far_membership.txt`).
-//! * A membership change that begins before an entry of the leader's own term is committed (Ongaro's erratum
-//!   to single-server changes), or before the last change is. Every change of voters is joint, and each joint
-//!   membership needs a majority of the one before; we know of no schedule that does harm. For Zab a script
-//!   shows the difference (`protocols/zab/tests/scripts/change_waits.txt`).
+//! * A membership change that begins too early: before an entry of the leader's own term is committed
+//!   (Ongaro's erratum to single-server changes), or before the previous change is committed. Every change of
+//!   voters goes through a joint membership, which needs a majority of the previous voters, and we know of no
+//!   schedule that does harm. For Zab a script shows the difference
+//!   (`protocols/zab/tests/scripts/change_waits.txt`).
 //! * A younger transaction that waits for an older one's lock, against the wait-die rule. Coordinators
 //!   resolve the resulting deadlocks by timeouts, so this only costs time.
 //! * A site that accepts transactions of forgotten epochs. No message in these worlds is late enough.

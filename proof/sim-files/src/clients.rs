@@ -435,7 +435,8 @@ impl World {
     fn check_prompt(&mut self, member: u64, began_ms: u64) {
         let (now, victim) = (self.runtime.now(), self.settings.victim.filter(|victim| *victim != member));
         let Some(hang) = victim.map(|victim| self.members[&victim].hang.clone()) else { return };
-        // A call with a timeout below `NOTICED_MS` ends before it can reveal a hang.
+        // Members notice a hang by a heartbeat that stays unanswered. With a timeout below `NOTICED_MS`, that
+        // call may end before the hang is noticed, so the property is not checked.
         let is_noticeable = self.settings.store.timeout_ms >= NOTICED_MS && self.settings.founders >= 3;
         if is_noticeable && hang.start + NOTICED_MS <= began_ms && began_ms < hang.end {
             self.count("uploads beside a hang");

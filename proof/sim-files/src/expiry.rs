@@ -57,8 +57,9 @@ impl Lifecycle<'_> {
     /// the newest first.
     ///
     /// The age of the current version counts from its own write. The age of an older version counts from the
-    /// write that replaced it. `since` returns an early or a late bound on the time of that write. It
-    /// receives `versions` up to and including the version that this write created.
+    /// write of the next newer version. `since` is [`earliest`] or [`latest`], and gives a lower or an upper
+    /// bound on the time of that write. It receives the prefix of `versions` that ends with the version whose
+    /// write time is needed.
     fn is_due(&self, key: &str, versions: &[Version], rank: usize, since: fn(&[Version]) -> u64) -> bool {
         let version = &versions[rank];
         let size = version.summary.size;
@@ -100,7 +101,8 @@ impl Lifecycle<'_> {
                 after.of(key).first().filter(|new| before.version(key, new.summary.sequence).is_none());
             for (rank, version) in versions.iter().enumerate() {
                 let is_gone = after.version(key, version.summary.sequence).is_none();
-                // While versioning is suspended, a delete marker takes the place of the null version.
+                // While versioning is suspended, a new delete marker overwrites the key's null version. If
+                // that version is not the current one, its disappearance does not count as an expiry.
                 let is_replaced = version.summary.is_null && added.is_some_and(|new| new.summary.is_null);
                 let has_expired =
                     if rank == 0 { is_gone || added.is_some() } else { is_gone && !is_replaced };

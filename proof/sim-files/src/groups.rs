@@ -243,7 +243,8 @@ impl Sim {
         });
         let answer = self.runtime.within(self.settings.store.timeout_ms, outcome).await.flatten();
         let mut world = self.world();
-        // A replica answers `OutcomeUnknown` only when it ends; a timeout gives no answer at all.
+        // Record that the replica has ended, since only then does it answer `OutcomeUnknown`. After a
+        // timeout, `answer` is `None` instead.
         if answer == Some(Err(Error::OutcomeUnknown)) {
             let stamp = world.stamp();
             world.ended_at.insert((group, origin), stamp);

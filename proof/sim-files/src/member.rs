@@ -122,8 +122,8 @@ impl Member {
     }
 
     /// Returns true if the member has the block, but it is torn or has a flipped bit. A block that the
-    /// process [considers intact](Self::confirms) is never torn, so it is compared only if a bit was flipped
-    /// in it.
+    /// process [considers intact](Self::confirms) is never torn. So the bytes of such a block are compared
+    /// with the correct ones only if a fault has flipped one of its bits.
     pub fn has_damaged(&self, block: BlockId) -> bool {
         let may_differ = self.flipped.contains(&block) || !self.confirms(block);
         may_differ && self.has(block) && self.raw(block).as_ref() != self.written.get(&block)

@@ -69,7 +69,7 @@ async fn recover(sim: &Sim) -> Verdict {
         Some(group) => Err(("Liveness", format!("the move of {group:?} does not settle"))),
         None => Ok(()),
     };
-    // Wait twice, because placement examines a group again after it has settled.
+    // Wait twice: once a move has settled, placement examines the group again and may start another move.
     for _ in 0..2 {
         until(sim, moves_settle).await?;
         sim.runtime.sleep(2 * CHECK_MS).await;

@@ -1,10 +1,12 @@
 //! An operator who removes members without draining them, and relies on the *guard*: `secure_blocks_of`,
 //! which the server calls before it proposes a removal.
 //!
-//! If the member responds, the guard ensures that the remaining replicas have its blocks. Otherwise the
-//! removal loses the member's disk as a fault would, so the operator gives up unless three replicas must
-//! tolerate that loss. For a block that the member could not read at its start, the guard promises only that
-//! it is not the last copy of a block that a record refers to.
+//! If the member responds, the guard ensures that the remaining replicas have its blocks. There is one
+//! exception: a block that the member could not read at its start. For such a block the guard promises only
+//! that, if a record refers to it, this is not its last copy.
+//!
+//! If the member does not respond, the removal loses its disk as a fault would. The operator then goes on
+//! only if a volume with three replicas is required to tolerate that loss.
 
 use quorate_files::BlockId;
 use quorate_kv::GroupKind;

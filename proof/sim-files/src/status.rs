@@ -1,12 +1,14 @@
 //! Compares the status that members report with what is on their disks.
 //!
-//! A member reports itself healthy if it has counted its missing blocks and found none. At first only the
-//! writer knows which blocks of an upload a member has missed. So there are two requirements:
+//! A member reports itself healthy if it has counted its missing blocks and found none. But if an upload
+//! skips a member, at first only the uploading member knows that. So a healthy member is required to have a
+//! block of its volumes only in these two cases:
 //!
-//! | who reports itself healthy | must have every block that records have referred to |
-//! |---|---|
-//! | one member | since before that member started |
-//! | every member, while all know the directory and no upload has skipped one | for some seconds, unless a crash since then may have lost a writer's report |
+//! * A record referred to the block before the member started.
+//! * A record has referred to the block for some seconds, and the member must by now know whether it was
+//!   skipped. This is assumed if all members report themselves healthy and know the current directory, and
+//!   none has a pending notice for a skipped member. Also, no member may have crashed since the record was
+//!   written, because a crash can lose such a notice.
 
 use quorate_files::{BlockId, Health};
 

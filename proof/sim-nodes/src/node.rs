@@ -115,7 +115,8 @@ impl<C: Consensus> Node<C> {
     fn tick(&mut self, env: &mut Env) {
         let Some(host) = &mut self.up else { return };
         if self.stall.frozen_until > env.now {
-            // Check again within a tick: the clock resumes before `frozen_until` if the faults end first.
+            // The clock is frozen. Check again within a tick instead of waiting for `frozen_until`, because
+            // the end of the fault phase unfreezes the clock early.
             self.next_tick = self.stall.frozen_until.min(env.now + self.tick_us);
         } else if self.next_tick <= env.now {
             self.next_tick = env.now + self.tick_us;

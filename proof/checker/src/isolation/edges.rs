@@ -117,8 +117,9 @@ impl KeyEdges<'_, '_> {
             others.iter().for_each(|(_, value)| self.ww(base, *value));
         }
         if let Some(floor) = floor {
-            // This handles the transactions that read the list and then appended to it. If the longest read
-            // does not contain such an append, the append comes after that read's last element.
+            // Add edges for the transactions that read the list and then appended to it. If the list's
+            // longest read does not contain such an append, the append comes after `floor`, the last element
+            // of that read.
             let firsts = self.next.values().filter_map(|touch| touch.first);
             let updates: Vec<u64> = firsts.filter(|first| !self.placed(*first)).collect();
             updates.into_iter().for_each(|first| self.ww(floor, first));

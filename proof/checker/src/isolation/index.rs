@@ -139,7 +139,8 @@ impl<'h> Index<'h> {
     /// Finds the longest read of each list, and the transactions of unknown outcome that happened.
     fn collect_lists(&mut self) {
         let mut open: Vec<usize> = (0..self.history.len()).filter(|at| self.happened[*at]).collect();
-        // Process the transactions in history order, so that reads grow and each element is checked once.
+        // `open` is a stack, so reverse it to process the transactions in history order. Then a read of a
+        // list usually extends the longest read so far, and only its new elements have to be checked.
         open.reverse();
         while let Some(at) = open.pop() {
             for op in &self.history[at].ops {

@@ -20,9 +20,9 @@
 //! The revision of an ambiguous write is unknown, so the register ([`model`]) is symbolic: its revisions are
 //! intervals that each response narrows, and a read makes them exact.
 //!
-//! The search inserts a write only if a response has no other explanation. It remembers the states that have
-//! failed, and explores such a state again only if an ambiguous write is available that was used up when the
-//! state failed.
+//! The search inserts a write only if a response has no other explanation. It remembers each state from which
+//! it found no explanation, with the ambiguous writes that it had used to get there. It explores such a state
+//! again only if one of those writes is now unused.
 //!
 //! # Caveats
 //!

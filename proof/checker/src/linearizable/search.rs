@@ -8,9 +8,9 @@
 //! - *No idle insertions* ([`Search::useful`]): a put is inserted only to raise the version towards the one
 //!   that will be shown, to make a key exist that the next answer needs, or to be the value shown. A delete
 //!   is never inserted directly after an inserted put.
-//! - *Reserved values.* A value may be shown at revisions that no answered write explains. If there are as
-//!   many such revisions as ambiguous writes of the value, all these writes are needed there and are not
-//!   tried anywhere else.
+//! - *Reserved values.* A read may return a value with a modification revision that no answered write has
+//!   made. Each such revision needs an ambiguous write of that value. If these revisions need all ambiguous
+//!   writes of the value, those writes are not tried anywhere else.
 //!
 //! The search runs twice. The first search goes section by section: a response that shows the record makes
 //! the register's state exact, so the history up to the next such response must have an explanation by

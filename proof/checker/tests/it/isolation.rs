@@ -304,8 +304,8 @@ fn cost_of_checking(history: &[Transaction]) -> Duration {
 
 #[test]
 fn the_cost_of_a_hundred_thousand_transactions_is_far_from_quadratic() {
-    // Compare with the same number of transactions split into 50 histories. That costs the same if the check
-    // is linear, and 50 times less if it is quadratic.
+    // Time one history of 100,000 transactions, and 50 histories of 2,000 each. A linear check takes equally
+    // long for both. A quadratic one takes 50 times longer for the single history.
     let short = serial(2000);
     let in_parts: Duration = (0..50).map(|_| cost_of_checking(&short)).sum();
     let mut history = serial(100_000);
@@ -313,7 +313,7 @@ fn the_cost_of_a_hundred_thousand_transactions_is_far_from_quadratic() {
     println!("{at_once:?} at once, {in_parts:?} in parts");
     assert!(at_once < 8 * in_parts, "{at_once:?} at once, {in_parts:?} in parts");
 
-    // One stale read among them is found, and reported in a few steps.
+    // Add one stale read to the long history. The check must find it, and describe it in a few lines.
     let stale = history[50_000..].iter().find_map(|txn| {
         let long = |op: &Op| matches!(op, Op::List { values, .. } if values.len() > 6);
         let Op::List { key, values } = txn.ops.iter().find(|op| long(op))? else { return None };

@@ -17,8 +17,8 @@ fn name(op: &Op) -> String {
     String::from_utf8(op.key().to_vec()).unwrap()
 }
 
-/// Runs a transaction. Returns true if its reads match. With `versions`, a register's version is its
-/// position.
+/// Runs a transaction on `store`, and returns true if its reads match. With `versions`, the version that a
+/// write to a register reports must also equal the write's position among that register's values.
 fn run(store: &mut Store, txn: &Transaction, versions: bool) -> bool {
     let begins: BTreeMap<String, usize> =
         txn.ops.iter().map(|op| (name(op), store.get(&name(op)).map_or(0, Vec::len))).collect();
@@ -30,7 +30,7 @@ fn run(store: &mut Store, txn: &Transaction, versions: bool) -> bool {
                 true
             }
             Op::Write { value, version, .. } => {
-                // Only a transaction's last write counts.
+                // Drop this transaction's earlier write to the register: only its last write makes a version.
                 values.truncate(begins[&name(op)]);
                 values.push(*value);
                 !versions || version.is_none_or(|version| version == values.len() as u64)
@@ -198,7 +198,8 @@ proptest! {
     fn serial_histories_pass(mut plans in plans(40), lists: bool, observed: bool) {
         for plan in &mut plans {
             plan.ops.iter_mut().for_each(|op| op.2 = 0);
-            // The transactions are ordered in time, and no aborted write survives.
+            // Make the history serial: no transactions overlap in time, and an abort that keeps its writes
+            // (fate 1) becomes a correct abort (fate 0).
             (plan.before, plan.after) = (0, 0);
             plan.fate = if plan.fate == 1 { 0 } else { plan.fate };
         }

@@ -3,10 +3,11 @@
 //! Its periodic actions happen at random times and are chosen by weight. Its triggered actions follow an
 //! event: it attacks new leaders soon after their election, and crashes nodes just after they have made a
 //! promise durable, while they recover, or while they install a snapshot. Consensus protocols are most
-//! vulnerable at these moments, which random times would rarely hit. Some periodic actions are targeted as
-//! well: the new voters of a membership change are separated from the old ones, a leader that transfers its
-//! leadership is isolated, and under lease reads a leader is deposed while a voter on whose promise its lease
-//! relies restarts.
+//! vulnerable at these moments, which random times would rarely hit.
+//!
+//! Some periodic actions are targeted as well. One separates the new voters of a membership change from the
+//! old ones. Another isolates a leader while it transfers its leadership. A third attacks lease reads: it
+//! isolates the leader, and restarts a voter that has promised not to vote during the leader's lease.
 //!
 //! Each action has a source of randomness of its own, see [`crate::faults::actions`].
 
@@ -54,8 +55,8 @@ impl Env {
         self.may_crash_soon(self.swarm.faults.level(FaultClass::CrashAfterSync), 2_000, node, life);
     }
 
-    /// Reports that a node has sent one of the first read index requests of its incarnation. If the node
-    /// crashes now, the reply may reach its next incarnation.
+    /// Reports that a node has sent one of the first read index requests of its incarnation. The nemesis may
+    /// then crash the node, so that the reply to the old request can reach the next incarnation.
     pub fn early_read(&mut self, node: usize, life: u64) {
         let within_us = self.swarm.timing.network_us.1;
         let permille = 10 * self.swarm.faults.level(FaultClass::CrashAfterReadIndex);

@@ -36,8 +36,8 @@ pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
     // A ring of fewer than r + 2 nodes cannot lose a member, where r is the length of a successor list.
     let drawn = random.between(6, 13) as usize;
     swarm.nodes = nodes.unwrap_or(drawn).max(ring.successors + 2);
-    // Chord has no elections, but the duration of faults, and so the request timeout, is derived from the
-    // election timeout.
+    // Chord has no elections, but `election_ticks` still matters: the duration of faults is derived from it,
+    // and so is the request timeout.
     (swarm.election_ticks, swarm.mixed, swarm.lease_drift, swarm.catch_up) =
         (one_of(random, &[4, 6]), false, None, false);
     let timeout_us = u64::from(swarm.election_ticks) * swarm.tick_us;

@@ -6,8 +6,8 @@ use super::plan::PlanError;
 use crate::faults::FaultClass;
 
 /// The words of `--faults` that have a special meaning in the world of files, with the classes that they
-/// select. The table redefines some usual names, such as `crash`. Its last three words select the classes
-/// that `crash`, `disk-full` and `slow-disk` select in other worlds.
+/// select. Here `crash`, `disk-full` and `slow-disk` do not select the same classes as in other worlds. Their
+/// usual classes are selected by `kill`, `log-full` and `log-slow` instead.
 pub const FILE_FAULTS: [(&str, &[FaultClass]); 9] = [
     ("late", &[FaultClass::Slow, FaultClass::Reorder]),
     ("crash", &[FaultClass::Crash, FaultClass::Power]),

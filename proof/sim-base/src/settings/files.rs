@@ -26,7 +26,8 @@ pub(super) const EXCLUDED: [FaultClass; 7] = [
     FaultClass::Depose,
 ];
 
-/// The fault classes outside the group `files` that a run enables with the same probability as those in it.
+/// General fault classes that a run of the object store treats like the classes of the group `files`: it
+/// enables each with the same probability.
 const COMMON: [FaultClass; 5] =
     [FaultClass::Crash, FaultClass::Blackout, FaultClass::Pause, FaultClass::Partition, FaultClass::Wipe];
 

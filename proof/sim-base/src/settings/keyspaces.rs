@@ -39,7 +39,8 @@ impl Swarm {
         ] {
             swarm.faults.set(class, swarm.faults.level(class).div_ceil(keyspaces as u64 + 1));
         }
-        // Disks are damaged only while no replica moves, so some runs have much damage and few moves.
+        // The nemesis damages a disk only while no replica moves, so frequent moves make damage rare. To
+        // compensate, some runs get high weights for damage, and few moves.
         if random.percent(30) {
             DAMAGE.into_iter().for_each(|class| swarm.faults.set(class, random.below(16)));
             (swarm.faults.every_us, swarm.load.move_percent) = (swarm.election_us(), 20);

@@ -6,10 +6,14 @@
 //! §5.3: "a log entry is committed once … replicated on a majority"; the same is true for the histories of
 //! Zab. The leader need not be among these voters, since its own disk may be the slowest.
 //!
-//! The learner is fed only the acceptances of the committed value. Another value may be on the disks of a
-//! quorum without having been chosen: the membership may have been different at that time, or an entry of a
-//! dense log (Raft, Zab) may have kept its ballot while it was replicated under a later one (Raft, figure 8).
-//! For the same reason, an entry of a dense log counts only with its own ballot. ChosenStays checks that a
+//! The learner is fed only the acceptances of the committed value, because another value can be on the disks
+//! of a quorum without having been chosen. That happens in two ways:
+//!
+//! * The membership was different when the other value was accepted.
+//! * In a dense log (Raft, Zab), a later leader replicated an old entry, which kept its original ballot
+//!   (Raft, figure 8).
+//!
+//! In a dense log, an acceptance must also have the ballot of the committed entry. ChosenStays checks that a
 //! chosen value is never replaced.
 //!
 //! The quorum is that of the membership in force at the node that commits. A node whose disk fails later has

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::ops::AddAssign;
 
-/// The crash that kept a site in doubt. If several crashes did, the greatest of their variants counts.
+/// The crash that kept a site in doubt. If several variants apply, the one that is declared last counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DoubtCause {
     NoCrash,

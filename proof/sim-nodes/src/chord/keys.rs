@@ -1,9 +1,11 @@
 //! The keys of a node and their transfer to other nodes.
 //!
-//! A node offers keys to another one and keeps them until they are acknowledged. It repeats an unacknowledged
-//! offer a few times and then abandons it. The node's periodic sweep later finds those keys outside its range
-//! and offers them to the node that is responsible by then. A key that comes back while it is offered is
-//! removed from the offer, otherwise a late acknowledgement would lose it.
+//! A node offers keys to another node and keeps them until they are acknowledged. It repeats an
+//! unacknowledged offer a few times and then abandons it. The node's periodic sweep later finds those keys
+//! outside its range and offers them to the node that is responsible by then.
+//!
+//! If a node receives a key that it is still offering, it removes the key from the offer. Otherwise a late
+//! acknowledgement of that offer would make it delete the key that it has just received.
 
 use std::collections::{BTreeMap, BTreeSet};
 

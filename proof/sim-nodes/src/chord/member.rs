@@ -314,7 +314,8 @@ impl<R: Rules + Clone> Member<R> {
 
     fn tick(&mut self, env: &mut Env) {
         if self.stall.frozen_until > env.now {
-            // Check again within a tick: the clock resumes before `frozen_until` if the faults end first.
+            // The clock is frozen. Check again within a tick instead of waiting for `frozen_until`, because
+            // the end of the fault phase unfreezes the clock early.
             let wait = (self.stall.frozen_until - env.now).min(self.tick_us);
             return env.schedule_node(wait, self.place, self.life, NodeEvent::Tick);
         }

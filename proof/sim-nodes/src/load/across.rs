@@ -68,8 +68,8 @@ impl Across {
         (Request::Transact(Box::new(begin)), Across { transaction, operations })
     }
 
-    /// Records the reply in the histories. An operation whose result is missing stays ambiguous: its revision
-    /// is unknown.
+    /// Records the reply in the histories. If the reply of a committed transaction lacks the result for a
+    /// keyspace, the revision of the operation there is unknown, so that operation stays ambiguous.
     pub fn record(&self, reply: &Reply, answered: u64, env: &mut Env) {
         env.stats.transactions_committed +=
             u64::from(matches!(reply, Reply::Transaction(TxnResult::Committed { .. })));

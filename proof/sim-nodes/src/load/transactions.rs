@@ -2,8 +2,9 @@
 //!
 //! A client draws a transaction ([`super::workload`]) and sends it to a node of the coordinating site.
 //! Without a reply it retries under the same transaction id, there or at another node, until it knows the
-//! outcome or the id has expired. An aborted transaction is tried again under a new id with the same age and
-//! new values: every value is written once, so a read identifies the write it saw.
+//! outcome or the id has expired. An aborted transaction is tried again under a new id. It keeps its age,
+//! which is its priority in lock conflicts (wait-die). It gets new values: every value is written only once,
+//! so that a read identifies the write it saw.
 
 use std::collections::BTreeMap;
 

@@ -4,14 +4,16 @@
 //! armed: the n-th operation of a kind fails, or it is acknowledged although the write was lost or
 //! misdirected (a *silent* fault). In addition a disk can be full for a while.
 //!
-//! Faults are limited by what a log can detect. A lost or misdirected write and a flipped bit are detected
-//! with the help of a later frame. So after a silent fault the node does not crash, and its disk has no other
-//! fault, before the next frame is durable (see `unconfirmed_frames` in
-//! [`Process`](super::process::Process)), and bits are flipped only before the last frame. Damage to the very
-//! last frame, followed by a power failure, cannot be distinguished from a torn write by any log. Only a
-//! minority of the voters is damaged at a time; with flexible quorums, only so many that the others can still
-//! elect a leader, accept its proposals, and still hold every accepted value. A node is repaired once it has
-//! restarted and has all entries that it is known to have held, or has been replaced.
+//! Faults are limited to those that a log can detect. It detects a lost or misdirected write and a flipped
+//! bit only with the help of a later frame. No log can tell damage to its very last frame, followed by a
+//! power failure, from a torn write. So bits are flipped only before the last frame. And after a silent
+//! fault, the node neither crashes nor gets another disk fault until the next frame is durable (see
+//! `unconfirmed_frames` in [`Process`](super::process::Process)).
+//!
+//! Only a minority of the voters is damaged at a time. With flexible quorums, the undamaged voters must still
+//! be able to elect a leader and accept its proposals, and must still hold every accepted value. A node
+//! counts as repaired once it has been replaced, or has restarted and has all entries that it is known to
+//! have held.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

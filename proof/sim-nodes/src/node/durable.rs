@@ -75,8 +75,8 @@ impl Durable {
             if let Some(missing) = self.logs.get(&group).and_then(|log| log.missing_from(&found, sparse)) {
                 env.checks.fail("LogRecovery", format!("node {} {missing}", place + 1));
             }
-            // The checkpoint was lost. The node discards its entries, keeps its promises, and gets a
-            // snapshot.
+            // If the state ends before the log begins, the checkpoint was lost. The node then discards its
+            // entries, keeps its promises, and gets a snapshot.
             if stored != Stored::Deleted && found.applied.index < found.base.index {
                 if !env.damaged.contains_key(&place) {
                     let Recovered { applied, base, .. } = found;

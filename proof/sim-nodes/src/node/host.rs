@@ -154,8 +154,9 @@ impl<C: Consensus> Host<C> {
         self.raise_level(env);
     }
 
-    /// Raises the cluster's level if this node leads; see [`Releases`](crate::base::releases::Releases).
-    /// Nothing else in a world without keyspaces depends on the level.
+    /// Proposes to raise the cluster's level if this node leads; see
+    /// [`Releases`](crate::base::releases::Releases). Does nothing in a run that has neither keyspaces nor
+    /// mixed releases, where the level does not matter.
     fn raise_level(&mut self, env: &mut Env) {
         let interval = if env.swarm.keyspaces > 0 { env.swarm.heartbeat_ticks.into() } else { LEVEL_TICKS };
         if (env.swarm.mixed || env.swarm.keyspaces > 0)

@@ -66,7 +66,8 @@ impl Watches {
             let Some((connection, _)) = self.connections.get_mut(&stream) else { continue };
             message.fragment &= env.plant != Some(Plant::FragmentUnmarked);
             if message.canceled && env.plant == Some(Plant::CancelLost) {
-                // The watch continues with the history that is left, and the watcher is not told.
+                // The planted bug: instead of telling the watcher that a compaction has cancelled its watch,
+                // reopen the watch at the oldest revision that is left.
                 self.hub.close(stream);
                 self.open(stream, message.compact_revision, store);
             } else {

@@ -82,7 +82,8 @@ impl<C: Consensus> Cluster<C> {
             node.disk_faults.end();
             node.start_now(env);
             // An fsync that began on a slow disk would still finish late. The deadline of the whole recovery
-            // allows for that, but the bound on doubts in atomic commit does not.
+            // allows for that, but the limit on how long a site of atomic commit may stay in doubt does not.
+            // So finish such an fsync early in those runs.
             if env.swarm.is_atomic() {
                 node.hasten_fsync(env);
             }
@@ -236,8 +237,8 @@ impl<C: Consensus> Cluster<C> {
         if let Some(leader) = leader.filter(|_| can_spare) {
             self.base.nodes[place_of(leader)].retire(&mut self.base.env);
         }
-        // The replicas must wake by themselves, so the deadline lies before the balancer would notice the
-        // dead node and wake them for a move.
+        // Quiescent replicas must notice the dead leader by themselves. The balancer would also wake them, to
+        // move the dead node's replicas, so the deadline is set before it would do that.
         self.recovery.wake_by = self.base.env.now + self.base.env.swarm.election_us();
     }
 
@@ -249,9 +250,9 @@ impl<C: Consensus> Cluster<C> {
         if let Some((id, _)) = sleeper.filter(|_| self.base.env.now > self.recovery.wake_by) {
             self.base.env.checks.fail("Liveness", format!("node {id} rests although its leader is down"));
         }
-        // A keyspace that was deleted meanwhile needs no leader. Such a late deletion is possible under
-        // Multi-Paxos: a node may have been the only one to accept it, long ago, and commits it when it
-        // becomes the leader of the first group.
+        // A keyspace that was deleted meanwhile needs no leader. Under Multi-Paxos a deletion can be
+        // committed this late: a single node accepted the command long ago, and commits it now that it has
+        // become the leader of the first group.
         let present = self.most_advanced(0).and_then(|host| host.first().meta().directory.as_deref());
         let is_deleted = |group| {
             present

@@ -6,7 +6,7 @@
 //! one of these runs violates the same property. Of several such runs the one with the fewest events is kept.
 //! The steps are:
 //!
-//! 1. a shorter fault phase, if the property is violated after it;
+//! 1. a shorter fault phase, if the violation occurs only after the faults have ended;
 //! 2. other random choices, for a shorter run;
 //! 3. fewer nodes; fault classes switched off, all at once, by groups, one by one; fewer watchers, clients
 //!    and keys, no leases, no compaction;

@@ -55,17 +55,17 @@ fn the_number_of_nodes_can_be_given() {
 #[test]
 fn seeds_that_found_bugs_pass() {
     let found = [
-        // A misdirected seal overwrote the last frame, and then the power failed: no log could have detected
-        // this.
+        // The simulator injected a fault that no log can detect: a seal (the small frame that marks the last
+        // frame as durable) was misdirected and overwrote that frame, and then the power failed.
         (Protocol::Raft, 500_358),
-        // The newest superblock and the newest segment were both lost: no log could have detected this
-        // either.
+        // The simulator injected another fault that no log can detect: the newest superblock and the newest
+        // segment were both lost.
         (Protocol::Raft, 92),
-        // After a lost checkpoint a late message contained a slot before the beginning of the log, which the
-        // log refused.
+        // A node had lost its checkpoint. A late message then carried a slot from before the beginning of the
+        // node's log, and the log refused to store it.
         (Protocol::Paxos, 500_066),
-        // All nodes that knew the new membership restarted with an old state, and the others had compacted
-        // the entries that they needed.
+        // All nodes that knew the new membership restarted with an old state. The entries that they needed to
+        // catch up were already compacted on the other nodes.
         (Protocol::Paxos, 600_561),
         // A new leader with an old state proposed to restore a voter that had been removed since.
         (Protocol::Paxos, 601_814),
