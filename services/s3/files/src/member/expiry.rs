@@ -27,9 +27,9 @@ fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
     List { after, after_version, limit: MAX_PAGE, ..List::default() }
 }
 
-/// The nearest newer version of the one being examined, which counts as noncurrent since `modified_ms`. A
-/// listing has each key's versions from newest to oldest. Noncurrent versions that are about to expire are
-/// passed over, and never become a successor.
+/// The next newer version of the version being examined. (A listing has each key's versions from newest to
+/// oldest.) The examined version counts as noncurrent since the successor's `modified_ms`. Noncurrent
+/// versions that are about to expire are passed over, and never become a successor.
 struct Successor {
     key: String,
     sequence: u64,
