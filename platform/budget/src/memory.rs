@@ -1,10 +1,10 @@
 //! Limits the bytes that requests may hold in memory.
 //!
 //! Before it allocates, a request reserves the most bytes that it will ever hold, as one [`Lease`]. If
-//! requests took bytes piece by piece, many half-done requests could deadlock. Waiting requests are
-//! served in order. Unauthenticated clients (*strangers*) queue twice: first for a small share of the
-//! budget, and then in the common queue. So their requests ahead of an authenticated client never add up
-//! to more than that share.
+//! requests took bytes piece by piece, many half-done requests could deadlock. Waiting requests are served in
+//! order. Unauthenticated clients (*strangers*) queue twice: first for a small share of the budget, and then
+//! in the common queue. So the strangers' requests that are ahead of an authenticated client in the common
+//! queue never add up to more than that share.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -212,9 +212,9 @@ impl Budget {
         Exhausted(self.0.name)
     }
 
-    /// Evicts stalled lease holders until the evicted leases add up to `bytes`. Unauthenticated holders go
-    /// first, and within each class the one that is furthest behind the minimum rate. Authenticated holders
-    /// are evicted only if `waiter` is authenticated, too.
+    /// Evicts stalled lease holders until the evicted leases add up to `bytes`. Unauthenticated holders are
+    /// evicted before authenticated ones. Within each class, the holder furthest behind the minimum rate goes
+    /// first. Authenticated holders are evicted only if `waiter` is authenticated, too.
     fn evict(&self, waiter: Standing, mut bytes: usize, now: Instant) {
         let stalled = |(client, held): &(Client, usize)| {
             let condition = client.condition(now);

@@ -46,7 +46,7 @@ impl GroupKind {
         }
     }
 
-    /// Returns true if such a group keeps blobs in the volumes.
+    /// Returns true if groups of this kind store large data (blobs) as blocks in the volumes.
     pub fn owns_blobs(self) -> bool {
         match self {
             GroupKind::Bucket => true,

@@ -26,8 +26,8 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
 });
 layout!(enum GroupKind "group: unknown kind" { 0 => Keyspace, 1 => Bucket, 2 => Volume });
 
-/// A codec that writes nothing and decodes the default. It is for a field that a later level added, which is
-/// stored separately so that the struct's layout stays the same.
+/// A codec that writes nothing and decodes the default. It is for a field that was added at a later cluster
+/// level. Such a field is stored elsewhere, so that the struct's layout stays the same.
 mod apart {
     use super::*;
 

@@ -12,9 +12,9 @@
 //! 2. A read is confirmed with an index no smaller than that of any write acknowledged before it was
 //!    requested.
 //! 3. Waiting proposals and reads are bounded in number and in time.
-//! 4. A core with read leases gets exactly the host's ticks, whatever the [`Limits`] say. Extra ticks could
-//!    make it campaign while a leader still relies on its promise, given before a restart, not to campaign.
-//!    Omitted ticks would prolong a leader's lease.
+//! 4. A core with read leases gets exactly the host's ticks, whatever the [`Limits`] say. Before a restart,
+//!    the replica may have promised a leader not to campaign for some time. Extra ticks could make it break
+//!    that promise. Omitted ticks would prolong a leader's lease.
 
 mod contract;
 mod quiescence;

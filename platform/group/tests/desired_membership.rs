@@ -81,6 +81,7 @@ fn a_state_that_lags_behind_the_log_may_not_change_the_membership() {
     assert_eq!(status.membership.voters().nodes().len(), 1);
 
     // The state lags behind the log, so the target read from it, in which member 2 votes, may be obsolete.
+    // The leader must ignore that target.
     for at in [2, 4] {
         step(&mut replica, Input::Target { target: both.clone(), at: Index(at) });
         assert_eq!(replica.core().status().membership, status.membership, "at {at}");

@@ -77,8 +77,9 @@ fn campaign_ticks<C: Consensus>(voters: u64, lease_drift_percent: Option<u8>) ->
     (1..=ticks).find(has_begun).expect("it campaigns")
 }
 
-/// Before it restarted, a replica may have promised a leader not to campaign. That holds even for the only
-/// voter: it may have made the promise to a leader that was removing itself.
+/// With read leases, a replica must wait an election timeout after its start, because before the restart it
+/// may have promised a leader not to campaign. Even the only voter must wait: it may have made that promise
+/// to a leader that was removing itself from the group.
 #[test]
 fn with_read_leases_nobody_campaigns_early() {
     let promised = Config::new(NodeId(1), Vec::new()).election_ticks;

@@ -86,7 +86,7 @@ fn transfer_fails<C: Consensus>() {
     let mut group = Group::<C>::new();
     let leader = group.settle();
     group.propose_during_transfer(leader);
-    // The request to campaign is lost.
+    // Drop the messages in flight, so that the successor is never asked to campaign and the transfer fails.
     group.inputs.clear();
     assert_eq!(group.settle(), leader);
     assert!(group.has_applied("put") && group.has_applied("revoke"));

@@ -67,8 +67,8 @@ fn a_repeated_request_is_the_same_move() {
     assert_eq!(cluster.place(&[4, 2, 1]), report);
 }
 
-/// Releases below level 5 do not number the moves. So that they can apply the report of a completed move, it
-/// identifies the move by its members.
+/// Releases below level 5 do not number the moves. So below that level, the report of a completed move must
+/// identify the move by its members.
 #[test]
 fn below_level_5_a_report_names_the_members() {
     let placed = Placement { id: 2, replicas: vec![1, 2, 4] };

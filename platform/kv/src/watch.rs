@@ -55,8 +55,8 @@ use stream::{Status, Stream, Watcher};
 
 /// Distributes changes to watchers. Invariants, see [`Hub::check`]:
 /// 1. `interests` has every watcher under its range, except those that a compaction has cancelled (*dead*).
-/// 2. A lagging watcher is either in `queue`, under its ticket (its position there), or waits for space in
-///    its stream's `blocked`. Neither contains any other watcher.
+/// 2. A lagging watcher is in `queue`, keyed by a ticket that gives its position. If it waits for space in
+///    its stream, it is in that stream's `blocked` set instead. Both contain only lagging watchers.
 /// 3. A synced watcher has been sent every relevant change up to `published`; a lagging one those below its
 ///    `next`, and `next <= published`.
 #[derive(Clone, Debug)]

@@ -247,8 +247,8 @@ impl ImageWriter {
         Ok(())
     }
 
-    /// Runs a transaction on the staged file. Only the last transaction is durable, because the file gets its
-    /// final name only after it.
+    /// Runs a transaction on the staged file. Only the last transaction needs to be durable: until then the
+    /// file has its staging name, and is deleted after a crash.
     fn transact(
         &self,
         durability: Durability,

@@ -362,8 +362,8 @@ mod tests {
         let meta = Meta { directory: Some(Arc::new(directory)), transactions, ..Meta::default() };
         let data = encode_meta(&meta);
         assert_eq!(decode_meta(data.clone()), Ok(meta));
-        // A prefix is valid only if it ends between two parts. The last part has 6 bytes: a
-        // tag, a length and "t".
+        // Truncated metadata must fail to decode, unless it ends between two parts. `whole` lists those
+        // lengths. The last part has 6 bytes: a tag, a length and "t".
         let whole = [encode_meta(&Meta::default()).len(), data.len() - 6];
         for len in (0..data.len()).filter(|len| !whole.contains(len)) {
             assert!(decode_meta(data.slice(..len)).is_err(), "{len} bytes");
@@ -440,7 +440,8 @@ mod tests {
             prop_assert_ne!(decode_meta(cut), Ok(meta));
         }
 
-        /// Users and roles come last, so metadata truncated before them is a state without any.
+        /// Users and roles are the last part of this metadata. Cut exactly before that part, it must decode
+        /// as metadata without users and roles. Cut anywhere else, it must fail to decode.
         #[test]
         fn users_and_roles_are_read_back(auth in auth(), at: prop::sample::Index) {
             let meta = Meta { auth: Arc::new(auth), ..Meta::default() };

@@ -31,10 +31,10 @@
 //!
 //! Damage is reported when a store is opened ([`StorageError::is_damage`]); the store can then be [set
 //! aside](set_aside) and its state fetched from another member. The host must also compare the applied index
-//! of an opened store with the beginning of its log, and treat it as damaged if entries between the two are
-//! missing. This is the last defence against a file that was replaced by an older copy of itself, or whose
-//! only bit without a checksum was flipped after a crash: the bit in redb's header that selects the current
-//! one of its last two commits.
+//! of an opened store with the beginning of its log, and treat the store as damaged if entries between the
+//! two are missing. That is the last defence against two faults that leave a valid but outdated state. The
+//! file may have been replaced by an older copy of itself. Or, after a crash, the bit in redb's header that
+//! selects one of its last two commits may have flipped; it is the only bit without a checksum.
 #![forbid(unsafe_code)]
 
 mod checkpoint;

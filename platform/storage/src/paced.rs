@@ -1,9 +1,11 @@
 //! The engine's file, made durable in small portions.
 //!
-//! A checkpoint writes many megabytes. If they are left to the fsync at its end, they fill the device's
-//! queue, and the log's fdatasync, for which clients wait, waits behind them. But a checkpoint that has much
-//! to write must not take longer than the next one takes to accumulate, or the changes kept in memory would
-//! grow without bound. So the portions grow with the checkpoint.
+//! A checkpoint writes many megabytes. If they are left to the fsync at its end, they fill the
+//! device's queue, and the log's fdatasync, for which clients wait, queues behind them. So the file is
+//! synced after each portion.
+//!
+//! Many syncs make a large checkpoint slow, though. If changes arrived faster than checkpoints write them,
+//! they would pile up in memory without bound. So the portions grow with the size of the checkpoint.
 
 use std::fs::File;
 use std::io;

@@ -161,7 +161,8 @@ fn revocations_and_renewals_count_from_the_next_connection_on() {
     assert!(refusal(shake(&alice)).contains("Revoked"));
     assert_eq!(shake(&bob), Ok(Some("bob".into())));
 
-    // A broken list, and a certificate without its key: the previous configuration stays in force.
+    // Write an invalid revocation list, and later a new certificate without its key. In both cases the
+    // previous configuration must stay in force.
     std::fs::write(office.path("crl.pem"), "nonsense").expect("written");
     assert!(refusal(shake(&alice)).contains("Revoked"));
     office.revoke("bob");
@@ -183,7 +184,8 @@ fn versions_are_kept_to() {
     assert!(refusal(shake(&server, client(Version::Tls12))).contains("server: "));
 }
 
-/// `openssl req -x509` marks its certificates as authorities, and people use them as server certificates.
+/// `openssl req -x509` marks its certificates as authorities, and people use them as server certificates. A
+/// client that trusts such a certificate must accept it from the server.
 #[test]
 fn a_certificate_can_be_its_own_authority() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -199,7 +201,8 @@ fn a_certificate_can_be_its_own_authority() {
     check_own_authority(&own, &own.cert_file);
 }
 
-/// A power failure can leave such files if they were not written atomically.
+/// Empties the key file, then the certificate file, as a power failure could if they were not written
+/// atomically. Each time, `self_signed` must create a new pair.
 #[test]
 fn a_damaged_certificate_of_our_own_is_made_again() {
     let directory = tempfile::tempdir().expect("a directory");

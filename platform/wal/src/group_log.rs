@@ -47,7 +47,7 @@ pub struct GroupLog {
     /// removed. Put: the greatest ballot and, independently, the greatest index that it ever had.
     pub held: LogId,
     pub form: Form,
-    /// For a put log: the value of `held` at the last damage or backward reset; zero if there was none.
+    /// For a put log: `held` as of the last damage, or the last reset to before its end; otherwise zero.
     pub held_before_damage: LogId,
     /// The sequence number of the last frame that replaced or removed entries. If a recovery removed them, it
     /// is the first frame after the recovery. In a put log, every frame that put entries counts.
@@ -355,8 +355,8 @@ impl GroupLog {
             + has(self.last_reset > 0, 8)
     }
 
-    /// Returns true if this state, from a summary, agrees with `read`, the replay of the frames before it. A
-    /// recovery may have kept fewer entries. `held_is_uncertain` means that `read.held` may be too great.
+    /// Returns true if this state, from a summary, agrees with `read`, the replay of the earlier frames,
+    /// except for entries that a recovery dropped. If `held_is_uncertain`, `read.held` may be too great.
     pub fn may_follow(&self, read: &GroupLog, held_is_uncertain: bool) -> bool {
         let fewer = self.last <= read.last || self.last == self.base.index;
         let held = match self.form {

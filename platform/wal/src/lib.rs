@@ -69,11 +69,12 @@
 //!
 //! # Several groups
 //!
-//! A segment can be reused once no group needs an entry in it. Segments are retired from the oldest on, so
-//! one idle group with a few entries in an old segment would keep everything that the others have written
-//! since. [`Wal::groups_pinning`] lists such groups, and [`Wal::rewrite`] writes their logs again into the
-//! current segment. Promises and bases are repeated by every start frame and pin nothing. If the summary of a
-//! start frame is damaged, the previous segment is kept as long as the damaged one.
+//! A segment can be reused once no group needs an entry in it. Segments are retired from the oldest on,
+//! so one idle group with a few entries in an old segment would keep everything that the others have
+//! written since. [`Wal::groups_pinning`] lists such groups, and [`Wal::rewrite`] writes their logs again
+//! into the current segment. Promises and bases are repeated by every start frame and pin nothing. If the
+//! summary of a start frame is damaged, recovery needs the previous segment instead, so the two segments
+//! are retired together.
 //!
 //! # Torn or damaged
 //!
@@ -146,10 +147,10 @@
 //!   for the next seal;
 //! - the device cannot read the place where the log seems to end, and there is no seal.
 //!
-//! A single damaged place (a bit, a sector, a frame) causes none of these except the last: a sector that can
-//! no longer be read exactly where the next frame would go. Valid frames that contradict each other, as in a
-//! log put together from two, are refused as well; no disk causes that. A damaged superblock copy is replaced
-//! from the other.
+//! A single damaged place (a bit, a sector, a frame) can cause only the last of these, and only if it is an
+//! unreadable sector exactly where the next frame would go. Valid frames that contradict each other, as in a
+//! log put together from two, are refused as well; no disk causes that. A damaged superblock copy is
+//! replaced from the other.
 //!
 //! # Logs of slots
 //!
@@ -177,9 +178,9 @@
 //! since. A segment with a lost frame is reused once every slot that the frame can have put is purged.
 //!
 //! A log that contains entries of one form refuses the other's operations, since a mixture could not be read
-//! back. Both forms have the same frames, checksums and recovery, so one crate serves them. Appending every
-//! acceptance as a new entry would need no second form, but an index from slots to entries: a second state
-//! machine in the log.
+//! back. Both forms have the same frames, checksums and recovery, so one crate serves them. The alternative
+//! is to append every acceptance as a new entry. That would avoid the second form, but it would need an index
+//! from slots to entries, which amounts to a second state machine in the log.
 //!
 //! # Failure
 //!

@@ -3,11 +3,13 @@
 //! Creating a segment takes a fraction of a second, and a commit must not wait for it. So the host lets a
 //! background thread call [`Preparer::prepare_next`] after each change of segment. If it does not, or not in
 //! time, the commit that needs the segment creates it (but leaves surplus segments in place: only
-//! `prepare_next` enforces the number of spares). Segments whose entries have all been purged are retired:
-//! they stay in place, oldest first, until the next segment is needed, since a renamed file needs no
-//! zero-filling. No more than [`Options::spares`](crate::Options) are kept. Since they are removed from the
-//! oldest on, with the directory synced after each step, a crash at any point leaves a log without gaps. Only
-//! purging retires a segment; errors and damage never do.
+//! `prepare_next` enforces the number of spares).
+//!
+//! A segment whose entries have all been purged is *retired*: it stays on the disk as a spare. When a new
+//! segment is needed, the oldest spare is renamed, which saves zero-filling a new file. No more than
+//! [`Options::spares`](crate::Options) are kept. Since segments are removed from the oldest on, with the
+//! directory synced after each step, a crash at any point leaves a log without gaps. Only purging retires a
+//! segment; errors and damage never do.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -471,7 +471,7 @@ impl<D: Disk> Wal<D> {
         self.superblock.save(tip.segment)
     }
 
-    /// Retires the oldest segments that no group and no following segment needs, never the current one.
+    /// Retires the oldest segments, unless a group or the next segment needs them. The current segment stays.
     fn retire(&mut self) {
         while let Some(count) = (1..self.segments.len()).find(|next| !self.segments[*next].needs_previous)
             && self.segments.range(..count).all(|oldest| oldest.needed_by(&self.durable).next().is_none())

@@ -141,8 +141,8 @@ impl<'a, D: Disk> Walk<'a, D> {
             (self.tip.sequence, self.tip.previous) = (header.sequence, header.previous);
         }
         self.check_header(&header)?;
-        // A frame may have been written over this seal and lost. The seal tells neither that frame's length
-        // nor its checksum, so `next` is unknown.
+        // If this is a seal, a frame may have been written over it, and that write may have been lost. The
+        // seal tells neither that frame's length nor its checksum, so `next` is then unknown.
         let next = Some((self.tip.offset + header.span(), seen.sum)).filter(|_| header.kind != Kind::Seal);
         match seen.summary {
             Some(summary) => self.apply_summary(summary)?,

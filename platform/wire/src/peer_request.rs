@@ -31,9 +31,9 @@ pub enum PeerRequest {
         id: u64,
     },
     /// Requests a new identity for the sender, which was the member `old` and has lost its disk. If `old` is
-    /// gone or has other URLs, the member with these URLs is replaced. So a repeated request replaces the
-    /// identity that the first one created. The request is refused while the member to be replaced is
-    /// connected: that member is still running, so the request must be a mistake.
+    /// gone or has other URLs, the member that has `peer_urls` is replaced instead. So a repeated request
+    /// replaces the identity that the first request created. The request is refused while the member to be
+    /// replaced is connected: that member is still running, so the request must be a mistake.
     ReplaceLost {
         old: u64,
         /// The member's peer URLs, as a safeguard against mistakes, not as authentication.

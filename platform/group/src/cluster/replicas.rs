@@ -159,9 +159,9 @@ impl Replicas {
         }
         match (self.groups.get(&id)?, self.suspended.get(&id)) {
             (Replica::Stopped(Stored::Promises), _) => None,
-            // Do not suspend the replica yet, because the directory may be stale. The read that would end the
-            // suspension needs a quorum of the first group, which may take long. All that time, the suspended
-            // replica's group would lack a voter.
+            // Until the first group has caught up, the directory may be stale, so do not suspend the replica
+            // yet. A mistaken suspension could last long, because the first group needs a quorum to correct
+            // it. All that time, the suspended replica's group would lack a voter.
             _ if !self.has_caught_up => None,
             (_, None) => {
                 self.suspended.insert(id, Confirmation::Needed);

@@ -11,7 +11,8 @@
 //!   pings counts as a closed connection.
 //! - A message also wakes the group, unless it arrives so soon after quiescing that it may be a reply to the
 //!   last heartbeat. This rule is for a follower that did not quiesce and campaigns. Replicas that have a
-//!   leader ignore its vote requests, so it would campaign for ever if these did not wake the group.
+//!   leader ignore its vote requests, so it would campaign for ever. Instead its requests wake the leader,
+//!   whose heartbeats end the campaign.
 //!
 //! To a consensus core, a stopped clock is a slow clock, which is safe. Only read leases rely on clocks.
 

@@ -22,7 +22,8 @@ pub struct History {
     pub next: i64,
 }
 
-/// Receives the records of a scan; returning false ends it *after* the record's revision.
+/// A callback that receives the records of a scan. If it returns false, the scan still delivers the remaining
+/// records of the same main revision, and then ends.
 pub type Reader<'r> = dyn FnMut(Revision, Record) -> bool + 'r;
 
 /// The bounds of a scan.

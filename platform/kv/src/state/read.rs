@@ -1,8 +1,11 @@
 //! Reads of key ranges (`docs/etcd/reference.md`, Range).
 //!
-//! At the newest revision, the index has everything but the values: the count is a difference of two ranks,
-//! filters and sorting by anything but the value read no record, and a page reads only the records it
-//! returns. At an older revision, the count reads later changes, or visits the keys of the range.
+//! At the newest revision, the index has everything but the values. The number of keys in a range is the
+//! difference between the ranks of its two ends. Filtering and sorting read no record, unless the sort is by
+//! value. A page reads only the records that it returns.
+//!
+//! At an older revision, counting either corrects the present count by the changes since, or visits
+//! the keys of the range.
 //!
 //! Ties of a sort, unspecified in etcd, are ordered by ascending key.
 

@@ -50,8 +50,8 @@ impl Hub {
         self.has_lagging()
     }
 
-    /// Serves the first watcher in the queue. Returns the number of records read, or `None` if the given
-    /// state is older than the published revision and has nothing for it yet.
+    /// Serves the first watcher in the queue. Returns the number of records read, or `None` if `state` has
+    /// not yet reached the next revision that the watcher needs.
     fn serve<S: Storage>(&mut self, first: WatcherKey, state: &State<S>) -> Option<usize> {
         let from = self.watcher(first).map_or(0, |watcher| watcher.next);
         if self.is_full(first.stream) {

@@ -59,8 +59,8 @@ impl Watcher {
         self.status == Status::Dead
     }
 
-    /// Returns true if the watcher has received everything up to `revision`, the published one, and does not
-    /// start later.
+    /// Returns true if the watcher has received everything up to `revision`, the hub's published revision.
+    /// Returns false for a watcher that starts after `revision + 1`.
     pub fn has_reached(&self, revision: i64) -> bool {
         self.status == Status::Synced && self.next <= revision + 1
     }

@@ -80,7 +80,7 @@ fn a_command_is_checked_when_it_is_applied() {
     assert_eq!(world.apply(&Principal::Anonymous, Command::Put(put("k/1"))), Err(Error::UserNameEmpty));
     assert!(world.apply(&root, Command::Put(put("z"))).is_ok());
     assert!(world.apply(&Principal::Node, Command::Put(put("z"))).is_ok());
-    // The user was identified earlier, but the log has the revocation of its role before its put.
+    // Revoke the user's role after the user was identified. The put comes later in the log, so it must fail.
     world.auth(AuthChange::UserRevokeRole { user: "u".into(), role: "r".into() }).unwrap();
     assert_eq!(world.apply(&user, Command::Put(put("k/1"))), Err(Error::AuthRevisionOld));
     assert_eq!(world.apply(&world.user("u"), Command::Put(put("k/1"))), Err(Error::PermissionDenied));
@@ -193,7 +193,8 @@ fn only_root_administers() {
             "{command:?}"
         );
     }
-    // Other changes do not invalidate root's identity for administration, but a new password does.
+    // A principal for root can still administer after an unrelated change, such as a new role. It is refused
+    // once root's password has changed.
     let root = world.user("root");
     world.auth(AuthChange::RoleAdd { name: "other".into() }).unwrap();
     assert!(world.apply(&root, commands[2].clone()).is_ok());

@@ -99,7 +99,8 @@ fn a_page_reads_what_it_returns() {
         ..page(1)
     };
     check(&state, oldest, 1);
-    // A later page at the first page's revision: the count reads the changes since then.
+    // Write 20 more keys, then read a page at the revision before them, as a client does that pages through a
+    // range. That reads 30 records: 10 for the page, and the 20 later changes to compute the count.
     for index in 0..20 {
         let write = put(&format!("new{index}"), "");
         state.apply(2000 + index, (1, 1), &Command::Put(write)).outcome.expect("a put");

@@ -138,7 +138,8 @@ fn a_quorum_of_started_voters_remains() {
     let lax =
         MemberChange::Add { id: 30, peer_urls: url("c"), is_learner: false, max_learners: 0, strict: false };
     drop(with(two.clone(), &[lax, add_learner(40, "d"), MemberChange::Remove { id: 10, strict: false }]));
-    // One of two voters runs, and so does a learner: after its promotion, two of three would run.
+    // Only one of the two voters has started. The promotion is allowed, because a learner counts as started:
+    // that makes two of three voters.
     let two = with(two, &[add_learner(40, "d"), promote(40)]);
     assert_eq!(ids(&two).0, [10, 20, 40]);
     let mut none = Members::founding([Member { client_urls: Vec::new(), ..started(10, "a") }]);
@@ -195,7 +196,8 @@ fn initial_members_have_identical_states() {
         storage.set_meta(&Meta { members: Arc::new(members), membership, ..Meta::default() });
         State::restore(storage).digest()
     };
-    // The digest reveals every way in which two members could differ.
+    // Each of these states differs from the others in its members table or its membership, so all
+    // digests must differ.
     let bare = with(three(), &[remove(30)]);
     let digests = [
         digest(three(), b""),

@@ -193,7 +193,8 @@ fn a_flipped_bit_does_not_select_another_generation() {
     }
 }
 
-/// A valid checksum cannot show that a record or a lease is missing.
+/// Removes a record or a lease directly from the file. All remaining checksums are valid, so only the stored
+/// tally can reveal the loss.
 #[test]
 fn missing_records_are_detected() {
     let (good, _) = stopped();

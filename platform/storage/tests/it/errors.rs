@@ -93,7 +93,8 @@ fn a_missing_table_is_detected() {
     }
 }
 
-/// A lease whose checksum is wrong, or is right for a value that is not a lease.
+/// Stores a lease with a wrong checksum, one with a valid checksum but too short a value, and an empty one.
+/// Each must be reported as damage.
 #[test]
 fn a_damaged_lease_is_never_returned() {
     for value in [sealed(8, &60i64.to_le_bytes()), sealed(7, &[60]), vec![]] {

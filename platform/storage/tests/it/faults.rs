@@ -74,8 +74,9 @@ fn a_flipped_bit_after_a_crash_does_not_restore_an_old_commit() {
         bytes[at] ^= 1 << bit;
         match Store::with_backend("disk", Disk::with_bytes(bytes), &options()) {
             // The header bit that selects the current one of redb's last two commits has no checksum.
-            // Flipping it does restore the whole previous checkpoint. If the log has purged the entries after
-            // that checkpoint, the host finds that the log begins later than the state.
+            // Flipping it does restore the whole previous checkpoint, so the test allows that. If the log has
+            // purged the entries after that checkpoint, the host notices the gap between state and log, and
+            // treats the state as damaged.
             Ok(store) if (at, bit) == (9, 0) => assert!(past.contains(&contents(&store))),
             Ok(store) => assert_eq!(contents(&store), expected, "byte {at}, bit {bit}"),
             Err(_) => noticed += 1,
@@ -90,7 +91,7 @@ fn a_damaged_record_is_never_returned() {
     let disk = Disk::default();
     drop(filled(Store::with_backend("disk", disk.clone(), &options()).unwrap()));
     let mut bytes = disk.bytes();
-    // The value of revision 200, wherever it is.
+    // Find every copy of the value of revision 200 in the file, and flip a bit in each.
     let value = [200u8; 100];
     let copies: Vec<usize> = (0..bytes.len() - 100).filter(|at| bytes[*at..*at + 100] == value).collect();
     assert!(!copies.is_empty());
@@ -229,8 +230,8 @@ fn an_interrupted_snapshot_is_deleted() {
     let mut model = Model::default();
     fill(&mut model, 2, 5000);
     let blocks = image::encode(&model);
-    // Three unfinished generations: the writer is dropped, the process is killed while it builds one, and it
-    // is killed before a complete one becomes current.
+    // Abandon a new generation in three ways: drop its writer, leave half-written files as a killed process
+    // would, and finish one without making it current. None of them may remain after the next open.
     let mut writer = ImageWriter::create(dir.path(), &options()).unwrap();
     writer.write(&blocks[0]).unwrap();
     assert_eq!(writer.meta(), Some(&model.meta));

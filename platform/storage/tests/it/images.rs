@@ -167,7 +167,7 @@ fn an_image_does_not_change_with_the_store() {
     assert_eq!(copy, before);
 }
 
-/// Changes in memory are not in an image: no checkpoint's metadata covers them.
+/// An image holds the state as of the last checkpoint, without the later changes that are only in memory.
 #[test]
 fn an_image_is_of_the_last_checkpoint() {
     let before = large();
@@ -197,7 +197,8 @@ fn stream_errors_differ_from_disk_errors() {
     );
 }
 
-/// A leader that loses a connection may send the image again while the first is still on its way.
+/// A leader that loses a connection may send the image again while the first is still on its way. So
+/// installing the first image must not delete the second.
 #[test]
 fn installing_an_image_leaves_another_that_arrives_meanwhile() {
     let dir = tempfile::tempdir().unwrap();

@@ -69,7 +69,7 @@ fn frames(disk: &MemoryDisk) -> Vec<(String, u64)> {
 #[test]
 fn the_damage_report_names_place_proof_and_missing_entries() {
     let (disk, models) = small_log(3, false);
-    // Frame 1 is the start frame, every other frame fills a sector.
+    // Damage the payload of frame 2. Frame 1 is the start frame, and each frame here takes one sector.
     assert!(disk.flip(FIRST, 512 + 100, 0));
     let (wal, found) = open(&disk).unwrap();
     let damage = &wal.damage()[0];
@@ -152,7 +152,8 @@ fn a_torn_start_frame_proves_damage() {
     let (mut wal, _) = open(&disk).unwrap();
     (0..6).for_each(|group| wal.append(group, &[promise(1)]).unwrap());
     wal.commit().unwrap();
-    // The next segment's start frame covers 6 groups in several sectors; only the first of them is written.
+    // Force a change of segment. With 6 groups, the new start frame takes several sectors. Let the write fail
+    // after the first sector.
     wal.append(1, &[append(1, 4..=4, 3000)]).unwrap();
     disk.set_hook(|operation, file, _| match (operation, file) {
         (Operation::Write, SECOND) => Injection::Short(512),
@@ -171,7 +172,8 @@ fn a_torn_start_frame_proves_damage() {
 
 #[test]
 fn a_frame_that_follows_another_one_is_refused() {
-    // Two logs that differ in frame 4 only; then the sector of frame 5 is taken from the other.
+    // Write two logs whose operations differ only in frame 4. Then copy frame 5 from the second log into the
+    // first, where it does not chain to frame 4.
     let (disk, _) = small_log(2, true);
     let other = disk.duplicate();
     for (disk, bytes) in [(&disk, 40), (&other, 41)] {
@@ -292,7 +294,8 @@ fn a_misdirected_write_is_detected_in_both_places() {
     let (said, _) = around(&disk, &model);
     assert!(said.contains("at byte 1024 (frame 3)"), "spoilt here: {said}");
     assert!(said.contains("at byte 2048 (frame 5)"), "and missing here: {said}");
-    // With nothing written after it, the frame looks as if it had never been acknowledged.
+    // If nothing is written after the misdirected frame, it looks as if it had never been acknowledged, so
+    // the log opens without an error.
     let (disk, _) = with_lying_write(Injection::Misdirect(2 * 512), |_| ());
     assert!(found(&disk).is_ok());
 }
@@ -316,7 +319,8 @@ fn random_bytes_never_panic() {
 
 #[test]
 fn with_many_groups_one_lost_frame_is_covered_and_two_only_by_a_start_frame() {
-    // The summary of a frame covers one group: the one that the previous frame changed.
+    // Write 80 groups, one in each frame. With more than 64 groups, a frame's summary covers only the group
+    // that the previous frame changed.
     let disk = MemoryDisk::new();
     let (mut wal, _) =
         Wal::open(disk.clone(), Options { segment_bytes: 32 << 10, spares: 1 }, &identity()).unwrap();

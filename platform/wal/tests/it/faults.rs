@@ -222,7 +222,8 @@ fn a_full_disk_during_a_rename_is_a_permanent_failure() {
     let error = wal.prepare_next().unwrap_err();
     assert!(matches!(error, WalError::NoSpace { .. }), "{error}");
     disk.clear_hook();
-    // The old name is gone, so a retry would fail with a confusing error.
+    // A second call must return the same error. Retrying the rename would fail with a confusing error,
+    // because the segment's old name is gone.
     assert_eq!(wal.prepare_next().unwrap_err().to_string(), error.to_string());
     drop(wal);
     assert!(found(&disk).is_ok());

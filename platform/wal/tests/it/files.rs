@@ -98,7 +98,7 @@ fn a_lost_start_frame_of_an_empty_last_segment_is_damage() {
     let (disk, model) = just_begun();
     let (once, twice) = (disk.duplicate(), disk.duplicate());
     assert_eq!(around(&disk, &model), (String::new(), Completeness::Whole));
-    // The seal written with the start frame has the same summary.
+    // Damage only the start frame. Nothing is lost, because the seal after it has the same summary.
     assert!(once.flip(SECOND, 20, 1));
     let (said, outcome) = around(&once, &model);
     assert_eq!(outcome, Completeness::Whole);
@@ -153,7 +153,8 @@ fn one_superblock_copy_is_sufficient() {
 #[test]
 fn a_lost_superblock_copy_and_a_damaged_start_frame_are_detected() {
     let (disk, _, model) = long_log();
-    // The newer copy refers to segment 4; without it the log seems to end in segment 3.
+    // Damage the newer superblock copy, which refers to segment 4, and that segment's start frame. The other
+    // copy refers to segment 3, but recovery must still find segment 4.
     let newer = ["superblock-a", "superblock-b"].map(|file| disk.content(file).unwrap()[40]);
     let lost = if newer[0] == 4 { "superblock-a" } else { "superblock-b" };
     assert_eq!(newer.iter().min(), Some(&3), "{newer:?}");
@@ -219,7 +220,8 @@ fn a_log_keeps_its_level() {
     assert_eq!(open(&disk).unwrap().0.level(), 4);
 }
 
-/// The lost superblock copy may be the only one that referred to the only remaining segment.
+/// Only segment 2 remains, and only the newer superblock copy refers to it. Recovery must find that segment
+/// whichever copy is damaged or missing.
 #[test]
 fn any_bit_of_a_superblock_may_flip_when_all_segments_but_the_newest_are_purged() {
     let disk = MemoryDisk::new();
@@ -232,7 +234,7 @@ fn any_bit_of_a_superblock_may_flip_when_all_segments_but_the_newest_are_purged(
         }
     }
     assert_eq!(wal.segment_count(), 1);
-    // Purged segments are prepared for reuse.
+    // Reuse the purged segment 1 as the next segment, so that its file no longer exists under its old name.
     wal.prepare_next().unwrap();
     assert!(disk.content(FIRST).is_none());
     drop(wal);

@@ -187,9 +187,10 @@ impl World {
     }
 }
 
-/// Returns a copy of the model in which `held` is zero for each group whose `held` is not beyond its base.
-/// Such a value has no effect, and recovery may report it too high. To lower `held` for a truncation,
-/// recovery needs the truncated entries, whose segment may be gone.
+/// Returns a copy of the model in which `held` is zero for each group whose `held` is not beyond its
+/// base. Such a value has no effect, and must not be compared, because recovery may report it too high.
+/// That happens after a truncation: to lower `held`, recovery needs the truncated entries, whose
+/// segment may be gone.
 fn known(model: &Model) -> Model {
     let mut known = model.clone();
     for state in known.values_mut() {

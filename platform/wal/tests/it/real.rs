@@ -26,7 +26,8 @@ fn a_log_is_read_back() {
             }
         }
         wal.seal().unwrap();
-        // A background thread may still hold the lock for a moment.
+        // Close the log, and wait until the directory can be locked again: a background thread may still hold
+        // the lock for a moment.
         drop((wal, preparer, disk));
         for _ in 0..1000 {
             match RealDisk::open(&path) {

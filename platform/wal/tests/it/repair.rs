@@ -1,11 +1,11 @@
 //! Repeated damage: each time the log reads around it, and the replica fetches its entries again, with
 //! crashes, purges, resets and replaced entries in between.
 //!
-//! [`World::mine`] models the replica's log: until it has fetched the lost entries, that is a prefix. At
-//! every start, promise and last entry held must be exact, and the entries a prefix of the replica's, all
-//! of them where nothing was damaged. A log of slots must have only entries that were really put, and
-//! `held` must cover the slots that are lost or outdated. `held` increases only as a result of damage, at
-//! once or at a later start.
+//! [`World::mine`] models the replica's log. Until the replica has fetched the lost entries, that log is a
+//! prefix of its earlier one. At every start, recovery must return the exact promise and the exact last entry
+//! held. The recovered entries must be a prefix of the replica's, and complete if nothing was damaged. A log
+//! of slots must have only entries that were really put, and `held` must cover the slots that are lost or
+//! outdated. `held` increases only as a result of damage, at once or at a later start.
 
 use crate::common::*;
 use proptest::prelude::*;

@@ -106,12 +106,12 @@ fn entries_in_the_state_machine_are_not_missing() {
                 assert!(applied >= 3, "{applied}");
                 assert_eq!(entries[..], model[&1].entries[(applied as usize).min(14)..]);
                 assert_eq!(found[&1].base, id(1, applied));
-                // The next start does not report it again.
+                // The next start must return the same entries, even without being told the applied index.
                 assert_eq!(crate::common::found(&copy).unwrap()[&1].entries, *entries);
             }
         }
         assert_eq!(found[&1].held, if applied > 14 { id(1, applied) } else { held });
-        // The log continues from there.
+        // The recovered log must accept the entry that follows its last one.
         let (mut wal, found) = open(&copy).unwrap();
         let next = found[&1].base.index.0 + found[&1].entries.len() as u64 + 1;
         commit(&mut wal, 1, &[append(2, next..=next, 10)]);
