@@ -256,7 +256,8 @@ impl Gate {
     /// Returns true if `began` commands have begun, and the first `ended` have ended.
     pub fn has(&self, began: usize, ended: usize) -> bool {
         let is_there = |name: String| self.0.path().join(name).exists();
-        is_there(format!("began-{began}/executor")) && (1..=ended).all(|at| is_there(format!("ended-{at}")))
+        (1..=began).all(|at| is_there(format!("began-{at}/executor")))
+            && (1..=ended).all(|at| is_there(format!("ended-{at}")))
     }
 
     /// Returns the id of the process that started command number `at`.
