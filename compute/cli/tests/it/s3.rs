@@ -224,10 +224,10 @@ fn the_next_scheduler_completes_an_output() {
         let expected: BTreeMap<String, String> =
             expected.into_iter().map(|(name, text)| (name.into(), text.into())).collect();
         // The second round simulates a scheduler that died after publishing the output, but before
-        // updating the job's record.
-        for _ in 0..2 {
-            cluster.store(&["put", "/compute/jobs/x-1", &record.to_string()]);
-            let job = || cluster.store(&["get", "/compute/jobs/x-1"]);
+        // updating the job's record. It has its own id, because the next scheduler would not know the job.
+        for key in ["/compute/jobs/x-1", "/compute/jobs/x-2"] {
+            cluster.store(&["put", key, &record.to_string()]);
+            let job = || cluster.store(&["get", key]);
             wait_until("the job ends", || !job().contains("committing"));
             assert!(job().contains("done"), "{}", job());
             assert_eq!(bucket.texts("out"), expected);
