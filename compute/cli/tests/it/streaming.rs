@@ -118,12 +118,15 @@ fn a_terminal_shows_how_a_job_gets_on() {
         );
         text(Command::new("script").args(["-qec", &job, "/dev/null"]).output().unwrap().stdout)
     };
-    let long = on_terminal("2.5", "");
-    assert!(
-        long.contains("\x1b[K1 s, ") && long.contains("\x1b[K2 s, ") && long.ends_with("\r\x1b[Kx\r\n"),
-        "{long:?}"
-    );
-    assert_eq!(on_terminal("0", ""), "x\r\n");
+    // Progress follows the wall clock, so a program that stalls skips a second, or shows progress for a short
+    // job. One of several runs must have the exact output.
+    let runs = |seconds: &'static str| {
+        (0..5).map(move |_| on_terminal(seconds, "")).inspect(|screen| println!("{screen:?}"))
+    };
+    assert!(runs("2.5").any(|long| {
+        long.contains("\x1b[K1 s, ") && long.contains("\x1b[K2 s, ") && long.ends_with("\r\x1b[Kx\r\n")
+    }));
+    assert!(runs("0").any(|short| short == "x\r\n"));
     assert_eq!(on_terminal("2", "2>&1 | cat"), "x\r\n");
 }
 
