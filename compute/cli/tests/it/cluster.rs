@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, mpsc};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
@@ -35,6 +35,21 @@ pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
         assert!(begun.elapsed() < Duration::from_secs(60), "never: {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
+}
+
+/// Waits for a command's output, for at most five minutes. If the only scheduler has lost its lease and
+/// exited, a client waits for the next one without a timeout.
+pub fn wait_for_output(child: Child) -> Output {
+    let id = child.id().to_string();
+    let (sender, ended) = mpsc::channel();
+    std::thread::spawn(move || {
+        let _ = sender.send(child.wait_with_output());
+    });
+    let Ok(output) = ended.recv_timeout(Duration::from_secs(300)) else {
+        let _ = Command::new("kill").args(["-s", "KILL", &id]).status();
+        panic!("never: the command ends");
+    };
+    output.unwrap()
 }
 
 /// A process that is killed when this value is dropped.
@@ -160,7 +175,9 @@ impl Cluster {
     }
 
     pub fn run(&self, arguments: &[&str]) -> Output {
-        self.command(arguments).output().unwrap()
+        let mut command = self.command(arguments);
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        wait_for_output(command.spawn().unwrap())
     }
 
     /// Runs the store's own client.

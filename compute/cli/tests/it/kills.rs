@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::cluster::{Cluster, Gate, Process, stages, wait_until};
+use crate::cluster::{Cluster, Gate, Process, stages, wait_for_output, wait_until};
 use crate::data::{Random, folder};
 
 const EXECUTORS: usize = 3;
@@ -95,7 +95,7 @@ impl Scene {
     fn end(mut self) -> String {
         self.first.open();
         self.later.open();
-        let output = self.client.take().unwrap().wait_with_output().unwrap();
+        let output = wait_for_output(self.client.take().unwrap());
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let expected = self.cluster.printed(&["run", self.job, &self.parameters(["cat"; 3])]);
         let found = String::from_utf8(output.stdout).unwrap();
