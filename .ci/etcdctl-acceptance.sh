@@ -19,6 +19,8 @@ watcher=
 passed=0
 # Who is asking: flags of the client.
 as=()
+# The client logs in within its dial timeout. The default, 2 s, is too short to hash a password on a busy machine.
+timeouts=(--dial-timeout 20s --command-timeout 20s)
 
 cleanup() {
     [ -z "$watcher" ] || kill "$watcher" 2>/dev/null || true
@@ -28,7 +30,7 @@ trap cleanup EXIT
 
 # ctl WORD...: the client, against the endpoint in hand.
 ctl() {
-    "$etcdctl" --endpoints "$endpoint" --command-timeout 20s "${as[@]}" "$@"
+    "$etcdctl" --endpoints "$endpoint" "${timeouts[@]}" "${as[@]}" "$@"
 }
 
 fail() {
@@ -91,7 +93,7 @@ watch() {
     shift
     : >"$out"
     # Not through `ctl`: its process, not a shell around it, is what unwatch must end.
-    "$etcdctl" --endpoints "$endpoint" "${as[@]}" watch "$@" >"$out" 2>&1 &
+    "$etcdctl" --endpoints "$endpoint" "${timeouts[@]}" "${as[@]}" watch "$@" >"$out" 2>&1 &
     watcher=$!
 }
 
@@ -210,6 +212,7 @@ watches() {
     for tries in $(seq 100); do
         ctl put "$p/w/3" live >/dev/null
         [ ! -s "$out" ] || break
+        sleep 0.1
     done
     lines "$out" 3
     unwatch
@@ -217,7 +220,7 @@ watches() {
 }
 
 leases() {
-    local granted id begun seen left out=$scratch/watch from
+    local granted id begun seen left out=$scratch/watch from tries
     # No more of its time may be gone than has passed.
     begun=$SECONDS
     granted=$(ctl lease grant 300)
@@ -239,8 +242,15 @@ leases() {
     refused 'lease revoke of nothing' 'requested lease not found' lease revoke "$id"
 
     from=$(($(revision) + 1))
-    id=$(ctl lease grant 2 | cut -d' ' -f2)
-    ctl put "$p/l/3" short --lease "$id" >/dev/null
+    # On a busy machine the lease can expire before the put arrives. Only then is another one granted.
+    for tries in $(seq 5); do
+        begun=$SECONDS
+        id=$(ctl lease grant 2 | cut -d' ' -f2)
+        ! seen=$(ctl put "$p/l/3" short --lease "$id" 2>&1) || break
+        if [[ $seen != *'requested lease not found'* ]] || ((SECONDS - begun < 2 || tries == 5)); then
+            fail "put with a short lease: $seen"
+        fi
+    done
     watch "$out" "$p/l/3" --rev "$from"
     lines "$out" 5
     unwatch
@@ -276,7 +286,7 @@ cluster() {
     local rows
     like 'endpoint health' "$endpoint is healthy: successfully committed proposal: took = .*" "$(ctl endpoint health 2>&1)"
     like 'endpoint status' "$endpoint, [0-9a-f]+, [0-9][0-9.]*, [0-9.]+ [kMG]?B, (true|false), (false, )?[0-9]+, [0-9]+(, [0-9]+)?, ?" "$(ctl endpoint status)"
-    same 'one leader' 1 "$("$etcdctl" --endpoints "$all" "${as[@]}" endpoint status -w json | grep -o '"leader":[0-9]*' | sort -u | wc -l)"
+    same 'one leader' 1 "$("$etcdctl" --endpoints "$all" "${timeouts[@]}" "${as[@]}" endpoint status -w json | grep -o '"leader":[0-9]*' | sort -u | wc -l)"
     rows=$(ctl member list)
     same 'member list, rows' "${#endpoints[@]}" "$(wc -l <<<"$rows")"
     same 'member list, all started' "${#endpoints[@]}" "$(grep -cE '^[0-9a-f]+, started, [^,]+, https?://[^,]+, https?://[^,]+(, false)?$' <<<"$rows")"
@@ -287,7 +297,7 @@ cluster() {
     # All members have the same hash once they have applied the same; nothing is written meanwhile.
     local tries hashes=
     for tries in $(seq 50); do
-        hashes=$("$etcdctl" --endpoints "$all" "${as[@]}" endpoint hashkv | sed 's/.*, //' | sort -u | wc -l)
+        hashes=$("$etcdctl" --endpoints "$all" "${timeouts[@]}" "${as[@]}" endpoint hashkv | sed 's/.*, //' | sort -u | wc -l)
         [ "$hashes" != 1 ] || break
         sleep 0.1
     done

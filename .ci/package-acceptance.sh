@@ -59,8 +59,8 @@ for _ in $(seq 300); do
     sleep 0.1
 done
 set -x
-[ "$(etcdctl put greeting hello)" = OK ]
-[ "$(etcdctl get greeting --print-value-only)" = hello ]
+[ "$(etcdctl --command-timeout 20s put greeting hello)" = OK ]
+[ "$(etcdctl --command-timeout 20s get greeting --print-value-only)" = hello ]
 [ "$(stat --format %U "/proc/$service")" = quorate ]
 
 # The backup, as its unit runs it.
