@@ -18,6 +18,9 @@ const HOSTILE = "<img src=x onerror=document.title='hit'>";
 
 const VIEWS = ["members", "keys", "watch", "leases", "users", "keyspaces"];
 
+/** Milliseconds that a test waits. After a slow refresh, the tree of keys pauses ten times as long as that took. */
+const TIMEOUT = 60_000;
+
 /** @type {Browser} */
 let browser;
 /** Where most pages are opened: it has the console's files after the first. @type {BrowserContext} */
@@ -47,7 +50,7 @@ after(async () => {
 async function open(hash, { at = url, options } = {}) {
   const context = options ? await browser.newContext(options) : visitor;
   const page = await context.newPage();
-  page.setDefaultTimeout(20_000);
+  page.setDefaultTimeout(TIMEOUT);
   page.on("pageerror", (error) => errors.push(String(error)));
   page.on("console", (message) => {
     if (/Content Security Policy|TrustedHTML/u.test(message.text())) errors.push(message.text());
@@ -91,6 +94,7 @@ test("a key that etcdctl puts appears in the live watch", async () => {
 
 test("one stream has the changes of all ranges that a user may read", async () => {
   const ended = new AbortController();
+  const timer = setTimeout(() => ended.abort(), TIMEOUT);
   const ranges = ["range-1/", "range-3/"].map((prefix) => withPrefix(fromText(prefix)));
   const seen = [];
   let answers = 0;
@@ -101,6 +105,7 @@ test("one stream has the changes of all ranges that a user may read", async () =
     if (answers === ranges.length) for (const range of [3, 2, 1]) etcdctl(url, "put", `range-${range}/a`, "");
     if (seen.length === ranges.length) break;
   }
+  clearTimeout(timer);
   ended.abort();
   assert.deepEqual(seen, ["range-3/a", "range-1/a"]);
 });

@@ -116,7 +116,8 @@ export async function members() {
  */
 export function etcdctl(endpoint, ...words) {
   const env = { ...process.env, ETCDCTL_API: "3" };
-  return execFileSync(program("ETCDCTL", "etcdctl"), ["--endpoints", endpoint, ...words], { env }).toString();
+  const flags = ["--endpoints", endpoint, "--dial-timeout", "20s", "--command-timeout", "20s"];
+  return execFileSync(program("ETCDCTL", "etcdctl"), [...flags, ...words], { env }).toString();
 }
 
 /** End what was started, and remove its data. */
