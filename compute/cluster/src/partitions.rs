@@ -1,7 +1,8 @@
 //! Tells the stages of a task which partitions they have.
 //!
-//! Ballista restricts a task's inputs to its partitions, and the task numbers them from 0. A stage needs the
-//! numbers in the whole plan: they name its files and are the seeds of its samples.
+//! Ballista gives a task only some partitions of its inputs, and renumbers them from 0. A stage needs
+//! the numbers that these partitions have in the whole plan: it names its files by them, and seeds
+//! its samples with them.
 
 use std::sync::Arc;
 

@@ -253,7 +253,8 @@ async fn start(
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         tokio::spawn(secret.server()?.add_service(service).serve_with_incoming(incoming));
     } else {
-        // This server also answers Ballista's health checks, but it has no TLS.
+        // Ballista's own server also answers health checks. It has no TLS, so it is used
+        // only without a secret.
         tokio::spawn(start_grpc_service_with_listener(listener, server.clone()));
     }
     Ok(Scheduler { server, ended, runtime: Handle::current(), secret })

@@ -168,7 +168,8 @@ mod tests {
 
     use super::*;
 
-    /// The client without the secret trusts the server, so the refusal comes from the server.
+    /// The last two clients trust the server's certificate, but have no certificate or one made from another
+    /// secret. So it is the server that must refuse them.
     #[tokio::test]
     async fn a_server_wants_a_certificate_of_its_own_secret() {
         let [ours, same, other] = [b"ours", b"ours", b"else"].map(|secret| Secret::new(secret).unwrap());

@@ -58,8 +58,8 @@ fn counted(stream: SendableRecordBatchStream, read: Arc<Read>) -> SendableRecord
 pub struct Setting {
     /// The stage's number in a plan for a cluster.
     pub node: usize,
-    /// The numbers of the stage's partitions in the whole plan, if a task runs only some of them: a task
-    /// numbers its own from 0.
+    /// If a task runs only some of the stage's partitions, it renumbers them from 0. This list then maps each
+    /// of the task's numbers to the partition's number in the whole plan.
     pub partitions: Vec<usize>,
     /// What the driver computed before the stage started. It is data and not part of a closure, so that it
     /// can be sent to executors.

@@ -123,8 +123,8 @@ fn map<J: MapReduce>(input: &Dataset<J::Input>, step: Step, job: Arc<J>) -> Arc<
 /// The values of one key, read as they are asked for.
 struct Values<'a, 'b, K: Row, V: Row> {
     groups: &'a mut Groups<'b, K, V>,
-    /// A failure while reading. The job need not handle it: it sees the end of the values, and its output is
-    /// dropped.
+    /// A failure while reading. The job's `reduce` need not handle it: the iterator just ends, and the task
+    /// fails with this error once `reduce` has returned.
     failure: Option<Box<Halt>>,
 }
 

@@ -144,8 +144,9 @@ impl FileOutput {
             true => commit_file(&partial.path, &parts, folder),
             false => commit(&partial.path, &parts, self.extension, folder),
         };
-        // In a bucket, a rename whose request failed may still take effect. Keep the files, so that it does
-        // not publish only some of them.
+        // In a bucket, a rename whose request failed may still take effect later. Keep the partial
+        // folder in that case: a rename that ran while the folder is being removed would publish
+        // only some of the files.
         let is_refused = committed.as_ref().is_err_and(|error| error.kind() == ErrorKind::AlreadyExists);
         partial.is_kept = filesystem::is_in_bucket(folder) && !is_refused;
         committed.map_err(failed)?;

@@ -39,7 +39,8 @@ impl Dataset<Text> {
                 if table.len() < COUNTED_LINES && !table.is_full() {
                     return Ok(());
                 }
-                // Counting costs more than it saves unless it at least halves the lines.
+                // Keep counting only if there were at least twice as many lines as distinct lines. Otherwise
+                // counting costs more than it saves.
                 is_counting = std::mem::take(&mut lines) >= 2 * table.len();
                 table.drain().try_for_each(|(line, count)| send(line, count, out))
             })?;

@@ -26,8 +26,8 @@ pub fn matching(pattern: &str) -> io::Result<Matches> {
     Ok(found)
 }
 
-/// Adds the files of a folder, recursively. Links to folders are not followed: one such as `latest` would
-/// duplicate rows.
+/// Adds the files of a folder, recursively. Links to folders are not followed: a link such as `latest`, which
+/// points to a sibling folder, would add the same files twice.
 fn add_folder(found: &mut Matches, folder: &Path, depth: usize) -> io::Result<()> {
     let entries = match folder.read_dir() {
         Err(error) if error.kind() == ErrorKind::PermissionDenied && depth > 0 => {

@@ -39,7 +39,7 @@ struct Reading {
     first: usize,
     /// Whether all later records have `width` fields, too.
     is_regular: bool,
-    /// Whether the spaces after separators match the dialect.
+    /// For a dialect with `has_spaces`: whether every separator in the sample is really followed by a space.
     are_spaced: bool,
 }
 

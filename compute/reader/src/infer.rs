@@ -134,7 +134,8 @@ impl Sniffer<'_> {
         }
         let found = dialect::detect(&head, is_last, self.options);
         let csv = self.csv(&file, &found, &head, is_last);
-        // A backslash before a quote may first appear late in the file.
+        // A backslash before a quote may first appear after the beginning from which the dialect was
+        // detected. So if the whole file fails to parse, try again with backslashes as escapes.
         let may_escape = self.depth == Depth::All && self.options.has_backslashes.is_none();
         match csv {
             Err(error) if may_escape && !found.dialect.has_backslashes => {
@@ -228,8 +229,9 @@ impl Sniffer<'_> {
         Ok(())
     }
 
-    /// Returns a checker for the values of a column whose type the user chose. Returns `None` if only a
-    /// sample is examined. The values are then checked while they are read, and errors have no line number.
+    /// Returns a checker for the values of a column whose type the user chose. Returns `None` for a text
+    /// column, or if only a sample is examined. After a sample, the values are checked only when they are
+    /// read, and errors have no line number.
     fn chosen(&self, seen: Option<&InferredType>) -> Option<Chosen> {
         let seen = seen.filter(|seen| self.depth == Depth::All && !seen.data_type().is_string())?;
         Some(Chosen { name: seen.type_name(), column: Column::new(seen, self.options.notation, true) })

@@ -1,9 +1,9 @@
 //! The type of a column, inferred as the narrowest one that holds all values seen so far.
 //!
 //! [`InferredType`] is a semilattice: merging is associative, commutative and idempotent. So the type does
-//! not depend on the order of the values, nor on how they are divided among files. If a type was decided from
-//! some values, and all others fit it, then it is the type of all of them. A value fits if merging it changes
-//! no type.
+//! not depend on the order of the values, nor on how they are divided among files. A value *fits* a type if
+//! merging it leaves the type unchanged. If all values fit the type that was inferred from a sample, then
+//! inference from all values would give the same type.
 
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use serde::{Deserialize, Serialize};

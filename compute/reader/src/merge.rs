@@ -57,8 +57,8 @@ impl Columns {
     }
 
     /// Returns this table's spelling of a column name from another file, ignoring case: `ID` maps to `Id`.
-    /// `others` are the columns of that file. If several of them differ from `name` only in case, `name` is
-    /// returned unchanged.
+    /// `others` are all columns of that file. If that file has the name in several spellings, such as `id`
+    /// and `ID`, `name` is returned unchanged.
     fn name_of(&self, name: &str, others: &[ColumnLayout]) -> String {
         let is_same = |column: &&ColumnLayout| column.name.eq_ignore_ascii_case(name);
         if self.known.contains_key(name) || others.iter().filter(is_same).count() > 1 {
@@ -126,7 +126,8 @@ fn check_types(known: &ColumnLayout, new: &ColumnLayout, path: &Path) -> Result<
 pub struct FileSchema {
     pub file: FileLayout,
     pub columns: Columns,
-    /// The number of fields of a file without a header, whose names may be in another file.
+    /// The number of fields, if the file has no header. The column names may then come from
+    /// another file's header.
     pub nameless: Option<usize>,
 }
 

@@ -23,8 +23,8 @@ pub struct Shape {
     pub is_floating: bool,
     /// Some number has more digits than a floating-point number keeps.
     pub is_precise: bool,
-    /// Some number has more digits than any program prints of a floating-point number, so it must not be
-    /// rounded.
+    /// Some number is too precise to be a floating-point number that a program has printed. Its digits are
+    /// meant exactly, so it must not be rounded.
     pub is_exact: bool,
     /// Some number is not within the range of `i64`.
     pub is_large: bool,

@@ -18,7 +18,7 @@ pub struct Dialect {
     pub has_backslashes: bool,
     /// Lines that begin with this byte are not records.
     pub comment: Option<u8>,
-    /// Whether a space belongs to each separator.
+    /// Whether spaces after a separator are skipped, as in `a, b`.
     pub has_spaces: bool,
 }
 
@@ -94,9 +94,9 @@ impl Fields {
 }
 
 impl Dialect {
-    /// Finds the first record, and returns where the next one begins. Returns `None` if the record is
-    /// incomplete. A comment and an empty line have no fields. The record at the end of a file, `is_last`,
-    /// needs no line break.
+    /// Parses the first record into `fields`, and returns where the next one begins. Returns `None` if the
+    /// record is incomplete. A comment and an empty line have no fields. `is_last` means that the file ends
+    /// with `data`, so the record needs no line break.
     pub fn parse(&self, data: &[u8], is_last: bool, fields: &mut Fields) -> Result<Option<usize>, Fault> {
         fields.ranges.clear();
         fields.unquoted.clear();

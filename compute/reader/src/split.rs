@@ -67,7 +67,8 @@ pub fn splits_of(
             let partition = (before + from) / per_partition;
             let wanted = (partition + 1) * per_partition - before;
             let to = if wanted < file.bytes { boundary(file, wanted)? } else { None };
-            // A long record can reach into the next partition.
+            // Do not split a small file. Also ignore a boundary that is not after `from`, since the loop
+            // would then make no progress.
             let to = to.filter(|to| *to > from && file.bytes > PART_BYTES);
             splits[partition as usize].push(Split { file: at, from, to });
             from = to.unwrap_or(file.bytes);
@@ -101,7 +102,7 @@ fn boundary(file: &FileLayout, offset: u64) -> io::Result<Option<u64>> {
 /// Returns where the first whole record of a window begins.
 fn record(window: &[u8], dialect: Dialect, width: usize) -> Option<usize> {
     let mut fields = Fields::default();
-    // Finds the end of the record that contains a position outside of quotes.
+    // Given a position that is outside of quotes, returns the end of the record that contains it.
     let mut end =
         |from: usize| dialect.parse(&window[from..], false, &mut fields).ok()?.map(|length| from + length);
     let candidates = [end(0), closing_quote(window, dialect).and_then(end)];

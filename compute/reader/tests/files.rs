@@ -176,7 +176,7 @@ fn headers() {
         ("Sales\nby town\n\na|b\n1|2|\n", "a bigint, b bigint\n1 | 2"),
         ("# one\n# two, three\na;b\n1;2;\n", "a bigint, b bigint\n1 | 2"),
         ("x,inf\n1,2.5\n", "x bigint, inf double\n1 | 2.5"),
-        // Programs write an empty value like this where the line would otherwise be empty.
+        // Programs write an empty value as `""` where the line would otherwise be empty. That line is a row.
         ("x\n1\n\"\"\n2\n", "x bigint\n1\n-\n2"),
         ("x,y\n1,2\n\"\",\"\"\n,\n\n3,4\n", "x bigint, y bigint\n1 | 2\n- | -\n3 | 4"),
         ("", ""),

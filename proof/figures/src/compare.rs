@@ -18,9 +18,9 @@
 //! # Caveats
 //!
 //! Disks are instant, and a message takes one millisecond in each direction, whatever its size. Random disk
-//! delays would make the counts inexact and add little: the protocols differ in the writes that a commit
-//! waits for only during elections and synchronisation. The bytes are those of the cores' messages, without
-//! frames and addresses. To measure real processes, use `quorate bench`.
+//! delays would make the counts inexact and add little: outside of elections and synchronisation, a commit
+//! waits for the same writes in all protocols. The bytes are those of the cores' messages, without frames and
+//! addresses. To measure real processes, use `quorate bench`.
 
 mod cost;
 mod crash;

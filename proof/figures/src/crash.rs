@@ -26,8 +26,8 @@
 //!
 //! # The worst case
 //!
-//! The paper's worst value is from a thousand trials; the measured one is the median of the worst of a
-//! thousand.
+//! The paper reports the worst of a thousand trials. That value varies from one batch of a thousand to the
+//! next, so this experiment reports its median.
 
 use quorate_protocol::Random;
 

@@ -126,7 +126,8 @@ pub(crate) fn chaos<D: CoreAdapter>(
         settings.priority = (1..=3).map(|id| (NodeId(id), random.below(3) as u8)).collect();
     }
     if random.percent(25) {
-        // Faults hit mostly leaders: terms pass quickly, and messages are small.
+        // In these runs, faults mostly hit leaders. Short election timeouts make terms pass quickly, and the
+        // tiny message limit makes entries travel one at a time.
         (settings.election_ticks, settings.max_message_bytes) = (10, 1);
         faults = Faults { loss: 0, disorder: 0, crashes: 0, cuts: 0, unsynced: 0, flaps: 40, ..faults };
     }
@@ -331,7 +332,8 @@ impl<D: CoreAdapter> Run<D> {
         let (leaders, ids) = (self.cluster.leaders(), self.cluster.ids());
         let (Some(leader), Some(to)) = (self.pick(&leaders), self.pick(&ids)) else { return };
         self.cluster.step(leader, Event::Transfer(to));
-        // During a transfer the leader reports to its host that no leader is known.
+        // Count the transfer if it has begun: the node then still leads, but reports to its host
+        // that no leader is known.
         let leads = self.cluster.leaders().contains(&leader);
         self.transfers += usize::from(leads && self.cluster.nodes[&leader].follows.is_none());
     }
@@ -373,7 +375,7 @@ impl<D: CoreAdapter> Run<D> {
             return Err(format!("{} leaders after the faults: {looks:?}", leaders.len()));
         }
         self.make_all_voters(leaders[0])?;
-        // A new voter may have a higher priority than the leader.
+        // A new voter may have a higher priority than the leader, so leave time for a leadership transfer.
         self.run_for(RECOVERY_TICKS / 4)?;
         // All replicas must have caught up, although no new proposal carried the commit index.
         self.check_all_equal()?;

@@ -46,7 +46,8 @@ macro_rules! strategy {
 }
 
 /// Checks that recorded bytes still decode to the same values, and that these still encode to the same bytes.
-/// `samples` has values of each kind; for a new kind, one that is rich in content but not long is recorded.
+/// `samples` must have values of each kind. For a kind that is not recorded yet, `UPDATE_GOLDENFILES=1`
+/// records the longest sample that is not too long.
 ///
 /// # Panics
 /// If an encoding has changed, or a kind of value is not recorded.

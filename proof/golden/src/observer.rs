@@ -21,8 +21,8 @@ use crate::slots::Slots;
 #[derive(Clone, Debug)]
 pub struct Committed {
     pub entry: Entry,
-    /// In a dense log, the round that the first node to commit the entry was in when it did so. In a sparse
-    /// log, the ballot at which the entry was chosen.
+    /// When the entry was committed. In a dense log, this is the round of the first node that reported the
+    /// commit. In a sparse log, it is the ballot at which the entry was chosen.
     pub at: Ballot,
 }
 

@@ -25,10 +25,11 @@
 //!
 //! # Symmetry
 //!
-//! Nodes that begin in the same state differ only in their numbers. So a node takes no step before the one
-//! with the next lower number has taken one, which visits only one of up to six states that differ by a
-//! renaming. (A renamed violation is a violation, too.) This is disabled if nodes begin in different states,
-//! and for protocols that compare node numbers to order ballots or to break ties.
+//! Nodes that begin in the same state differ only in their numbers, so up to six states are equal apart
+//! from a renaming of nodes. It is enough to visit one of them, since a renamed violation is a violation,
+//! too. To that end, a node takes no step until the node with the next lower number has taken one. This is
+//! disabled if nodes begin in different states, and for protocols that compare node numbers to order
+//! ballots or to break ties.
 
 use std::hash::{Hash, Hasher};
 

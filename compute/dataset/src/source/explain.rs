@@ -73,7 +73,8 @@ fn wrong_argument(statement: &Statement, tables: &[FileTable], function: &str) -
     let mut meant: Vec<&ColumnLayout> =
         texts.iter().filter(|column| arguments.contains(&column.name.to_lowercase())).collect();
     if meant.is_empty() {
-        // A subquery may have renamed the column.
+        // No argument has the name of a text column, but a subquery may have renamed one. Fall back to the
+        // text columns that hold mostly numbers and are mentioned anywhere in the statement.
         meant = texts
             .iter()
             .filter(|column| column.has_numbers_as_text && mentions(statement, &column.name))

@@ -84,8 +84,9 @@ fn compared(expression: &Expr) -> Vec<&Expr> {
 fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),
-        // Look through casts to integers, too: the engine inserts one when text is compared with an integer,
-        // and its own error would blame the first fraction, not the value that made the column text.
+        // Look through casts to integers, too. The engine inserts such a cast when text is compared with an
+        // integer. If the cast fails, its error names the first value that is not an integer, such as 1.5.
+        // Only our warning names the value that made the column text.
         Expr::Cast(cast) if cast.field.data_type().is_string() || cast.field.data_type().is_integer() => {
             sources(node, &cast.expr)
         }

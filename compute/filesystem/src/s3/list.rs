@@ -58,7 +58,8 @@ impl Location {
                 empty.extend((*bytes == Some(0)).then_some(key));
             }
             if !page.is_truncated {
-                // Some tools mark a folder with an empty object of its name.
+                // Some tools mark a folder with an empty object of the same name. Do not list
+                // such objects as files.
                 let marks: HashSet<&Key> = listing
                     .folders
                     .iter()

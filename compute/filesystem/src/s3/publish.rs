@@ -80,7 +80,8 @@ fn can_rename_folders(partial: &Location) -> io::Result<bool> {
     let (status, _) = rename(&from, &to, "/")?;
     let has_moved = to.join("file")?.is_object()?;
     if status.is_success() && !has_moved {
-        // The server has created an object whose key ends with a slash, which the library cannot name.
+        // The server took the rename for a PUT, and created an object whose key ends with a slash.
+        // `object_store` cannot name such a key, so delete the object with a request of our own.
         let (server, target) = (to.server, to.target() + "/");
         run(async move { server.send(Method::DELETE, &target, &[]).await })?;
     }
@@ -162,7 +163,8 @@ fn copy(from: &Location, to: &Location) -> io::Result<()> {
     if bytes <= SERVER_COPY_BYTES {
         let target = to.key.clone();
         from.request(|store, key| async move { store.copy(&key, &target).await })?;
-        // A server can report a failure in the body of a 200, and the library knows only some of those.
+        // Check that the copy exists. A server can report a failure in the body of a 200 answer, and
+        // `object_store` recognizes only some of these failures.
         return match to.head() {
             Ok(copy) if copy.size == bytes => Ok(()),
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),

@@ -29,8 +29,8 @@ async fn every_member_knows_the_users() {
     let grant = pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
     auth.call(grant).await.expect("a role");
     auth.call(pb::AuthEnableRequest {}).await.expect("enabled");
-    // A member ignores tokens until it has applied `AuthEnable`. A linearizable read waits for that, whatever
-    // it answers.
+    // A member ignores tokens until it has applied `AuthEnable`. Wait for that with a linearizable read at
+    // each member; the result of the read does not matter.
     for member in &members {
         let _ = member.call(raw::range("k", "l")).await;
     }
@@ -46,7 +46,7 @@ async fn every_member_knows_the_users() {
     // One member misses so many writes that it needs a snapshot when it comes back.
     let token = token(&members[0]).await;
     cluster.kill(2);
-    // The killed member may have been the leader.
+    // The killed member may have been the leader, so wait until puts succeed again.
     wait_until!(members[0].with_token(&token).call(put()).await.is_ok(), TIMEOUT, "no put succeeds");
     for _ in 0..200 {
         members[0].with_token(&token).call(put()).await.expect("a put");

@@ -44,7 +44,7 @@ const DATA: &[Step] = &[
     ("del k1 --prev-kv", ""),
     ("del k --prefix", ""),
     ("del none", ""),
-    // This comes before any lease exists, because lease ids are random.
+    // Compare the hash before any lease exists: lease ids are random, so the hashes would differ later.
     ("endpoint hashkv", ""),
     ("lease grant 100", ""),
     ("put kl x --lease=LEASE", ""),

@@ -64,7 +64,7 @@ fn a_member_that_hangs_does_not_keep_reads_from_the_others() {
     assert_eq!(got, "a\nb\n");
 }
 
-/// A move cannot end while its target hangs.
+/// A replica cannot finish moving to a member that hangs, so `keyspace move` must give up at its timeout.
 #[test]
 fn waiting_for_a_move_ends_in_time() {
     let cluster = start(3);
@@ -80,7 +80,7 @@ fn waiting_for_a_move_ends_in_time() {
     };
     let (index, id) = nodes.lines().find_map(without_replica).expect(&nodes);
     cluster.hang(index, true);
-    // The hanging member may have been the leader.
+    // The hanging member may have been the leader, so wait until a put succeeds.
     assert!((0..10).any(|_| run(&[&["put", "a", "b"][..], &at].concat()).status.success()), "no new leader");
     let said = refused(&[&["keyspace", "move", "shop", &id, "--command-timeout=5s"][..], &at].concat(), 1);
     cluster.hang(index, false);
@@ -181,7 +181,8 @@ fn an_interrupt_ends_a_keep_alive_whose_member_hangs() {
         Process::start(quorate().args(["lease", "keep-alive", lease, "--endpoints", &cluster.endpoint(0)]));
     keeper.prints("keepalived");
     cluster.hang(0, true);
-    // The next renewal begins after a third of the time to live, and gets no answer.
+    // The next renewal begins after a third of the time to live, and gets no answer. Interrupt the command
+    // while it waits for that answer.
     std::thread::sleep(Duration::from_secs(4));
     keeper.stop(Signal::INT);
 }

@@ -24,7 +24,8 @@ async fn read(
 /// Returns the consistency that the answer names, and the milliseconds since the state was last known to be
 /// current.
 async fn served(endpoint: &str, consistency: &str) -> (String, Option<u64>) {
-    // Shorter than the member's request timeout, so that it cannot first wait for a majority in vain.
+    // The timeout is shorter than the member's request timeout. So the test fails if the member answers only
+    // after it has waited in vain for a majority.
     let answer = read(endpoint, consistency, Duration::from_secs(5)).await;
     let answer = answer.unwrap_or_else(|error| panic!("{consistency}: {error}"));
     assert_eq!(answer.get_ref().kvs[0].value, "v".as_bytes(), "{consistency}");

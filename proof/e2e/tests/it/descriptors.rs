@@ -17,8 +17,9 @@ fn limited(command: &Command, limit: usize) -> Command {
     limited
 }
 
-/// The members of `quorate dev` share a limit. If each counted it as its own, they would take more
-/// connections than there are descriptors.
+/// The members of `quorate dev` run in one process, and so share its limit of open files. If each
+/// member assumed the whole limit for itself, together they would accept more connections than
+/// there are descriptors.
 #[test]
 fn nodes_of_a_process_share_its_limit() {
     const LIMIT: usize = 450;

@@ -193,7 +193,7 @@ fn the_others_go_on_when_a_node_is_removed() {
         remove(name, &all);
         cluster.prints(&format!("{name} was removed from the cluster"));
         let left = left.map(|step| format!("127.0.0.1:{}", port + step)).join(",");
-        // The removed member may have been the leader.
+        // The removed member may have been the leader, so wait until both keyspaces accept puts again.
         for keyspace in [&[][..], &["--keyspace", "a"]] {
             let put = [&["put", "after", name, "--endpoints", &left][..], keyspace].concat();
             wait_until!(run(&put).status.success(), TIMEOUT, "{put:?}: {}", cluster.everything());

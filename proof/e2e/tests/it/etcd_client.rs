@@ -187,8 +187,8 @@ async fn watches(clients: &mut [Client], at: usize) {
     for watch in [&mut live, &mut past, &mut deletes] {
         assert!(watch.message().await.expect("no error").expect("a message").created());
     }
-    // This comes before the puts, because a watcher that catches up may get several revisions in one
-    // response.
+    // Read the old event before making more puts. Otherwise the watcher that is catching up might get it in
+    // one response with the newer events.
     let old = (EventType::Put, key("old"), b"1".to_vec(), None);
     assert_eq!(events(&mut past).await, [old]);
     for (writer, client) in clients.iter_mut().enumerate() {

@@ -193,7 +193,7 @@ fn scrub_and_sweep_say_what_they_did_and_who_was_missing() {
     let mut cluster = filled(3, 5);
     await_summary(&cluster, "64 volumes: nothing is known to be missing.\n");
     assert_eq!(total(&cluster, "bytes"), 15 * OBJECT_BYTES as u64);
-    // The timeout is far shorter than a scrub takes.
+    // The command must wait for the scrub, although its timeout is far shorter than a scrub takes.
     let scrubbed = files(&cluster, "scrub --command-timeout 1ms");
     assert_eq!(scrubbed, "15 blocks verified, 0 damaged, 0 fetched, 0 missing\n");
 

@@ -22,7 +22,8 @@ fn the_alarm_stays_while_writers_are_refused() {
         wait_until!(is_healthy() == healthy, TIMEOUT, "its health does not change");
     };
     wait_for(false);
-    // Wait longer than the member takes to check for free space.
+    // The store must stay full and unhealthy for longer than the interval at which the member
+    // checks for free space.
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_millis(1500) {
         assert!(!is_healthy() && put(5) != 200);

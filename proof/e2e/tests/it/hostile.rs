@@ -297,7 +297,8 @@ fn misbehaviour_costs_no_more_than_on_genuine_etcd() {
     for binary in etcd::find() {
         let etcd = Etcd::start(&binary);
         for (name, scenario) in SCENARIOS {
-            // Quorate survives all scenarios, so a difference can only be that etcd is stricter.
+            // Only print etcd's results. Quorate has survived every scenario, so it
+            // cannot be worse than etcd.
             println!("etcd {}, {name}: {:?}", etcd.version, damage(&etcd.endpoint(), *scenario));
         }
     }

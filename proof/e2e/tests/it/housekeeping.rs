@@ -106,7 +106,8 @@ async fn alarms_raised_by_hand_stay_until_they_are_cleared() {
     {
         assert_eq!(alarms(&raws[0], AlarmAction::Deactivate, alarm).await, []);
         assert_eq!(alarms(&raws[0], AlarmAction::Activate, alarm).await, [alarm]);
-        // Wait longer than the interval at which a member checks its own alarms.
+        // Wait longer than the interval at which a member checks its own alarms. That check must
+        // not clear this alarm.
         tokio::time::sleep(Duration::from_millis(1200)).await;
         for (at, raw) in raws.iter().enumerate() {
             assert_eq!(alarms(raw, AlarmAction::Get, AlarmType::None).await, [alarm], "member {at}");

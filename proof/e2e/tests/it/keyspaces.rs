@@ -99,8 +99,8 @@ async fn a_keyspace_survives_its_leader_and_follows_the_members(protocol: &str) 
     ok_in(&cluster, "t", &[2], &["put", "second", "2"]);
     has_replicas(3, "t", &cluster.endpoint(0));
 
-    // The keyspace keeps working after its leader is killed. It also does after member 0 is removed, which at
-    // first had its only replica.
+    // The keyspace must keep working after its leader is killed. It must also survive the removal of member
+    // 0, which had its only replica at the beginning.
     let led = leader(&cluster, "t", &[0, 1, 2]);
     cluster.kill(led);
     let others: Vec<usize> = (0..3).filter(|at| *at != led).collect();

@@ -50,7 +50,8 @@ async fn a_leader_that_was_stopped_answers_no_read_by_a_lease_that_has_ended(pro
             client.call(range()).await.expect("a read, and a connection");
         }
         cluster.member(old).signal(Signal::STOP);
-        // One thread handles the signal for the whole process; until then the other threads may still answer.
+        // Wait until all threads are stopped. One thread handles the signal for the whole process, and until
+        // it has done so, the others may still answer.
         stopped(cluster.member(old).id());
         let reads: Vec<_> = clients.into_iter().map(|client| tokio::spawn(client.call(range()))).collect();
         let new = cluster.leader_among(&others).await;
@@ -101,7 +102,8 @@ async fn what_was_left_to_a_leader_that_is_gone_is_answered_soon() {
     stopped(cluster.member(leader).id());
     let error = client.call(put("lost")).await.expect_err("nobody hears it");
     assert_eq!(error.message(), "etcdserver: request timed out, possibly due to previous leader failure");
-    // A request timeout has the same text, so only the log tells the two apart.
+    // An ordinary request timeout has the same text, so check in the log that the cause was
+    // the change of leader.
     let is_lost = || cluster.log(follower).contains("sent to a former leader");
     quorate_harness::wait_until!(is_lost(), TIMEOUT, "the request has timed out");
     client.call(put("after")).await.expect("put");

@@ -51,7 +51,8 @@ fn all_addresses_are_those_of_ipv6_too() {
     drop(member);
 }
 
-/// A founding member that is started twice must report the port, and not that it has lost its disk.
+/// Starts a running founding member a second time, with an empty data directory. The error must be that its
+/// port is in use. Asking the peers first would give the misleading error that it has lost its disk.
 #[test]
 fn a_port_that_is_taken_is_noticed_before_peers_are_asked() {
     let cluster = start(2);

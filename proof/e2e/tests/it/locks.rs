@@ -161,7 +161,8 @@ const LOCKS: [&str; 11] = [
 async fn elections(raw: &Raw) -> Vec<String> {
     let no_leader = leader(raw).await;
     let request = election::LeaderRequest { name: "e".into() };
-    // Both servers send the headers of this stream with its first message.
+    // Observe in a separate task. Both servers send the headers of this stream only with its first message,
+    // so the call blocks until there is a leader.
     let observer = raw.clone();
     let (report_value, mut has_value) = tokio::sync::watch::channel(false);
     let observed = tokio::spawn(async move {
@@ -176,7 +177,8 @@ async fn elections(raw: &Raw) -> Vec<String> {
         }
         values.join(", ")
     });
-    // The observer should begin while there is no leader. If it is late, it must still see the first value.
+    // Give the observer time to begin while there is no leader. In case it begins later, wait until it has
+    // seen the first value before changing that value.
     tokio::time::sleep(MOMENT).await;
     let elected = campaign(raw, 0x1a, "one").await;
     has_value.changed().await.expect("the observer");

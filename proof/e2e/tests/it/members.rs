@@ -139,7 +139,7 @@ async fn a_member_that_moves_is_found_again_and_joiners_are_checked() {
     let said = refused(&["member", "update", &id, "--peer-urls", &taken, "--endpoints", &one], 1);
     assert!(said.contains("etcdserver: Peer URLs already exists"), "{said}");
     cluster.stop(2);
-    // It may have been the leader.
+    // The stopped member may have been the leader, so wait until writes succeed again.
     cluster.await_write(&[0]);
     ok(&["member", "update", &id, "--peer-urls", &moved, "--endpoints", &one]);
     // The flags of a member that has run before are ignored.
@@ -181,7 +181,7 @@ async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     votes_again(&cluster, lost, one, &id).await;
     load.goes_on();
 
-    // Its vote is needed now.
+    // Kill another member, so that writes need the vote of the replaced one.
     cluster.kill(other);
     cluster.await_write(&[lost, one]);
     cluster.restart(other);
@@ -214,7 +214,7 @@ async fn votes_again(cluster: &Cluster, at: usize, by: usize, old: &str) {
         assert!(begun.elapsed() < TIMEOUT, "it is never promoted");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    // The status shows the promotion before the change of the voters is complete.
+    // The status shows the promotion before the membership change is complete, so wait for that, too.
     wipe::all_vote(cluster, by, at).await.unwrap_or_else(|why| panic!("{why}"));
     assert_ne!(cluster.id(at, by), old, "it came back under its old name");
 }
@@ -295,7 +295,7 @@ async fn a_member_that_refills_its_log_says_so() {
     cluster.agree_among(&[0, 1, 2]).await;
     (0..3).for_each(|at| cluster.kill(at));
     spoil_a_frame(&cluster, 2);
-    // It cannot serve clients yet.
+    // Alone, the member cannot serve clients, so read its metrics at a separate metrics URL.
     cluster.launch_monitored(2);
     shows(&cluster.spare_url(2), "quorate_log_repairing 1");
     [0, 1].iter().for_each(|&at| cluster.launch_among(at, &[0, 1, 2], &[]));

@@ -1,8 +1,9 @@
 //! Compares the Cluster API with a genuine etcd's: the same requests must give the same answers, and refusals
 //! with the same code and text.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes. Ids
-//! differ, as they are made of URLs and the time; they are named by what they stand for.
+//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes. Member
+//! ids are derived from URLs and the time, so they differ between the two servers. They are replaced by names
+//! before the answers are compared.
 //!
 //! Known and deliberate differences, kept out of the requests: etcd stores peer URLs given to an update
 //! without validating them, forgets at an update that a member is a learner (3.5.1), and never answers a

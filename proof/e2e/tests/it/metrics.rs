@@ -112,7 +112,8 @@ fn the_traffic_with_each_peer_is_measured() {
     cluster.kill(1);
     wait_for("etcd_network_disconnected_peers_total{Local=");
     wait_for("etcd_network_peer_sent_failures_total{To=");
-    // Both counters may have risen before the kill, so they do not show that the member has noticed it.
+    // Both counters may have risen before the kill, so they do not prove that the member has noticed the
+    // kill. The gauge of active peers does.
     let active_peers = || value(&get(&endpoint, "/metrics").body, "etcd_network_active_peers{");
     wait_until!(active_peers() == 0.0, TIMEOUT, "the peer stays active");
 }
@@ -173,7 +174,8 @@ fn labels_are_sorted() {
 }
 
 /// etcd's alerts compare the total size with the quota, and assume that a defragmentation frees the part that
-/// is not in use. They also assume that requests wait for a commit.
+/// is not in use. So both sizes must be equal here. The alerts also assume that requests wait for a backend
+/// commit, so that metric must count only a small part of a checkpoint's duration.
 #[test]
 fn sizes_and_commits_mean_what_alerts_take_them_for() {
     let cluster = start(1);

@@ -369,7 +369,7 @@ async fn what_cannot_come_along_is_said() {
     };
     let switch = |to: &str| refused(&["follow", "--from", &from, "--to", to, "--switch"], 1);
 
-    // A move of a cluster to itself: the source is open again afterwards.
+    // A move of a cluster to itself is refused, and the source accepts writes afterwards.
     let said = switch(&from);
     assert!(said.contains("the same cluster"), "{said}");
     connect(&from).await.put("k", "", None).await.expect("put");

@@ -62,8 +62,8 @@ async fn a_replica_that_comes_back_knows_what_it_promised(protocol: &str) {
         at_each(&cluster, &["put", "k", "3"]);
     }
 
-    // Moving back also works after a restart, and the member's vote counts: with another member gone, the
-    // keyspace needs it.
+    // Move a replica away from a member, restart that member, and move the replica back. Then kill another
+    // member with a replica, so that writes need the vote of the restarted one.
     let others: Vec<u64> = first[1..].iter().copied().chain([outside]).collect();
     move_to(&cluster, &others);
     cluster.stop(of[&first[0]]);
@@ -246,14 +246,15 @@ fn a_watch_misses_nothing_while_replicas_move() {
     assert_eq!(seen, expected);
 }
 
-/// A member without a replica of the keyspace holds a call until the member with the replica is back. That
-/// member accepts calls only once it has started all its replicas.
+/// The only replica of a keyspace is on a member that restarts. Another member must hold a call
+/// for that keyspace until the restarted member accepts calls, which it does only once it has
+/// started all its replicas.
 #[test]
 fn a_call_waits_for_a_member_that_restarts() {
     // The request timeout grows with the election timeout, and must cover the pause below and a start.
     let mut cluster = Cluster::start(setup(3).flag("--election-timeout=3000"));
     let endpoint = cluster.endpoint(0);
-    // The replicas of these keyspaces are started before that of `t`.
+    // These keyspaces make the restart take longer: their replicas are started before that of `t`.
     for number in 0..40 {
         ok(&["keyspace", "create", &format!("before-{number}"), "--endpoints", &endpoint]);
     }

@@ -171,7 +171,8 @@ async fn a_leader_stops_while_its_followers_stall_and_no_request_fails(protocol:
     proxied.cluster.member(proxied.leader).signal(Signal::TERM);
     let puts = proxied.put_at_followers(10);
     proxied.await_log_after_signal(&["role=Follower"]);
-    // A member that did not wait for a successor would be gone after three heartbeats.
+    // Keep the links cut for more than three heartbeats. A member that did not wait for a successor would
+    // have exited by then.
     tokio::time::sleep(Duration::from_millis(700)).await;
     proxied.proxies.heal();
     puts.await.expect("no call failed");

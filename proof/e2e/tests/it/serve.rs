@@ -30,7 +30,8 @@ fn refusals_say_why_and_touch_nothing() {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
 }
 
-/// A member may be killed before it has an identity, and perhaps before it has answered any request.
+/// A member that is killed early in its first start leaves an empty `wal` folder and no identity. The next
+/// start must succeed with that directory.
 #[test]
 fn an_interrupted_first_start_is_taken_up_again() {
     let mut cluster = Cluster::prepare(setup(1));

@@ -128,7 +128,8 @@ impl Bank {
         for member in 0..self.members.len() {
             for keyspace in 0..KEYSPACES {
                 let raw = self.members[member].with_keyspace(&name(keyspace)).with_timeout(CALL_TIMEOUT);
-                // A read of the account would also wait for the transactions in doubt that lock it.
+                // Read a key that no transaction locks. A read of the account would also wait for the
+                // transactions in doubt.
                 let read = || raw.call(raw::range("unlocked", ""));
                 wait_until!(read().await.is_ok(), TIMEOUT, "m{member} serves nobody");
             }
@@ -308,7 +309,7 @@ async fn no_money_appears_or_vanishes_while_members_are_killed(protocol: &str) {
 
     bank.await_recovery().await;
     bank.has_no_doubts().await;
-    // On a busy machine an audit can take longer than `CALL_TIMEOUT`.
+    // On a busy machine an audit can take longer than `CALL_TIMEOUT`, so repeat it until it succeeds.
     let begun = Instant::now();
     let total = loop {
         match bank.audit(0).await {

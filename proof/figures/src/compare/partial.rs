@@ -53,7 +53,8 @@ pub(super) fn measure<C: Consensus>(partition: Partition, seed: u64) -> Availabi
     let others: Vec<NodeId> = world.up().into_iter().filter(|&node| node != leader).collect();
     let hub = others[0];
     if partition == Partition::Constrained {
-        // The hub misses some entries. This is too short for its election timeout to expire.
+        // Cut the hub off so that it misses some entries, but so briefly that its election
+        // timeout does not expire.
         world.up().into_iter().filter(|&node| node != hub).for_each(|node| world.cut(hub, node));
         (0..3).for_each(|_| propose(&mut world, leader));
         world.run(world.now + 4 * DELAY, |_| false);
@@ -89,7 +90,7 @@ fn measure_recovery<C: Consensus>(world: &mut World<C>) -> Availability {
         let before = committed(world);
         world.up().into_iter().for_each(|node| propose(world, node));
         world.run(start + (step + 1) * STEP, |_| false);
-        // Entries proposed before the links failed may still be committed during the first step.
+        // Ignore the first step: its commits may be of entries that were proposed before the links failed.
         if committed(world) > before && step > 0 {
             recovery.get_or_insert(step);
             served += 1;

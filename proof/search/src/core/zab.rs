@@ -17,8 +17,8 @@ use crate::node::{Core, HostBugs, describe_entry};
 pub(super) const SEARCHED: Searched = Searched {
     name: "zab",
     small: &["one-leader", "one-leader-crashes", "two-voters", "elections", "one-campaign", "crashes"],
-    // Starting an epoch takes so many messages that scenarios with late messages, or with a crash at any
-    // moment, exceed this limit.
+    // Starting an epoch takes many messages. So scenarios with late messages, or with a crash at any moment,
+    // have more states than this limit.
     states: 1_000_000,
     run: run_with::<Zab<SearchedRules>>,
     plants: &PLANTS,

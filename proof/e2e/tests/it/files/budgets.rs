@@ -212,7 +212,8 @@ fn a_member_that_stops_waits_for_transfers_and_for_nothing_else() {
     // Wait until the member has read the request. Before that, it treats the connection as idle.
     expect(&mut upload, "100 Continue");
     store.cluster.member(0).signal(Signal::TERM);
-    // The upload lasts longer than a request to a keyspace may take.
+    // Send the body slowly, for longer than a request to a keyspace may take. The stopping member must
+    // still finish the upload.
     for _ in 0..50 {
         std::thread::sleep(Duration::from_millis(100));
         upload.write_all(&[0; 1024]).expect("it goes on");

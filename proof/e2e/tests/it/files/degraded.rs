@@ -57,13 +57,15 @@ fn the_removal_of_a_dead_member_says_what_has_no_copy() {
     assert!(!store.cluster.run(&[1], &["files", "scrub"]).status.success());
     let removed = store.cluster.run(&[1], &["member", "remove", &id]);
     let said = String::from_utf8_lossy(&removed.stderr);
-    // A slow machine may not finish the count in time.
+    // The removal must warn of the blocks that it affects. On a slow machine, counting them may time out, and
+    // the warning then says so.
     let has_warned = said.contains("leaves 5 blocks") || said.contains("could not be counted");
     assert!(removed.status.success() && has_warned, "{removed:?}");
     store.cluster.kill(2);
 }
 
-/// Prints what the hang costs; `services/s3/files/tests/it/faults.rs` bounds that in virtual time.
+/// Prints how much slower PUTs are while a member hangs, but does not assert a bound.
+/// `services/s3/files/tests/it/faults.rs` asserts one, in virtual time.
 #[test]
 fn a_member_that_hangs_is_left_out_and_catches_up() {
     let store = Store::start("raft");
@@ -99,7 +101,8 @@ fn no_leadership_is_given_back_to_a_member_that_hangs() {
     let id = store.cluster.id(2, 0);
     let transfer = format!("the leadership goes to member {id}");
     store.cluster.hang(2, true);
-    // On a busy machine the log may have earlier suspicions, also of other members.
+    // On a busy machine, a member may have been suspected before, and have answered again. So look only at
+    // the latest of these two log lines about member 2.
     let has_noticed = |at| {
         let log = store.cluster.log(at);
         let suspected = log.rfind(&format!("member {id} is connected but does not answer"));
@@ -109,7 +112,7 @@ fn no_leadership_is_given_back_to_a_member_that_hangs() {
     std::thread::sleep(Duration::from_secs(1));
     let transfers = || (0..2).map(|at| store.cluster.log(at).matches(&transfer).count()).sum::<usize>();
     let (before, begun, mut client) = (transfers(), Instant::now(), store.cluster.s3(0));
-    // This is longer than the longest interval between two runs of the balancer.
+    // Keep writing for longer than the longest interval between two runs of the leadership balancer.
     while begun.elapsed() < Duration::from_secs(6) {
         names.iter().for_each(|name| wait_until!(client.put(name, "k", b"").is_ok(), TIMEOUT, "{name}"));
         std::thread::sleep(Duration::from_millis(200));
@@ -132,8 +135,8 @@ fn resting_buckets_elect_another_leader_when_theirs_hangs() {
         roles.iter().filter(|(_, role)| role.starts_with("role=Leader")).map(|(id, _)| (*id).into()).collect()
     };
     let has_woken = |at| store.cluster.log(at).contains("the leader of a resting group does not answer");
-    // A group becomes quiescent after 2 s, but does not report it. On a busy machine the leader may be paused
-    // before that, so the test makes several attempts.
+    // A group becomes quiescent after 2 s, but does not report that, so the test can only sleep. On a busy
+    // machine the group may still be active when its leader is paused, so there are several attempts.
     for _ in 0..5 {
         wait_until!(leaderships(2).iter().any(|group| group != "1"), TIMEOUT, "it leads no bucket");
         std::thread::sleep(Duration::from_secs(4));

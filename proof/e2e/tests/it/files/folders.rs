@@ -99,7 +99,7 @@ fn old_blocks_beside_a_new_or_restored_data_directory_stop_the_start() {
     assert!(restored.as_ref().is_ok_and(|output| output.status.success()), "{restored:?}");
     assert_refused(&mut store, 0, 0, &["another object store", ADOPT]);
 
-    // Release 0.3 leaves its folders without a label.
+    // Remove the labels, to imitate the folders of release 0.3, which have none.
     fs::remove_file(folder(&store, 0).join("label")).expect("removed");
     fs::remove_file(home.join("old/files-label")).expect("removed");
     assert_refused(&mut store, 0, 0, &["not known to belong", ADOPT]);
@@ -169,7 +169,7 @@ fn a_member_starts_with_an_unusable_folder_and_loads_it_later() {
     let (folder, away) = (folder(&store, 0), store.cluster.home().join("away"));
     store.cluster.kill(0);
     fs::rename(&folder, &away).expect("moved");
-    // A symbolic link to itself cannot be followed, whatever the user's rights.
+    // Make the folder inaccessible: a symbolic link to itself cannot be followed, even by root.
     std::os::unix::fs::symlink(&folder, &folder).expect("a link");
     restart(&mut store, 0, &[]);
     store.cluster.ok(0, &["put", "key", "value"]);

@@ -32,7 +32,8 @@ fn objects_expire_by_prefix_and_by_tag() {
     // A delete marker without any version behind it.
     send(at("DELETE", "/logs/never"));
 
-    // The second sweep must leave the markers of the first: they hide versions that are not a day old.
+    // The first sweep expires objects by adding delete markers. The second must keep these markers, because
+    // the versions behind them are less than a day old and stay, too.
     (0..2).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
     assert_eq!(elements(&send(at("GET", "")), "Key"), ["logs2", "wanted"]);
     let mut versions = elements(&send(at("GET", "").query("versions", "")), "Key");

@@ -98,7 +98,7 @@ fn a_new_member_gets_its_share_and_a_drained_one_keeps_nothing(protocol: &str) {
     });
     await_three_copies(&store, old.len() + block_count(&written));
     assert!(store.blocks(3).len() > old.len() / 2, "the new member has {} blocks", store.blocks(3).len());
-    // One of the four has no replica of the bucket.
+    // Read through all four members, including the one that has no replica of the bucket.
     (0..4).for_each(|at| store.verify(at, BUCKET, &old));
 
     let mut more = under_load(&mut store, 1, &old, |store| {

@@ -34,7 +34,8 @@ pub fn blocks(folder: &Path) -> Vec<Block> {
         let slots = pack.to_string_lossy().rsplit('-').next().map(|slots| u64::from_str_radix(slots, 16));
         let mut unused = 0;
         for number in 1..slots.expect("a name").expect("a number") {
-            // Slots are taken in order, but concurrent writers may fill them in another.
+            // Slots are assigned in order, but concurrent writers may fill them out of order. So an unused
+            // slot does not mark the end; stop only after a long run of them.
             if unused > 256 || file.read_exact_at(&mut slot, number * SLOT_BYTES as u64).is_err() {
                 break;
             }

@@ -8,7 +8,8 @@ use super::packs;
 use super::store::{BLOCK_BYTES, BUCKET, Store, content};
 use crate::tls::office::Office;
 
-/// The cluster has four members, so that one forwards its requests and fetches its blocks over TLS.
+/// The cluster has four members, so one of them has no replica of the bucket. That member forwards requests
+/// and fetches blocks over TLS.
 #[test]
 fn objects_travel_over_tls_into_folders_of_their_own() {
     let office = Office::new();

@@ -180,7 +180,8 @@ fn handshakes_do_not_stall_the_serving_of_others() {
         }
     });
     is_over.store(true, Ordering::Relaxed);
-    // A read that waited behind the handshakes would be overtaken by most of them, on a machine of any speed.
+    // If a read had to queue behind the handshakes, most of them would complete during that read. Unlike a
+    // duration, this count does not depend on the speed of the machine.
     let most = reader.join().expect("no panic");
     println!("at most {most} handshakes completed during one read");
     assert!(most < CLIENTS / 2, "{most} handshakes completed during one read");
