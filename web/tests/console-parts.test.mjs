@@ -6,6 +6,7 @@ import { test } from "node:test";
 import * as bytes from "../console/bytes.js";
 import { Metrics } from "../console/metrics.js";
 import { lags, rates } from "../console/models/members.js";
+import { Session } from "../console/models/session.js";
 import { Level } from "../console/models/tree.js";
 import { EVERYTHING, covers, intersect, merge, withPrefix } from "../console/ranges.js";
 import { keyHash, parseHash } from "../console/route.js";
@@ -176,4 +177,25 @@ test("metrics are summed, and rates begin again with a member", () => {
   assert.deepEqual(rates(samples, ({ writes }) => writes), [10, 0]);
   const member = { id: "1", name: "", urls: [], isLearner: false, isThis: true, isLeader: true, errors: [], release: "", quota: 0, samples };
   assert.deepEqual(lags({ ...member, state: "up" }, [{ ...member, state: "up" }]), [3, 3, 3]);
+});
+
+test("a login is complete only once the user's rights are known", async () => {
+  const answers = {
+    "auth/status": { enabled: true },
+    "auth/authenticate": { token: "token" },
+    "auth/user/get": { roles: ["root"] },
+  };
+  // The page can be drawn during any request, and then builds the tree of keys from the rights of that moment.
+  const neededLogin = [];
+  const call = async (path) => {
+    await Promise.resolve();
+    neededLogin.push(session.needsLogin);
+    return answers[path];
+  };
+  const session = new Session({ token: "", call }, () => {});
+  await session.start();
+  session.logout();
+  await session.login("root", "secret");
+  assert.deepEqual(neededLogin, [false, true, true]);
+  assert.deepEqual([session.needsLogin, session.user, session.readable], [false, "root", [EVERYTHING]]);
 });

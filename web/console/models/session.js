@@ -27,7 +27,7 @@ export class Session {
   }
 
   get needsLogin() {
-    return this.hasUsers && !this.api.token;
+    return this.hasUsers && this.user === "";
   }
 
   /** Find out whether anybody has to log in. */
@@ -53,8 +53,9 @@ export class Session {
     try {
       const { token } = await this.api.call("auth/authenticate", { name, password }, AbortSignal.timeout(60_000));
       this.api.token = token;
+      await this.#askRights(name);
+      // Only now does the page leave the login form, so that its views are built with the user's rights.
       this.user = name;
-      await this.#askRights();
     } catch (error) {
       this.logout();
       this.error = reason(error);
@@ -74,8 +75,9 @@ export class Session {
     return covers(this.writable, key);
   }
 
-  async #askRights() {
-    const { roles = [] } = await this.api.call("auth/user/get", { name: this.user });
+  /** @param {string} name */
+  async #askRights(name) {
+    const { roles = [] } = await this.api.call("auth/user/get", { name });
     if (roles.includes("root")) {
       this.#allow(true, [EVERYTHING], [EVERYTHING]);
       return;
