@@ -14,6 +14,7 @@ mod waiting;
 
 use std::net::TcpListener;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use quorate_config::{Config, Url};
 
@@ -39,5 +40,14 @@ fn config(own: usize, ports: &[u16], directory: &Path) -> Config {
         initial_cluster: (0..ports.len() / 2).map(|node| (name(node), url(ports[2 * node + 1]))).collect(),
         wal_segment_bytes: 4 << 20,
         ..Config::default()
+    }
+}
+
+/// Waits until a condition is met, and fails with `what` after a minute.
+fn wait_until(what: &str, mut is_met: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !is_met() {
+        assert!(Instant::now() < deadline, "{what}");
+        std::thread::sleep(Duration::from_millis(10));
     }
 }

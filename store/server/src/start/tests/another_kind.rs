@@ -8,7 +8,7 @@
 use std::io::{BufRead, Write};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -34,11 +34,9 @@ use quorate_protocol::layout;
 use quorate_storage::{StorageError, Store};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
-use super::{config, free_ports};
+use super::{config, free_ports, wait_until};
 use crate::start::error::StartError;
 use crate::start::running::Node;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The name of the only log.
 const NAME: &str = "log";
@@ -266,14 +264,6 @@ impl Frontend for RecordsService {
 }
 
 // The test.
-
-fn wait_until(what: &str, mut is_met: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !is_met() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
 
 /// Appends a record through a member's port, retrying while the append has certainly failed.
 /// Returns the answer.

@@ -12,7 +12,7 @@ use quorate_client::Raw;
 use quorate_kv::{AuthChange, Command, KeyRange, Permission, PermissionKind, Put};
 use tonic::Status;
 
-use super::{config, free_ports};
+use super::{config, free_ports, wait_until};
 use crate::start::running::Node;
 use quorate_config::Config;
 use quorate_etcd_host::grpc;
@@ -104,10 +104,9 @@ fn authentication_is_turned_on_under_load() {
         }
     };
     let writers: Vec<_> = (0..32).map(|at| single.node.node.runtime.spawn(writer(at))).collect();
-    std::thread::sleep(std::time::Duration::from_millis(300));
+    wait_until("there is load", || single.group().revision() > 100);
     let enabled = single.block_on(single.client().call(pb::AuthEnableRequest {})).expect("enabled");
     let revision = enabled.header.expect("a header").revision;
-    assert!(revision > 32, "there was load: {revision}");
     for writer in writers {
         let (last, status) = single.block_on(writer).expect("a writer");
         assert_eq!(status.message(), "etcdserver: user name is empty");

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tonic::Status;
 use tower::Service;
 
-use super::{config, free_ports};
+use super::{config, free_ports, wait_until};
 use crate::start::running::Node;
 use quorate_etcd_host::edge::batch::{Batch, CallContext, Method, PREFIX_BYTES, Reply};
 use quorate_etcd_host::grpc;
@@ -281,6 +281,9 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     let group = &node.first();
     let mut client = Client::new(group);
     let message: Bytes = put("a", 1).encode_to_vec().into();
+    // Every applied entry and every checkpoint would overwrite the planted number of unsaved bytes.
+    wait_until("the level rises", || node.node.level.get() == node.cluster.levels().max);
+    let no_checkpoint = group.replica.files_lock.lock();
     group.replica.unsaved.set(1 << 40);
     client.call(0, Method::Put, &HeaderMap::new(), message.clone());
     client.call(1, Method::Range, &HeaderMap::new(), range("a", "").encode_to_vec().into());
@@ -292,6 +295,7 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     assert!(client.answers.try_recv().is_err() && !served.is_finished());
     // End the back pressure, as the installation of a snapshot does: it leaves no unsaved bytes.
     group.replica.unsaved.set(0);
+    drop(no_checkpoint);
     assert_eq!(client.answer().0, 0);
     assert!(node.node.runtime.block_on(served).expect("it ends").is_ok());
     drop(client);

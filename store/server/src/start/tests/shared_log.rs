@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use quorate_kv::{Command as KvCommand, DirectoryChange, KeyRange, Put, Range};
 
-use super::{config, free_ports};
+use super::{config, free_ports, wait_until};
 use crate::start::running::Node;
 use quorate_config::Config;
 use quorate_etcd_host::keyspace::KeyspaceReplica;
@@ -243,12 +243,8 @@ fn an_idle_keyspace_does_not_pin_the_log() {
         propose(group, &KvCommand::Put(Put { key: key.into(), value: value.into(), ..Put::default() }));
     };
     propose(&node.first(), &create("b"));
-    let idle = loop {
-        match group(&node, "b") {
-            Some(group) => break group,
-            None => std::thread::sleep(Duration::from_millis(5)),
-        }
-    };
+    wait_until("the keyspace starts", || group(&node, "b").is_some());
+    let idle = group(&node, "b").expect("a replica");
     put(&idle, "k".into(), b"v".to_vec());
     let mut largest = 0;
     for n in 0..80 {
