@@ -81,7 +81,9 @@ fn blocks(page: &str) -> Vec<Block> {
 /// the reason and returns `None`.
 fn isolated() -> Option<Command> {
     let unshare = |flags: &[&str]| {
-        let mut command = Command::new("unshare");
+        // `timeout` stays outside: the first process inside must be the shell, which reaps orphans.
+        let mut command = Command::new("timeout");
+        command.args(["--verbose", "--foreground", "--signal=KILL", PAGE_TIMEOUT, "unshare"]);
         command.args(["--net", "--pid", "--fork", "--kill-child"]).args(flags);
         command
     };
@@ -110,11 +112,7 @@ fn read_along(script: &str) -> Option<String> {
     fs::write(&file, format!("{BEGINNING}{script}")).expect("a script");
     let mut command = isolated()?;
     let others = std::env::var("PATH").unwrap_or_default();
-    command
-        .args(["timeout", "--verbose", PAGE_TIMEOUT, "bash"])
-        .arg(&file)
-        .current_dir(path)
-        .stdin(Stdio::null());
+    command.arg("bash").arg(&file).current_dir(path).stdin(Stdio::null());
     command.env("PATH", format!("{}:{others}", programs.display())).env("HOME", path);
     command.env("QUORATE", program()).env("ETCDCTL_API", "3");
     let output = command.stdout(Stdio::piped()).stderr(Stdio::piped()).output().expect("bash runs");
