@@ -1,6 +1,7 @@
 //! `quorate-compute mapreduce` as Hadoop Streaming: variables, counters, and one command for each file.
 
 use std::process::{Command, Output};
+use std::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::data::{below, folder};
@@ -118,15 +119,23 @@ fn a_terminal_shows_how_a_job_gets_on() {
         );
         text(Command::new("script").args(["-qec", &job, "/dev/null"]).output().unwrap().stdout)
     };
-    // Progress follows the wall clock, so a program that stalls skips a second, or shows progress for a short
-    // job. One of several runs must have the exact output.
-    let runs = |seconds: &'static str| {
-        (0..5).map(move |_| on_terminal(seconds, "")).inspect(|screen| println!("{screen:?}"))
+    // A program that stalls for a second skips that second, or shows progress for a short job. So a wrong
+    // screen is excused only if its run took a second longer than its sleep, and only four times.
+    let check = |seconds: f64, is_right: fn(&str) -> bool| {
+        for _ in 0..5 {
+            let begun = Instant::now();
+            let screen = on_terminal(&seconds.to_string(), "");
+            if is_right(&screen) {
+                return;
+            }
+            assert!(begun.elapsed().as_secs_f64() >= seconds + 1.0, "{screen:?}");
+        }
+        panic!("five runs of {seconds} s have shown a wrong screen");
     };
-    assert!(runs("2.5").any(|long| {
+    check(2.5, |long| {
         long.contains("\x1b[K1 s, ") && long.contains("\x1b[K2 s, ") && long.ends_with("\r\x1b[Kx\r\n")
-    }));
-    assert!(runs("0").any(|short| short == "x\r\n"));
+    });
+    check(0.0, |short| short == "x\r\n");
     assert_eq!(on_terminal("2", "2>&1 | cat"), "x\r\n");
 }
 
