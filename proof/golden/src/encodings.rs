@@ -47,7 +47,7 @@ macro_rules! strategy {
 
 /// Checks that recorded bytes still decode to the same values, and that these still encode to the same bytes.
 /// `samples` must have values of each kind. For a kind that is not recorded yet, `UPDATE_GOLDENFILES=1`
-/// records the longest sample that is not too long.
+/// records the longest sample of at most 250 bytes, or the shortest if all are longer.
 ///
 /// # Panics
 /// If an encoding has changed, or a kind of value is not recorded.
