@@ -180,19 +180,21 @@ test("metrics are summed, and rates begin again with a member", () => {
 });
 
 test("a login is complete only once the user's rights are known", async () => {
+  /** @type {Record<string, object>} */
   const answers = {
     "auth/status": { enabled: true },
     "auth/authenticate": { token: "token" },
     "auth/user/get": { roles: ["root"] },
   };
   // The page can be drawn during any request, and then builds the tree of keys from the rights of that moment.
+  /** @type {boolean[]} */
   const neededLogin = [];
-  const call = async (path) => {
+  const call = async (/** @type {string} */ path) => {
     await Promise.resolve();
     neededLogin.push(session.needsLogin);
     return answers[path];
   };
-  const session = new Session({ token: "", call }, () => {});
+  const session = new Session(/** @type {any} */ ({ token: "", call }), () => {});
   await session.start();
   session.logout();
   await session.login("root", "secret");
