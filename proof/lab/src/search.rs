@@ -24,7 +24,7 @@ pub(crate) struct Search {
 }
 
 impl Search {
-    /// Returns the exit code.
+    /// Runs the requested searches, or prints the requested list, and returns the exit code.
     pub(crate) fn run(&self) -> u8 {
         let lists = [self.scenario.as_deref(), self.plant.as_deref()].contains(&Some("list"));
         if lists {

@@ -77,7 +77,7 @@ enum Bug {
     AcceptsAnything,
     /// A promise does not report accepted values.
     ReportsNothing,
-    /// A candidate becomes the leader with its own promise.
+    /// A candidate becomes the leader with only its own promise, without a quorum.
     ElectsAlone,
     /// The initial history counts as committed before a quorum has it.
     EstablishesAlone,
@@ -90,7 +90,7 @@ type Run = fn(&Scenario, HostBugs, Bounds, &mut dyn FnMut(usize, usize)) -> Sear
 #[derive(Clone, Copy, Debug)]
 pub struct Searched {
     pub name: &'static str,
-    /// The scenarios that take seconds.
+    /// The scenarios whose search takes only seconds. They are searched by default.
     pub small: &'static [&'static str],
     /// The default limit of states. It covers all states of a small scenario, or as many as can be visited in
     /// reasonable time.

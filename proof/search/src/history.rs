@@ -38,7 +38,8 @@ pub(crate) struct View {
     pub acts_as_leader: bool,
     /// The [rank](crate::node::rank) of the node's current ballot, which for dense logs is the round.
     pub round: u64,
-    /// The node's current round, also for sparse logs.
+    /// The round of the node's current ballot. Unlike `round`, it is never combined with a node id, even for
+    /// sparse logs.
     pub round_number: u64,
     /// The voters as a bit set. During a joint membership there is a second set, for the outgoing voters.
     pub quorums: Vec<u32>,

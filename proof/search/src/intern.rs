@@ -9,7 +9,8 @@ use std::hash::{BuildHasherDefault, Hash};
 
 use crate::search::Mixer;
 
-/// Distinct keys with a value each, by number. The map is never iterated, so its order has no influence.
+/// Gives each distinct key a number, and stores one value under that number. The map is never iterated, so
+/// its order has no influence.
 #[derive(Debug)]
 pub(crate) struct Interner<K, V> {
     numbers: HashMap<K, u32, BuildHasherDefault<Mixer>>,

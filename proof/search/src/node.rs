@@ -126,7 +126,7 @@ pub(crate) enum Input<M> {
     Propose(Bytes),
     /// Change the membership to this one.
     Change(Membership),
-    /// The process ends with this many pending writes on disk, and restarts.
+    /// The process crashes and restarts. This many of its pending writes reach the disk; the rest are lost.
     Crash(usize),
 }
 
@@ -172,7 +172,7 @@ impl<C: Core> Node<C> {
         self.pending.len()
     }
 
-    /// Returns the rank of the ballot that the node leads.
+    /// Returns the rank of the node's ballot if the node is a leader, and `None` otherwise.
     pub fn leads(&self) -> Option<u64> {
         let status = self.core.status();
         (status.role == Role::Leader).then_some(rank::<C>(status.promised))

@@ -37,7 +37,7 @@ pub trait System {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     pub states: usize,
-    /// The greatest distance from the beginning.
+    /// The search goes at most this many steps away from an initial state.
     pub depth: usize,
 }
 
@@ -62,7 +62,7 @@ pub struct SearchReport {
     pub states: usize,
     /// The number of steps, including those to known states.
     pub steps: u64,
-    /// The greatest distance from the beginning.
+    /// The greatest distance of a visited state from an initial state, in steps.
     pub depth: usize,
     /// Whether all reachable states were visited.
     pub complete: bool,
@@ -115,7 +115,8 @@ pub fn search<S: System>(
     outcome
 }
 
-/// Checks the last state. If it violates a property, stores the path and returns true.
+/// Checks the state that was added to `known` last. If it violates a property, stores the path to it in
+/// `outcome` and returns true.
 fn is_violated<S: System>(system: &mut S, known: &Visited<S::State>, outcome: &mut SearchReport) -> bool {
     let last = known.states.len() - 1;
     let Some(what) = system.violation(&known.states[last]) else { return false };
@@ -143,7 +144,7 @@ fn is_violated<S: System>(system: &mut S, known: &Visited<S::State>, outcome: &m
 /// The parent of an initial state.
 const NO_PARENT: u32 = u32::MAX;
 
-/// The known states by number, with a hash table.
+/// The states found so far, numbered in the order of discovery. A hash table maps each state to its number.
 struct Visited<T> {
     states: Vec<T>,
     parents: Vec<u32>,

@@ -244,7 +244,8 @@ impl<C: Core> World<C> {
         })
     }
 
-    /// Returns the reaction of a node, which is computed on first use.
+    /// Returns the number of the reaction with which the node state `number` responds to `action`. The
+    /// reaction is computed on first use, and then cached.
     fn reaction(&mut self, number: u32, action: Action) -> u32 {
         if let Some(known) = self.reactions.find(&action.key(number)) {
             return known;

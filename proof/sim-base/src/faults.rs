@@ -22,7 +22,7 @@ mod levels;
 
 pub use levels::Faults;
 
-/// Calls a macro with all rows.
+/// Calls the macro `$callback` with all rows of the table of fault classes.
 #[macro_export]
 macro_rules! with_fault_classes {
     ($callback:ident) => {

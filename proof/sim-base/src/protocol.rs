@@ -63,7 +63,7 @@ impl Protocol {
     }
 }
 
-/// The kind of sites in a world of atomic commit.
+/// What each site consists of in a world of atomic commit: one process, or a group of replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sites {
     /// Single processes, each with its own disk.

@@ -67,7 +67,7 @@ pub(super) enum Mistake {
     Protocol(String),
     /// No such kind of site.
     Groups(String),
-    /// Buckets without replication.
+    /// `--groups none` was given with `--protocol files`, but buckets are always replicated.
     UnreplicatedBuckets,
     /// More nodes than a world of this protocol can have.
     Nodes(Protocol),
@@ -141,8 +141,9 @@ impl SimArgs {
         }
     }
 
-    /// Returns true for `--protocol files`. Under `--protocol all` the world of files also runs, but it then
-    /// ignores the faults that it cannot have, and fault classes keep their usual names.
+    /// Returns true for `--protocol files`, under which some names in `--faults` have a special meaning.
+    /// Under `--protocol all` the world of files also runs, but the names then mean the same as in other
+    /// worlds, and it ignores the faults that it cannot have.
     fn is_files(&self) -> bool {
         self.protocol.as_deref() == Some(Protocol::Files.name())
     }

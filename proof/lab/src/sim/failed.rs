@@ -11,14 +11,14 @@ const LINES: usize = 160;
 /// The maximum number of events of a long run that are kept in memory until its diagram is drawn.
 const MOST_KEPT: usize = 400_000;
 
-/// Where `cargo xtask lab` serves the page.
+/// The address at which `cargo xtask lab` serves the lab's web page, which shows a run in the browser.
 const PAGE: &str = "http://127.0.0.1:8931/lab/";
 
-/// A link to the lab's page is printed only for failures up to this virtual time. The page runs a world from
-/// its beginning, and takes half a minute to get this far.
+/// A link to the lab's web page is printed only for failures up to this virtual time. The page simulates a
+/// world from its beginning, and needs half a minute of real time to get this far.
 const LONGEST_US: u64 = 1_200_000_000;
 
-/// How long before a failure the page starts to show the run.
+/// A link to the lab's web page opens the run this long before the failure, in virtual time.
 const BEFORE_US: u64 = 100_000;
 
 /// Reports a failure. The command that repeats it is printed first, before shrinking starts.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_sim::{Size, format_duration};
 
-/// The interval between two lines of a log.
+/// The interval between two lines of progress output, if standard error is not a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 /// The interval between two redraws of the bar.
 const BAR_EVERY: Duration = Duration::from_millis(100);

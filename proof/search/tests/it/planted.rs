@@ -2,7 +2,7 @@
 
 use quorate_search::{Bounds, Scenario, Searched};
 
-/// Returns the property that a bug violates, and the number of steps.
+/// Returns the property that a bug violates, and the number of steps on the path to the violation.
 fn found(protocol: &str, plant: &str) -> (String, usize) {
     let protocol = Searched::named(protocol).expect("the protocol exists");
     let plant = protocol.plant(plant).expect("the bug exists");

@@ -1,4 +1,4 @@
-//! The small worlds have no violation, and the documented numbers of states.
+//! Checks that the small worlds violate no property, and that their numbers of states are as documented.
 
 use quorate_search::{Bounds, Scenario, SearchReport, Searched};
 
@@ -15,7 +15,7 @@ fn a_round_of_raft_has_the_documented_states() {
     assert_eq!((outcome.states, outcome.depth, outcome.complete), (14_632, 19, true));
 }
 
-/// An epoch with three nodes, from its election to a command.
+/// The scenario covers one epoch among three nodes, with one campaign and one command.
 #[test]
 fn an_epoch_of_zab_has_the_documented_states() {
     let outcome = searched("zab", "one-leader", 100_000);

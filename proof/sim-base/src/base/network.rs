@@ -15,7 +15,7 @@ use super::event::{Event, NodeEvent};
 use crate::faults::{Fault, FaultClass};
 use crate::story::event::Delivery;
 
-/// A direction between two nodes: from, to.
+/// One direction of the link between two nodes: the sender and the receiver.
 pub type Link = (usize, usize);
 
 #[derive(Default)]

@@ -67,7 +67,7 @@ impl Faults {
     ///
     /// `timeout_us` is the election timeout, `message_us` the maximum latency of a message.
     pub fn draw(random: &mut Random, timeout_us: u64, message_us: u64, leases: bool) -> Self {
-        // In a storm, one leader after another fails soon after its election, so logs diverge.
+        // If `storm` is true, one leader after another fails soon after its election, so logs diverge.
         let storm = random.percent(35);
         // Voters crash as soon as they have voted, and restart while the election for the same term is still
         // going on.

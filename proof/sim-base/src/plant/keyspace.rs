@@ -42,8 +42,8 @@ pub fn overtake_locks(
     vec![Output::Kind(vec![keyspace::Output::Executed(Executed { request: request.clone(), applied }, None)])]
 }
 
-/// Under `LeaseCutShort`, makes a new leader count the leases from the start of its process instead of from
-/// its election.
+/// Under `LeaseCutShort`, makes a new leader measure each lease's time to live from the start of its process
+/// instead of from its election.
 pub fn shorten_leases(plant: Option<Plant>, lessor: &mut Lessor, state: &Keyspace<MemoryStorage>) {
     if plant == Some(Plant::LeaseCutShort) && lessor.is_leading() {
         lessor.lead(state.leases(), 0, 0);

@@ -117,7 +117,7 @@ bugs! {
     HoleClosed: "hole-closed", ZAB,
         "ZOOKEEPER-4925; Zab §III: channels are prefix-preserving",
         "histories that differ";
-    /// A leader commits what is in its own log.
+    /// A leader commits everything in its own log without waiting for a quorum.
     CommitWithoutQuorum: "commit-without-quorum", ZAB,
         "Zab §V, phase 3: a quorum acknowledges a proposal",
         "an acknowledged write is lost";
@@ -181,7 +181,7 @@ bugs! {
     RetriedProposal: "proposal-retried", ANY,
         "Raft §8: a command may be executed twice",
         "a write is executed twice";
-    /// The level is raised before all nodes support the next one.
+    /// The cluster's level is raised before all nodes support the new level.
     LevelNotAsked: "level-not-asked", ANY,
         "docs/operate/upgrading.md: a command waits for its level",
         "a member cannot read a committed command";
@@ -245,8 +245,8 @@ bugs! {
     MoveSettledEarly: "move-settled-early", ANY,
         "docs/etcd/keyspaces.md: a replica leaves when the others are complete",
         "a voter removes its data";
-    /// A report that a move is complete names only the members and not the move's generation, as it does
-    /// below cluster level 5.
+    /// A report that a move is complete names only the members, and omits the move's generation. Reports have
+    /// this form below cluster level 5.
     MoveWithoutGeneration: "move-without-generation", ANY,
         "docs/etcd/keyspaces.md: a report settles one move",
         "a voter removes its data";

@@ -66,7 +66,7 @@ pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
     swarm.faults = if faultless { Faults::default() } else { faults };
 }
 
-/// Returns the timeout of a request in ticks, and how often the request is sent.
+/// Returns the timeout of a request in ticks, and the maximum number of times that the request is sent.
 ///
 /// In gentle runs a live node must never time out. So the timeout, even on the fastest clock, exceeds the
 /// longest pauses of both ends plus the delays of slow links.

@@ -25,7 +25,8 @@ fn meaning(word: &str) -> Option<&'static [FaultClass]> {
 }
 
 impl FaultClass {
-    /// Returns the word that selects only this class in the world of files, or `None` if it is excluded.
+    /// Returns the name in `--faults` that selects only this class in the world of files, or `None` if that
+    /// world cannot have the class.
     pub fn name_in_files(self) -> Option<&'static str> {
         match meaning(self.name()) {
             _ if EXCLUDED.contains(&self) => None,
@@ -49,7 +50,7 @@ impl Allowed {
         Allowed::parse(&words.join(",")).map_err(PlanError::UnknownFault)
     }
 
-    /// Returns the form that [`Allowed::parse_for_files`] reads.
+    /// Formats the allowed classes as a list that [`Allowed::parse_for_files`] can parse.
     pub(super) fn list_for_files(&self) -> String {
         let classes = FaultClass::ALL.iter().filter(|class| self.names().any(|name| name == class.name()));
         let mut words: Vec<_> = classes.filter_map(|class| class.name_in_files()).collect();

@@ -17,8 +17,8 @@ pub struct Options {
     pub seed: u64,
     /// The number of replicas, or of sites of atomic commit; by default drawn from the seed.
     pub nodes: Option<usize>,
-    /// The kind of sites of atomic commit, or the consensus protocol of buckets; by default drawn from the
-    /// seed.
+    /// For atomic commit, what each site consists of. For the world of files, the consensus protocol that
+    /// replicates the buckets. By default it is drawn from the seed.
     pub sites: Option<Sites>,
     /// The planted bug, if any.
     pub plant: Option<Plant>,

@@ -100,7 +100,7 @@ impl Plan {
         excluded.map_or(Ok(()), |(name, _)| Err(PlanError::NotInFiles(name)))
     }
 
-    /// Returns the flags as `--protocol files` reads them, each preceded by a space.
+    /// Formats the plan as flags in the form that `--protocol files` accepts, each preceded by a space.
     pub(super) fn flags_for_files(&self) -> String {
         let mut rest = self.clone();
         rest.set.retain(|name, _| !is_excluded(name));

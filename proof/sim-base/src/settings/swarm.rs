@@ -31,7 +31,7 @@ pub struct Swarm {
     pub groups: usize,
     /// The number of keyspaces besides the default one. Their replicas are on the same nodes.
     pub keyspaces: usize,
-    /// How long the faults last.
+    /// The length of the fault phase, which is the first phase of a run.
     pub chaos_us: u64,
     /// The length of a tick of an accurate clock.
     pub tick_us: u64,
@@ -81,14 +81,14 @@ pub struct Ring {
     pub gentle: bool,
 }
 
-/// The timeouts of atomic commit, in ticks: see `quorate_commit::Config`.
+/// The settings of atomic commit: see `quorate_commit::Config`. Timeouts are in ticks.
 #[derive(Clone, Debug, Default)]
 pub struct Commit {
     pub vote_ticks: u64,
     pub retry_ticks: u64,
     pub doubt_ticks: u64,
     pub close_ticks: u64,
-    /// The maximum number of records that are proposed and not yet committed. Not a number of ticks.
+    /// The maximum number of records that are proposed and not yet committed.
     pub max_proposed: usize,
 }
 
