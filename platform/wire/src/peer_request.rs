@@ -44,18 +44,18 @@ pub enum PeerRequest {
     Rest {
         leader: u64,
         round: u64,
-        /// The last entry, which is committed.
+        /// The index of the leader's last entry. A leader quiesces only once that entry is committed.
         last: u64,
     },
     /// A message between leaders about transactions across keyspaces.
     Commit {
         /// The encoded message, opaque to this crate.
         message: Bytes,
-        /// The sender has no replica of the group, and so does not know its leader. The receiver must forward
-        /// the message.
+        /// If true, the receiver must forward the message to the group's leader. The sender has no replica of
+        /// the group, and so does not know the leader.
         to_leader: bool,
     },
-    /// Asks a member that has a replica for the status of a keyspace.
+    /// Asks for the status of a keyspace. The receiver must have a replica of it.
     Keyspace,
     /// Asks for the hash of all records up to `revision`, once all entries up to `applied` are applied. The
     /// answer can take long.

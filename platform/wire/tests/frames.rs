@@ -1,4 +1,4 @@
-//! Frames, packets, hellos and questions.
+//! Tests the encoding and decoding of frames, packets, hellos and questions, and the checks of a hello.
 
 use bytes::Bytes;
 use proptest::collection::vec;

@@ -39,7 +39,8 @@ fn between(place: u64, from: u64, upto: u64) -> bool {
     place != from && place != upto && (from == upto || to(place) < to(upto))
 }
 
-/// Checks the invariant and its consequences. `principals` is the required number: r + 1.
+/// Checks the invariant and its consequences. `principals` is the minimum number of principals: one more than
+/// the length of a successor list.
 pub fn check(nodes: &[Node], principals: usize) -> Result<(), Violation> {
     let members = members(nodes);
     wrong(&members, principals).map_or(Ok(()), |what| Err(Violation::new(PROPERTY, what)))

@@ -8,7 +8,8 @@ use core::fmt;
 pub struct Violation {
     /// Name of the property, as in the table of the crate's documentation.
     pub property: &'static str,
-    /// The conflicting observations, understandable without the recording. May have several lines.
+    /// Describes the conflicting observations, so that a reader does not need the recorded history. May have
+    /// several lines.
     pub detail: String,
 }
 

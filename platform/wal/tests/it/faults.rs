@@ -1,4 +1,5 @@
-//! Every operation on the disk fails once, at every place where it occurs.
+//! Tests disk errors. For each kind of disk operation, one run fails its first call, the next run its second
+//! call, and so on.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,5 @@
-//! Whole files of a log missing, swapped, truncated or foreign: segments, their start frames, superblocks.
+//! Tests recovery when a segment or superblock is missing, renamed, truncated, damaged or from another log,
+//! and when the start frame of a segment is lost.
 
 use crate::common::*;
 use quorate_golden::encodings::{self, Form, variant};

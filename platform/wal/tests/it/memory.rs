@@ -1,4 +1,4 @@
-//! The faults of the disk in memory.
+//! Tests the faults that `MemoryDisk` simulates.
 
 use bytes::Bytes;
 use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation};

@@ -172,8 +172,8 @@ impl World {
         self.judge(found);
     }
 
-    /// Checks that the recovered state is the durable one, or includes the complete frame in flight; from now
-    /// on it is durable.
+    /// Checks that the recovered state is the durable one, or includes the complete frame in flight. From now
+    /// on, the recovered state counts as durable.
     fn judge(&mut self, mut found: Model) {
         for model in [&mut found, &mut self.durable, &mut self.ahead] {
             model.retain(|_, state| *state != Default::default());
@@ -263,7 +263,8 @@ fn tear(disk: &MemoryDisk, mut wal: Wal<MemoryDisk>, frame: &WriteOp, kept: u64)
     drop(wal);
     let mut sector = 0;
     disk.crash(|n| {
-        // The first choice is the kind of crash: 2 decides each sector separately.
+        // The disk first asks for one of four kinds of crash. If the answer is 2, it then asks for each
+        // sector whether to keep it.
         let answer = if n == 4 { 2 } else { (kept >> sector & 1) * (n - 1) };
         sector += u64::from(n != 4);
         answer

@@ -1,5 +1,5 @@
-//! Repeated damage: each time the log reads around it, and the replica fetches its entries again, with
-//! crashes, purges, resets and replaced entries in between.
+//! Damages a log repeatedly. Each time, recovery skips the damaged places, and the replica fetches the lost
+//! entries again. In between there are crashes, purges, resets and replaced entries.
 //!
 //! [`World::mine`] models the replica's log. Until the replica has fetched the lost entries, that log is a
 //! prefix of its earlier one. At every start, recovery must return the exact promise and the exact last entry
@@ -59,7 +59,8 @@ impl World {
         self.wal.as_mut().unwrap()
     }
 
-    /// Returns an operation that a replica could request: it fetches lost entries first, or continues.
+    /// Returns a random operation that a replica could request. If the peers have the entry that follows the
+    /// replica's last one, the operation usually appends entries from the peers.
     fn operation(&mut self, group: u32) -> WriteOp {
         self.round += 1;
         let (choices, round) = (&mut self.choices, self.round);

@@ -76,8 +76,9 @@ fn scrub_and_recovery_report_the_same_damage() {
                 assert_eq!(round(&mut wal, step), [], "told once");
                 drop(wal);
                 let (mut wal, _) = open(&copy).unwrap();
-                // Compare only the sequence numbers. Other fields may differ: recovery keeps a frame whose
-                // damaged summary it does not need, and does not know the number of the oldest start frame.
+                // Compare only the sequence numbers, because other fields may differ. Recovery keeps a frame
+                // whose damaged summary it does not need. And if the oldest start frame is damaged, recovery
+                // cannot count the lost frames, since it does not know the sequence number of the first.
                 let sequences = |all: &[Damage]| all.iter().map(|damage| damage.sequence).collect::<Vec<_>>();
                 assert_eq!(
                     sequences(&told),

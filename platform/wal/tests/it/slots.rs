@@ -1,4 +1,4 @@
-//! Logs of slots, with holes, and their recovery after damage.
+//! Tests logs that are written slot by slot and may have holes, and their recovery after damage.
 
 use std::collections::BTreeMap;
 
@@ -119,11 +119,11 @@ fn held_covers_lost_puts_permanently() {
     drop(wal);
     let again = crate::common::found(&disk).unwrap();
     assert_eq!((again[&PUT].held, again[&PUT].entries.len()), (id(5, 9), 39));
-    // The value stays even if the sector can be read again.
+    // `held` stays the same even if the damaged sector can be read again.
     assert!(disk.flip(FIRST, 2 * 512 + 200, 0));
     let (mut wal, healed) = open(&disk).unwrap();
     assert_eq!((wal.damage().len(), healed), (0, again));
-    // It also stays when its segment is gone.
+    // `held` also stays the same after the segment with the damage is purged.
     commit(&mut wal, PUT, &[purge(39, 20)]);
     commit(&mut wal, PUT, &[purge(40, 60)]);
     assert_eq!(wal.segment_count(), 1);
@@ -210,8 +210,8 @@ fn possibly_outdated_applied_entries_are_dropped() {
     }
 }
 
-/// Returns a log over several segments, with two groups of slots and one appended; its content before and
-/// after the last frame.
+/// Writes a log over several segments, in which two groups put slots and one group appends entries. Returns
+/// the disk, the log's content before the last frame, and its content after that frame.
 fn mixed_log() -> (MemoryDisk, Model, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();

@@ -10,8 +10,8 @@ use alloc::vec::Vec;
 
 const PROPERTY: &str = "Bank";
 
-/// Checks reads of all accounts, each with the reader's name. `accounts` is their number, `total` the sum of
-/// their balances. No balance may be below `least`.
+/// Checks `reads`, each of which has a transaction's id and the balances that it read. Every read must have
+/// `accounts` balances that add up to `total`. No balance may be below `least`.
 pub fn check(
     reads: &[(u64, Vec<i64>)],
     accounts: usize,

@@ -38,7 +38,8 @@ pub enum Op {
     /// A read of a list.
     List {
         key: Bytes,
-        /// The whole list, including earlier appends of the same transaction. Empty if there was none.
+        /// The whole list, including earlier appends of the same transaction. Empty if the key was never
+        /// written.
         values: Vec<u64>,
     },
     Write {

@@ -20,7 +20,8 @@ use bytes::Bytes;
 use super::anomaly::{Anomaly, Kind};
 use super::history::{Name, Op, Status, Transaction};
 
-/// A version of a key: its last value; `None` is the initial one.
+/// Identifies a version of a key by a register's value or a list's last element. `None` is the initial
+/// version.
 pub(super) type Version = Option<u64>;
 
 #[derive(Clone, Copy, Debug)]

@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 const PROPERTY: &str = "NoLongFork";
 
-/// Checks the reads of registers by committed transactions that read two or more and write none.
+/// Checks the committed transactions that read at least two registers and do nothing else.
 pub fn check(history: &[Transaction]) -> Result<(), Violation> {
     let mut groups: BTreeMap<Vec<&Bytes>, Vec<(BTreeSet<&Bytes>, &Transaction)>> = BTreeMap::new();
     for txn in history.iter().filter(|txn| txn.status == Status::Committed) {

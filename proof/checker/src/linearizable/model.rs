@@ -5,7 +5,7 @@
 //! an ambiguous one that no answer has bounded yet; and `create + version - 1 <= modified` holds in every
 //! concrete state that the bounds allow.
 
-/// The upper bound of an unbounded revision.
+/// The value of `Span::hi` if no upper bound of the revision is known.
 pub(super) const OPEN: u64 = u64::MAX;
 
 /// The number that stands for every value that no read has returned.
@@ -50,7 +50,7 @@ pub(super) struct Shown {
     pub version: u64,
 }
 
-/// The effect of an operation on the register, or its observation.
+/// What an operation writes to the register, or what its response shows of the register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Action {
     Put { value: usize },

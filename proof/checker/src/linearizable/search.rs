@@ -3,8 +3,9 @@
 //! Depth first: at each gap, first take the next answered operation as it is, then try to insert one more
 //! ambiguous write before it. Three kinds of pruning keep the search short without losing a solution:
 //!
-//! - *Look-ahead.* The next response with the record determines the creation, newest write and version that
-//!   the register must reach; a state that cannot reach them is dropped ([`doomed`]).
+//! - *Look-ahead.* The next response that shows the key's record determines the creation revision,
+//!   modification revision and version that the register must reach. A state that cannot reach them is
+//!   dropped ([`doomed`]).
 //! - *No idle insertions* ([`Search::useful`]): a put is inserted only to raise the version towards the one
 //!   that will be shown, to make a key exist that the next answer needs, or to be the value shown. A delete
 //!   is never inserted directly after an inserted put.
@@ -64,7 +65,7 @@ pub(super) struct Search<'a> {
     order: &'a Order<'a>,
     ambiguous: &'a [&'a Operation],
     classes: Vec<Class>,
-    /// Classes to try in every gap.
+    /// The indices of the `classes` whose writes are tried in every gap between answered operations.
     free: Vec<usize>,
     /// The classes that are not free, by the value that they write. They are tried only where a response
     /// shows that value.
