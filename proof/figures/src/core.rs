@@ -16,7 +16,8 @@ use crate::election::{Election, ElectionResult, elect};
 use crate::experiment::ExperimentCore;
 use crate::fsync::{Timing, one_at_a_time};
 
-/// The basic algorithm. Timeouts are uniform over `SPREAD` ticks above the shortest.
+/// The rules of Raft's basic algorithm. An election timeout is the shortest timeout plus a random time that
+/// is uniform over `SPREAD` ticks.
 struct Basic<const SPREAD: u32>;
 
 impl<const SPREAD: u32> Rules for Basic<SPREAD> {
@@ -33,7 +34,7 @@ impl<const SPREAD: u32> Rules for Basic<SPREAD> {
     }
 }
 
-/// The timeouts of the basic algorithm, with PreVote.
+/// The rules of the core as shipped, including PreVote, but with timeouts drawn as in [`Basic`].
 struct PreVoting<const SPREAD: u32>;
 
 impl<const SPREAD: u32> Rules for PreVoting<SPREAD> {

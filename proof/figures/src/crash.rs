@@ -48,7 +48,8 @@ const BROADCAST: Time = 15 * MS;
 /// The one-way delay of a request. The charts and the comparison with the paper both use this value.
 const ARRIVAL: Time = 3 * MS;
 
-/// A little more than the range of the paper's upper chart.
+/// The time after which a trial without a leader is given up. It is a little more than the time axis of the
+/// paper's upper chart covers.
 const TIME_LIMIT: Time = 11_000 * MS;
 
 /// The number of trials of which the paper reports the worst.

@@ -16,10 +16,11 @@ use crate::world::{Delay, Time, US};
 /// Half a round trip over loopback.
 const DELAY: Time = 6_500;
 
-/// A switch to the thread of the log and back.
+/// The time that it takes to switch to the thread of the log and back.
 const HANDOVER: Time = 7 * US;
 
-/// The duration of a sync: at least 80 µs, 92 µs in the median.
+/// The duration of a sync: [`HANDOVER`] plus the time of the disk, which is at least 80 µs, and
+/// 92 µs in the median.
 const SYNC: Delay = Delay::Tail(80 * US + HANDOVER, 12 * US);
 
 /// Measures the speedup of operations if the leader syncs while it sends.

@@ -14,8 +14,8 @@ pub struct Row {
     pub tolerance: &'static str,
     /// The result with the algorithm of the paper: no PreVote; lookups use fingers only.
     pub measured: String,
-    /// The result with the core as shipped: with PreVote; lookups use successor lists and retry. Empty if
-    /// this does not apply.
+    /// The result with the core as shipped: Raft uses PreVote, and Chord's lookups use successor lists and
+    /// retry. Empty if this does not apply.
     pub as_shipped: String,
     /// Whether `measured` is within the tolerance. `None` if there is no published number.
     pub agrees: Option<bool>,

@@ -62,7 +62,8 @@ impl Compared<'_> {
         });
     }
 
-    /// Adds the rows of a method. Returns the standard deviation.
+    /// Adds the rows of a hashing method to the report. Returns the standard deviation of the keys per node
+    /// relative to their mean, averaged over the samples.
     fn method<P: Placement>(
         &mut self,
         name: &str,

@@ -58,7 +58,8 @@ pub(crate) fn measured(variant: Variant, down: u64, ratio: f64, n: u64) -> f64 {
     split.iter().filter(|split| **split).count() as f64 / n as f64
 }
 
-/// Calculates the share of split votes if a candidate can miss the votes of `missable` out of `up` followers.
+/// Calculates the share of split votes if `up` followers are running, and a candidate can still win without
+/// the votes of `missable` of them. `ratio` is the message delay divided by the range of the timeouts.
 pub(crate) fn expected(up: u64, missable: u64, ratio: f64) -> f64 {
     let choose = |k: u64| (0..k).fold(1.0, |product, i| product * (up - i) as f64 / (i + 1) as f64);
     let exactly = |k: u64| choose(k) * ratio.powi(k as i32) * (1.0 - ratio).powi((up - k) as i32);

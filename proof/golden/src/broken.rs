@@ -1,4 +1,4 @@
-//! Plants bugs in a core's rules, for tests that assert that the checks catch them.
+//! Helpers for tests that plant a bug in a core's rules, and assert that the checks catch it.
 
 use crate::chaos::chaos;
 use crate::{CoreAdapter, Detail, Planted, Script};

@@ -68,8 +68,8 @@ struct Run<D: CoreAdapter> {
     transfers: usize,
 }
 
-/// Runs this many seeds. For Raft, `RAFT_SEEDS=n` overrides their number, and `RAFT_SEED=n` runs one with a
-/// transcript.
+/// Runs this many seeds. Environment variables named after the protocol override that: for example,
+/// `RAFT_SEEDS=n` runs n seeds, and `RAFT_SEED=n` runs only seed n, with a transcript.
 ///
 /// # Panics
 /// If a property is violated, or too little happened for the result to be meaningful.

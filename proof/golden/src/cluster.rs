@@ -273,7 +273,7 @@ impl<D: CoreAdapter> Cluster<D> {
         Event::SnapshotReady { to, id: state.id, membership }
     }
 
-    /// Damages a replica's log after its first entries, and restarts it.
+    /// Crashes a replica, damages its log after the first `keep` entries, and restarts the replica.
     pub fn damage(&mut self, id: NodeId, keep: usize) {
         self.crash(id);
         self.node(id).disk.damage(keep);

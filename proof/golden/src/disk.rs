@@ -10,7 +10,7 @@ pub struct LogView {
     pub promised: Ballot,
     /// Zab's currentEpoch: the ballot of the last leader whose history this replica has adopted.
     pub joined: Ballot,
-    /// The entry before the first.
+    /// The id of the entry just before the first one in `entries`.
     pub base: LogId,
     /// The entries after `base`, in ascending order; dense unless `sparse`.
     pub entries: Vec<Entry>,

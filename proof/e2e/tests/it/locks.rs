@@ -89,7 +89,8 @@ async fn resign(raw: &Raw, leader: Option<election::LeaderKey>) -> String {
     told(raw.call(election::ResignRequest { leader }).await, |answer| at(answer.header, "resigned"))
 }
 
-/// Makes a call that must queue behind the holder, and abandons it. Returns `waits`, or else its answer.
+/// Makes a call that must queue behind the holder, and abandons it. Returns the text "waits" if the call was
+/// still unanswered then, and otherwise its answer.
 async fn abandon(
     raw: &Raw,
     call: impl Future<Output = String>,
@@ -235,7 +236,7 @@ async fn locks_and_elections_answer_as_those_of_genuine_etcd() {
     }
 }
 
-/// Ten callers at three members, and one lock: it is held by one at a time, and by all in the end.
+/// Ten callers at three members ask for one lock. Only one holds it at a time, and each gets its turn.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_has_one_holder() {
     let cluster = start(3);

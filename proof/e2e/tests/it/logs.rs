@@ -48,7 +48,8 @@ fn a_member_serves_and_ends_while_nobody_reads_its_log() {
     cluster.retry(&[0], &["put", "a", "1"], TIMEOUT);
     assert_eq!(member.ends().code(), Some(0));
 
-    // Now the pipe is read, though late: nothing is missing, not even the last line.
+    // Start the member again, and begin to read the pipe only once it serves. No line may be
+    // missing, not even the last.
     let mut member = Unread::start(&cluster);
     cluster.retry(&[0], &["get", "a"], TIMEOUT);
     let mut log = member.log.try_clone().expect("a pipe");

@@ -63,7 +63,8 @@ impl Side {
     /// Sends a request. Returns the answer with names instead of ids, and without anything that depends on
     /// where the server runs.
     async fn ask(&mut self, ask: &Op) -> Result<String, String> {
-        // etcd drops a change that comes while it is not done with the one before, and never answers it.
+        // Pause first: if a change arrives before the previous one is complete, etcd drops the new
+        // change and never answers.
         tokio::time::sleep(Duration::from_millis(150)).await;
         let answer = tokio::time::timeout(Duration::from_secs(10), self.carry_out(ask)).await;
         let answer = answer.unwrap_or_else(|_| panic!("no answer to {ask:?}"));

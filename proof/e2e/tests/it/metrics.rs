@@ -81,7 +81,7 @@ fn every_sample_has_a_type_in_both_formats() {
     }
 }
 
-/// Returns the value of the first sample that begins with this.
+/// Returns the value in the first line of `metrics` that begins with `sample`, or 0 if there is none.
 fn value(metrics: &str, sample: &str) -> f64 {
     let line = metrics.lines().find_map(|line| line.strip_prefix(sample));
     line.map_or(0.0, |rest| rest.rsplit(' ').next().and_then(|value| value.parse().ok()).expect("a number"))
@@ -152,7 +152,8 @@ fn calls_are_counted_by_outcome() {
     }
 }
 
-/// Scripts look for whole samples, as Go's library writes them.
+/// Scripts search for a metric's name and labels as one string, so the labels must be in the order in which
+/// Go's library writes them.
 #[test]
 fn labels_are_sorted() {
     let cluster = Cluster::start(setup(2).flag("--metrics=extensive"));

@@ -1,6 +1,6 @@
-//! `quorate follow`: clusters that are moved while clients write, watch and keep leases alive. With real
-//! processes, and with a genuine etcd on one side, which is looked for in `$ETCD_BIN` and on PATH; without
-//! one the test says so and passes.
+//! `quorate follow` with real processes: clusters are moved while clients write, watch and keep leases alive.
+//! Some tests have a genuine etcd on one side. It is looked for in `$ETCD_BIN` and on PATH; without one the
+//! test says so and passes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -20,7 +20,8 @@ use crate::common::{free_ports, ok, quorate, refused, run, setup, start};
 /// The environment variable with the number of keys before the first move. 50000 keys take a minute.
 const KEYS: &str = "QUORATE_TEST_MOVED_KEYS";
 
-/// The longest pause of a writer, with a margin for running processes on a busy machine.
+/// The limit on the time between two acknowledged puts or deletions of a writer. It has a margin for running
+/// processes on a busy machine.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 const WRITERS: usize = 4;
@@ -121,7 +122,8 @@ impl Clients {
         all
     }
 
-    /// Moves the clients while they work. Both sides must have the same history then.
+    /// Runs `quorate follow --switch` while the clients work, and then directs them from `from` to `to`.
+    /// Asserts that both clusters have the same history up to the last revision of `from`.
     async fn go(&self, from: &str, to: &str) {
         let due = self.place.borrow().clone();
         assert_eq!(due, from);
@@ -297,7 +299,8 @@ async fn unusual_changes(endpoint: &str) {
     client.lease_grant(600, Some(LeaseGrantOptions::new().with_id(11))).await.expect("a lease");
 }
 
-/// The target's leader is lost meanwhile, and the command is restarted. Afterwards the clients go back.
+/// While changes are copied, `quorate follow` is restarted and a member of the target is killed. Then the
+/// test switches to the target, and back to the source.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_comes_along_and_back() {
     let mut old = start(1);
@@ -331,7 +334,8 @@ async fn every_change_comes_along_and_back() {
     connect(&from).await.put("it goes on", "", None).await.expect("put");
 }
 
-/// A client at the source renews the lease for longer than its time to live.
+/// A client keeps renewing the lease at the source, so the lease must outlast its time to
+/// live at the target, too.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_is_kept_alive_does_not_expire_at_the_target() {
     let [old, new] = [0, 1].map(|_| start(1));

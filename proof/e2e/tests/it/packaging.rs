@@ -34,7 +34,7 @@ fn metrics_in(text: &str) -> BTreeSet<&str> {
 fn alerts_and_the_dashboard_name_metrics_that_exist() {
     let cluster = start(2);
     assert_eq!(post(&cluster.endpoint(0), "/v3/kv/put", r#"{"key":"eA=="}"#).status, 200);
-    // There are round trips once the members have connected.
+    // The metric of round-trip times appears only once the members have connected, so wait for it.
     let metrics = || get(&cluster.endpoint(0), "/metrics").body;
     let round_trips = "\netcd_network_peer_round_trip_time_seconds_bucket{";
     wait_until!(metrics().contains(round_trips), TIMEOUT, "{}", metrics());

@@ -1,4 +1,4 @@
-//! Network faults between members, and a member that pauses, may cost clients nothing but time.
+//! Network faults between members, and a member that pauses, may delay requests but must not fail them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -83,7 +83,7 @@ fn keyspace(number: usize) -> String {
     format!("tenant-{number}")
 }
 
-/// Puts in many keyspaces, at changing members.
+/// Writers that put keys into many keyspaces, through the members in turn.
 #[derive(Clone)]
 struct Writers {
     members: Arc<Mutex<Vec<raw::Raw>>>,

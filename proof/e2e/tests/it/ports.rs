@@ -1,4 +1,4 @@
-//! The content of each port when HTTP and metrics have ports of their own, and who may use them.
+//! What each port serves, and to whom, when HTTP and metrics have ports of their own.
 
 use quorate_harness::run_async;
 use quorate_tls::ClientSettings;
@@ -51,7 +51,7 @@ fn metrics_over_tls_demand_what_clients_must_show() {
     let _member = office.serve(client, &format!("https://127.0.0.1:{client}"), &flags);
     assert_eq!(get(&format!("http://127.0.0.1:{plain}"), "/health").body, r#"{"health":"true","reason":""}"#);
     run_async(async {
-        // As Prometheus does, which prefers HTTP/2.
+        // Offer both protocols and prefer HTTP/2, as Prometheus does.
         let settings =
             |certificate| ClientSettings { protocols: &["h2", "http/1.1"], ..office.trusting(certificate) };
         let metrics = async |certificate| {

@@ -1,5 +1,5 @@
-//! The choice of protocol and quorums, as real processes: a choice is kept, and incompatible settings are
-//! refused with an explanation.
+//! Tests the choice of protocol and quorums with real processes. A cluster and a data directory keep their
+//! choice, and incompatible settings are refused with an explanation.
 
 use std::time::{Duration, Instant};
 
@@ -74,8 +74,8 @@ async fn a_directory_and_a_cluster_keep_their_protocol() {
         let mut cluster = Cluster::found(setup(2).protocol(own), 1);
         let other_flag = format!("--protocol={other}");
         cluster.ok(0, &["put", "kept", own]);
-        // A member with the other protocol tries to found a cluster with it, and is told which protocol it
-        // should run.
+        // Member 1 has the other protocol, and tries to found a cluster with member 0. It exits with a
+        // message that names the protocol to use.
         cluster.launch_among(1, &[0, 1], &[&other_flag]);
         cluster
             .member_mut(1)

@@ -46,8 +46,8 @@ async fn count(client: &mut Client) -> i64 {
     client.get("", Some(options)).await.expect("get").count()
 }
 
-/// A follower is down for longer than the log reaches back, is killed repeatedly while it receives a
-/// snapshot, and has all data in the end.
+/// A follower is down until the leader's log no longer has the entries that it missed. It is killed
+/// repeatedly while it receives a snapshot, and has all data in the end.
 async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(protocol: &str) {
     let mut cluster = Cluster::start(setup(3).protocol(protocol).with_stable_leader());
     let leader = cluster.leader().await;
@@ -103,7 +103,7 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
     }
 }
 
-/// A follower that is briefly down is caught up from the log, and a clean stop loses nothing either.
+/// A member that is briefly stopped is caught up from the log. A clean stop of all members loses nothing.
 async fn followers_and_leaders_come_back_from_a_clean_stop(protocol: &str) {
     let mut cluster = Cluster::start(setup(3).protocol(protocol));
     for round in 0..3 {
@@ -169,8 +169,8 @@ async fn wakes_to_the_present(cluster: &Cluster, asleep: usize, awake: &mut Clie
     assert_eq!(kvs.first().map(etcd_client::KeyValue::mod_revision), Some(revision), "a stale read");
 }
 
-/// A follower is suspended for longer than the log reaches back while a client watches through it. The
-/// snapshot that brings it up to date must not cost the watch an event.
+/// A client watches through a follower. The follower is suspended until the leader's log no longer has the
+/// entries that it missed. The snapshot that brings it up to date must not cost the watch an event.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_survives_the_snapshot_its_member_is_given() {
     let cluster = Cluster::start(setup(3).with_stable_leader());

@@ -1,8 +1,8 @@
-//! `quorate snapshot save` while others write: from each member and from a keyspace, restored here and by a
-//! genuine etcd.
+//! Runs `quorate snapshot save` while other clients write. Snapshots are taken from each member and from a
+//! keyspace, and are restored by Quorate and by a genuine etcd.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and restores here
-//! only.
+//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and
+//! restores with Quorate only.
 
 use std::path::PathBuf;
 

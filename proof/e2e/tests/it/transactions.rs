@@ -2,7 +2,7 @@
 //! protocol. No money may appear or vanish, and some serial order that preserves real time must explain what
 //! all clients have seen.
 //!
-//! `QUORATE_TEST_TRANSFER_SECONDS` says how long; the default is short.
+//! `QUORATE_TEST_TRANSFER_SECONDS` says how long the transfers and kills go on; the default is short.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -207,7 +207,7 @@ impl Bank {
                 reads.extend(writes.iter().enumerate().map(|(at, after)| write(after, version(at))));
                 self.record(process, invoked, Some(reads), Vec::new());
             }
-            // The transaction has changed nothing.
+            // The transaction did not succeed and has changed nothing, so it is not recorded.
             Ok(_) => {}
             Err(_) => self.record(process, invoked, None, unversioned),
         }

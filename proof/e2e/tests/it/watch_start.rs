@@ -38,7 +38,8 @@ async fn a_watch_sees_every_write_after_its_headers_as_in_etcd() {
     }
 }
 
-/// Such a client would wait for ever at etcd, but works with earlier releases of Quorate.
+/// A client that waits for the response headers before it sends its first request would wait for ever at
+/// etcd. It works with earlier releases of Quorate, so it must keep working.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_may_wait_for_the_headers_before_its_first_request() {
     let cluster = start(1);

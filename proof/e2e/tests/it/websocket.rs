@@ -150,7 +150,7 @@ fn a_socket_ends_with_its_client_or_its_member() {
     while last.receive().0 != CLOSE {}
 }
 
-/// The member has no replica of the keyspace, and forwards the calls.
+/// One of the two members has no replica of the keyspace, and forwards the calls to the other.
 #[test]
 fn a_keyspace_elsewhere_is_reached() {
     let cluster = start(2);
