@@ -2,9 +2,9 @@
 //!
 //! etcd returns the exact number of live keys in a range, also when only a page of it is returned
 //! (`docs/etcd/reference.md`, Range), so counting must not visit each key. Each inner node stores, per child,
-//! the number of *live* keys below it; the count of a range is then the difference of two ranks, each one
-//! descent. A second weight counts the *stale* keys, those with versions that a compaction may remove, so
-//! that a compaction finds them without visiting every key.
+//! the number of *live* keys below it. The count of a range is then the difference of two ranks, and finding
+//! a rank takes one descent from the root. A second weight counts the *stale* keys, those with versions that
+//! a compaction may remove, so that a compaction finds them without visiting every key.
 //!
 //! Keys are owned (`Box<[u8]>`): incoming keys are slices of network buffers far larger than themselves.
 //!
@@ -25,7 +25,7 @@ use core::mem;
 /// The maximum number of entries of a leaf, and of children of an inner node.
 const FANOUT: usize = 32;
 
-/// The contribution of a value to the counts above it.
+/// What a value adds to the counts of live and stale keys that the inner nodes above it keep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Weight {
     /// 1 if the key exists at the newest revision.
@@ -92,7 +92,8 @@ struct Leaf<V> {
 
 #[derive(Clone, Debug)]
 struct Inner<V> {
-    /// `bounds[i]` is at most every key below `children[i + 1]` and greater than all below `children[i]`.
+    /// `bounds[i]` is greater than every key in the subtree `children[i]`, and less than or equal to every
+    /// key in the subtree `children[i + 1]`.
     bounds: Vec<Box<[u8]>>,
     children: Vec<Node<V>>,
     weights: Vec<Weight>,
@@ -311,7 +312,8 @@ impl<V: Weigh> Node<V> {
         }
     }
 
-    /// Appends all of `right`, which follows `bound`.
+    /// Moves all entries or children of the sibling `right` to the end of this node. `bound` is the key that
+    /// separates the two nodes.
     fn append(&mut self, bound: Box<[u8]>, right: Node<V>) {
         match (self, right) {
             (Node::Leaf(left), Node::Leaf(mut right)) => {

@@ -141,7 +141,7 @@ impl<'a> Footprint<'a> {
     }
 }
 
-/// Deleted keys: single ones, and disjoint intervals by their start.
+/// A set of deleted keys. It holds single keys, and disjoint intervals as a map from start to end.
 #[derive(Default)]
 struct Deletes<'a> {
     keys: BTreeSet<&'a [u8]>,

@@ -56,9 +56,9 @@ use stream::{Status, Stream, Watcher};
 /// Distributes changes to watchers. Invariants, see [`Hub::check`]:
 /// 1. `interests` has every watcher under its range, except those that a compaction has cancelled (*dead*).
 /// 2. A lagging watcher is in `queue`, keyed by a ticket that gives its position. If it waits for space in
-///    its stream, it is in that stream's `blocked` set instead. Both contain only lagging watchers.
-/// 3. A synced watcher has been sent every relevant change up to `published`; a lagging one those below its
-///    `next`, and `next <= published`.
+///    its stream, it is in that stream's `blocked` set instead. No other watcher is in `queue` or `blocked`.
+/// 3. A synced watcher has been sent every relevant change up to `published`. A lagging watcher has been sent
+///    every relevant change before its revision `next`, and `next <= published`.
 #[derive(Clone, Debug)]
 pub struct Hub {
     published: i64,
@@ -230,8 +230,8 @@ impl Hub {
         }
     }
 
-    /// Sends progress to the watchers that requested it, unless they are lagging or were sent something since
-    /// the last call.
+    /// Sends a progress notification to each watcher that asked for them, unless the watcher is lagging or
+    /// was sent something since the last call.
     pub fn tick_progress(&mut self) {
         let mut due = Vec::new();
         for (stream, on) in &mut self.streams {
@@ -250,8 +250,9 @@ impl Hub {
         }
     }
 
-    /// Publishes all changes of main revision `revision`, in order. Revisions are published in order. `state`
-    /// has applied them, and possibly more.
+    /// Publishes `events`, which are all changes of main revision `revision`, in order. The caller publishes
+    /// revisions in ascending order. `state` must have applied this revision, and may have applied later
+    /// ones.
     ///
     /// Does nothing if there are no changes or the revision was published before. If revisions were skipped,
     /// their changes are read from history.

@@ -74,7 +74,7 @@ impl fmt::Display for Shortage {
     }
 }
 
-/// An input for the thread that starts and stops the replicas of the other groups.
+/// An input for the thread that starts and stops the replicas of all groups except the first.
 pub enum ManagerInput {
     /// The first group has applied a change of the directory.
     Directory,

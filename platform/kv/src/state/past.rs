@@ -133,7 +133,7 @@ impl<S: Storage> State<S> {
     }
 }
 
-/// Counts the revisions of a scan and determines its end.
+/// Counts the revisions that a scan has read, and decides where the scan stops.
 struct Steps {
     stretch: RevisionRange,
     seen: usize,

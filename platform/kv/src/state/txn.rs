@@ -1,8 +1,8 @@
 //! Transactions (`docs/etcd/reference.md`, Txn).
 //!
 //! A transaction runs in three steps, so that no change has to be undone:
-//! 1. *decide*: evaluate the conditions of the whole tree on the state before it, also those of nested
-//!    transactions, although earlier operations may run first. This determines which branches run.
+//! 1. *decide*: evaluate the conditions on the state before the transaction. This includes the conditions of
+//!    nested transactions, even if other operations precede them. The results determine which branches run.
 //! 2. *check*: check the operations of these branches only, on the state before the transaction: first the
 //!    puts (the lease must exist, and so must a key whose value is to be kept), then the revisions of ranges.
 //! 3. *run*: execute the operations in order; each sees the changes before it.

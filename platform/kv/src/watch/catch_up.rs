@@ -14,12 +14,12 @@ use crate::span::Span;
 use crate::state::{RevisionRange, State};
 use crate::storage::Storage;
 
-/// The batch for one watcher.
+/// The events that one scan of history collects for one watcher.
 #[derive(Default)]
 struct Batch {
     events: Vec<WatchEvent>,
     bytes: usize,
-    /// The last revision of the batch, once it is large enough.
+    /// The main revision in which the batch reached its size limit, if it has. It takes no later revisions.
     closed: Option<i64>,
 }
 

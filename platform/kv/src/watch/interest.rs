@@ -45,7 +45,7 @@ struct Bounds {
     end: Until,
 }
 
-/// An exclusive end; the variants are declared in ascending order.
+/// The exclusive end of a range of keys. The variants are declared in ascending order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Until {
     Key(Bytes),
@@ -198,7 +198,7 @@ fn remove(tree: &mut Tree, bounds: &Bounds, who: WatcherKey) {
     node.measure();
 }
 
-/// Joins two trees; everything in the left one is less.
+/// Joins two trees. Every range in `left` must sort before every range in `right`.
 fn join(left: Tree, right: Tree) -> Tree {
     match (left, right) {
         (None, tree) | (tree, None) => tree,

@@ -30,15 +30,15 @@ pub struct WatchCreate {
     pub range: KeyRange,
     /// The first revision to receive; 0 for the next one.
     pub start_revision: i64,
-    /// Send progress periodically while there are no events.
+    /// If true, the watcher gets periodic progress notifications while there are no events.
     pub progress_notify: bool,
     pub no_put: bool,
     pub no_delete: bool,
-    /// Include previous records.
+    /// If true, each event includes the key's record from before the change.
     pub prev_kv: bool,
     /// The watcher's id; 0 lets the hub choose.
     pub watch_id: i64,
-    /// Large responses may be split.
+    /// If true, large responses may be split into fragments.
     pub fragment: bool,
 }
 
@@ -66,7 +66,7 @@ pub struct WatchMessage {
     /// The compact revision, if the watcher was cancelled because of a compaction.
     pub compact_revision: i64,
     pub cancel_reason: Option<CancelReason>,
-    /// More fragments of this response follow.
+    /// True if more fragments of this response follow.
     pub fragment: bool,
     pub events: Vec<WatchEvent>,
 }

@@ -28,7 +28,7 @@ pub struct Watcher {
     pub prev_kv: bool,
     pub progress_notify: bool,
     pub fragment: bool,
-    /// Nothing was sent since the last progress tick.
+    /// True if the watcher was sent no events since the last progress tick.
     pub quiet: bool,
     no_put: bool,
     no_delete: bool,

@@ -4,8 +4,8 @@ use quorate_kv::*;
 
 use crate::common::{bytes, get, keys};
 
-/// A state with the users `root` and `u`, who has the role `r`: read and write `k/`, read `ro`, write `wo`.
-/// Authentication is on.
+/// A state with authentication on and the users `root` and `u`. User `u` has the role `r`, which may read and
+/// write keys with the prefix `k/`, read the key `ro`, and write the key `wo`.
 struct World {
     state: State<MemoryStorage>,
     index: u64,

@@ -1,4 +1,4 @@
-//! The members table: etcd's rules one by one, and the metadata stored with it.
+//! Tests each of etcd's rules for the members table, and the metadata that is stored with the table.
 
 use std::sync::Arc;
 
@@ -148,8 +148,8 @@ fn a_quorum_of_started_voters_remains() {
     drop(with(none, &[MemberChange::Promote { id: 40, strict: false }]));
 }
 
-/// After a lost disk, the member returns as a learner with a new id and its old name and URLs, and the old id
-/// cannot return. It does not count towards the maximum number of learners.
+/// After a lost disk, the member returns as a learner with a new id and its old name and URLs. The old id
+/// cannot be used again. The limit on the number of learners does not prevent the replacement.
 #[test]
 fn a_lost_member_is_replaced_in_one_step() {
     let members = with(three(), &[add_learner(40, "d"), MemberChange::Replace { old: 20, new: 21 }]);

@@ -28,7 +28,7 @@ enum Step {
     CatchUp(usize),
     /// A revision's changes never reach the hub, but the next one's do.
     Lose,
-    /// Everything not yet published arrives as a snapshot.
+    /// The hub skips all unpublished changes, as it does when a snapshot replaces the state.
     Jump,
 }
 
@@ -233,7 +233,8 @@ impl World {
         self.progress_everywhere();
     }
 
-    /// Requests progress on every stream. It is sent when no watcher lags or starts in the future.
+    /// Sends a progress request on every stream. The hub answers it only if no watcher of that stream lags or
+    /// starts in the future.
     fn progress_everywhere(&mut self) {
         let streams: Vec<_> = self.clients.keys().copied().collect();
         for StreamId(stream) in streams {

@@ -176,8 +176,8 @@ proptest! {
     }
 }
 
-/// The store has so many keys that a count at a recent revision reads the changes since, instead of visiting
-/// the keys.
+/// The store has so many keys that a count at a recent revision is computed from the changes after that
+/// revision, instead of by visiting the keys.
 #[test]
 fn counts_a_little_back_in_a_larger_store() {
     let mut store = crate::common::Store::new();

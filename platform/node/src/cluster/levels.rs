@@ -1,8 +1,8 @@
 //! Raises the cluster's [level](quorate_protocol::level), once all members support the next one.
 //!
 //! The leader asks all members, learners included. A member that does not answer may run any release, so it
-//! blocks the raise. So does an operator who has begun a downgrade (`quorate upgrade hold`) to keep the
-//! option of returning to the previous release.
+//! blocks the raise. A downgrade blocks it too: an operator begins one with `quorate upgrade hold`, to keep
+//! the option of returning to the previous release.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the members of a new cluster may need to learn each other's levels and raise the cluster's.
+/// How long a new cluster may need to learn which levels its members support, and to raise its level.
 const FOUNDING_TIME: Duration = Duration::from_secs(3);
 
 impl Cluster {

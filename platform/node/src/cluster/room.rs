@@ -1,9 +1,9 @@
 //! Checks whether the members that would hold a new group can start its replica.
 //!
 //! The check runs before the group is proposed, so that the client learns the reason for a refusal. The check
-//! reserves nothing. If file descriptors or threads have run out by the time the replica starts, it waits
-//! until they are available. A member that does not answer, or whose release does not know the question, does
-//! not block the creation.
+//! reserves nothing. If file descriptors or threads have run out by the time the replica starts, the replica
+//! waits until they are available. A member that does not answer, or whose release is too old to understand
+//! the request, does not block the creation.
 
 use std::fmt;
 use std::time::Duration;
@@ -34,6 +34,8 @@ impl fmt::Display for NoRoom {
 }
 
 impl Cluster {
+    /// Checks that each of `members` can start another replica.
+    ///
     /// # Errors
     /// One of these members lacks the descriptors or threads for another replica. The error names the first
     /// such member, and is logged.

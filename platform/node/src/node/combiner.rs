@@ -55,12 +55,12 @@ impl<W: Work> Combiner<W> {
         }
     }
 
-    /// Queues inputs without running the value: the caller knows that another input will follow soon.
+    /// Queues inputs without processing them. The caller knows that another input will follow soon.
     pub fn enqueue(&self, inputs: impl IntoIterator<Item = W::Input>) {
         self.inputs.lock().extend(inputs);
     }
 
-    /// Queues an input and runs the value.
+    /// Queues an input, and processes the queue on the calling thread unless another thread is doing so.
     pub fn submit(&self, input: W::Input) {
         self.enqueue([input]);
         self.run_inline();

@@ -87,7 +87,7 @@ impl Descriptors {
         self.services.read().iter().map(|budget| (budget.name, budget.connections.usage())).collect()
     }
 
-    /// Records how many files and ports the groups other than the first have open, and adjusts the connection
+    /// Records the number of open files and ports of all groups except the first, and adjusts the connection
     /// limits.
     pub fn set_of_groups(&self, count: usize) {
         self.of_groups.store(count, Ordering::Relaxed);

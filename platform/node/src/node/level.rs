@@ -1,8 +1,8 @@
 //! The cluster's [level](quorate_protocol::level), as far as this member knows it.
 //!
-//! The level is stored in the state of the first group. Before this member proposes anything of a new level,
-//! its log records that level on disk. So an earlier release that is started again refuses the data directory
-//! instead of misreading it.
+//! The level is stored in the state of the first group. Before this member proposes a command that needs a
+//! new level, its log records that level on disk. If an earlier release is then started on the data
+//! directory, it refuses the directory instead of misreading it.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

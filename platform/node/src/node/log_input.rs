@@ -19,7 +19,7 @@ pub enum LogInput {
         message: GroupMessage,
         after: Seq,
     },
-    /// Write all entries that an idle group's log still holds again, so that old segments can be reused.
+    /// Rewrite an idle group's remaining entries at the end of the log, so that old segments can be reused.
     /// `None` means that the group has too many entries to rewrite; its next checkpoint frees the segments.
     Rewrite {
         group: GroupId,

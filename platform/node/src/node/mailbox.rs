@@ -69,7 +69,7 @@ impl<T> Sender<T> {
 
 impl<T> Receiver<T> {
     /// Waits for an item, or until `deadline`, and moves all queued items into `items`, which must be empty.
-    /// Its capacity is reused, so that a busy mailbox allocates nothing.
+    /// The capacity of `items` is reused, so that a busy mailbox allocates nothing.
     pub fn take_all(&self, items: &mut Vec<T>, deadline: Option<Instant>) {
         debug_assert!(items.is_empty(), "the items taken before must be processed first");
         let mut queue = self.0.queue.lock();

@@ -22,7 +22,7 @@ pub struct Metrics {
     pub backend_commit: Histogram,
     /// Seconds a checkpoint took.
     pub checkpoint: Histogram,
-    /// Seconds until a batch of entries was applied.
+    /// Seconds it took to apply a batch of entries.
     pub apply: Histogram,
     /// Batches that took longer than `--warning-apply-duration`.
     pub slow_applies: Counter,

@@ -1,4 +1,4 @@
-//! The connections between the members of a cluster, one pair of them for all groups.
+//! The connections between the members of a cluster. Two members use one pair of connections for all groups.
 //!
 //! Each member dials every other and uses that connection for what it sends; it receives on the connections
 //! that others have dialled. Each connection has a thread, but a message does not wait for it: the sending
@@ -6,15 +6,17 @@
 //! socket did not take. A message for which there is no room is dropped, as the protocols allow. A lost
 //! connection is reported to every group, so that what was in flight is sent again.
 //!
-//! Four kinds of traffic: messages of consensus cores; questions (about leases, members, promotions) with
-//! their answers; snapshots, each on a connection of its own so that heartbeats never wait behind one (see
-//! [`images`]); and tunnels, for clients' calls that are passed on and for the services' own calls (see
-//! [`tunnel`]).
+//! Members exchange four kinds of traffic:
+//! - messages of consensus cores;
+//! - questions (about leases, members, promotions) and their answers;
+//! - snapshots, each on a connection of its own so that heartbeats never wait behind one (see [`images`]);
+//! - tunnels, for clients' calls that are passed on and for the services' own calls (see [`tunnel`]).
 //!
-//! Links follow the members tables ([`Peers::follow`](registry::Peers::follow)). A peer that is not in the
-//! table may still dial, because this member may not have applied its addition yet. The connection is
-//! accepted. Both ends first send their *roster*, the list of members with their URLs, so this member learns
-//! where to send its answers. Only members known to have been removed are refused, with the reason.
+//! A member keeps a link to each peer that one of its groups needs
+//! ([`Peers::follow`](registry::Peers::follow)). A peer that is not in the members table may still dial,
+//! because this member may not have applied its addition yet. The connection is accepted. Both ends first
+//! send their *roster*, the list of members with their URLs, so this member learns where to send its answers.
+//! Only members known to have been removed are refused, with the reason.
 
 #[doc(hidden)]
 pub mod any_group;

@@ -34,7 +34,7 @@ pub struct Client {
     asked_progress: usize,
 }
 
-/// The reference for checking a message.
+/// The facts against which a client checks each message.
 pub struct Truth<'a> {
     pub model: &'a Model,
     pub published: i64,
@@ -170,8 +170,8 @@ impl Client {
         }
     }
 
-    /// Checks the guarantees ordered, unique, reliable and atomic at once: a response with header revision H
-    /// holds exactly the changes after the watcher's `covered` revision and up to H.
+    /// Checks four of the hub's guarantees at once (*ordered*, *unique*, *reliable* and *atomic*): a response
+    /// with header revision H holds exactly the changes after the watcher's `covered` revision and up to H.
     fn sees_whole(&mut self, message: &WatchMessage, truth: &Truth<'_>) {
         let watched = self.watched.get_mut(&message.watch_id).expect("checked");
         assert!(message.revision <= truth.published);
@@ -207,7 +207,8 @@ impl Client {
         }
     }
 
-    /// Checks at the end that every change has been seen, and that every request that has an answer got it.
+    /// Checks at the end of a test that every change has arrived, and that the client awaits no more
+    /// fragments and no answer to a create or cancel request.
     pub fn is_content(&self, truth: &Truth<'_>) {
         assert!(self.creates.is_empty());
         assert!(self.parts.is_none());

@@ -1,4 +1,4 @@
-//! Random commands over a small key space, valid and invalid.
+//! Generates random commands, both valid and invalid, over a small key space.
 
 use proptest::prelude::*;
 use quorate_golden::strategy;

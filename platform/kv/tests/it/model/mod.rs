@@ -296,8 +296,9 @@ impl Model {
         RangeOutcome { kvs, more, count }
     }
 
-    /// Returns the changes that compactions leave: at or below the compact revision only the newest of a key,
-    /// and that only if it is a put, or a deletion at exactly the compact revision.
+    /// Returns the changes that compactions have not removed. All changes after the compact revision remain.
+    /// Of a key's other changes, only the newest remains, unless it is a deletion before the compact
+    /// revision.
     pub fn kept(&self) -> Vec<Event> {
         let newest: BTreeMap<&Bytes, Revision> = self
             .changes
@@ -320,7 +321,7 @@ impl Model {
         self.kept().into_iter().filter(wanted).collect()
     }
 
-    /// Computes `HashKV` by laying out every byte.
+    /// Computes `HashKV` by writing all hashed bytes into one buffer and taking its checksum.
     pub fn hash(&self, revision: i64) -> u32 {
         let mut bytes = b"key".to_vec();
         let live = self.live(revision);

@@ -1,4 +1,4 @@
-//! The peers of a member that accepts every message, for tests and the fuzzer.
+//! Builds [`Peers`] for tests and the fuzzer, with a stub group that accepts every message.
 
 use std::io;
 use std::sync::Arc;
