@@ -3,8 +3,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The memory that decoding any input may use. It equals the largest buffers that are allocated for every
-/// connection. On top of that, decoding may use `TIMES` times the size of the input.
+/// The memory that decoding may use, however small the input is. This is the size of the largest buffers that
+/// are allocated for every connection. On top of that, decoding may use `TIMES` times the size of the input.
 const BASE_BYTES: usize = 64 << 20;
 const TIMES: usize = 1000;
 
@@ -16,7 +16,7 @@ static LIMIT: AtomicUsize = AtomicUsize::new(usize::MAX);
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// Calls a decoder, and ends the process if it takes too much memory for this many bytes.
+/// Calls `decode`, and ends the process if the call uses more memory than an input of `bytes` bytes allows.
 pub fn bounded(bytes: usize, decode: impl FnOnce()) {
     LIMIT.store(IN_USE.load(Relaxed) + BASE_BYTES + TIMES * bytes, Relaxed);
     decode();

@@ -1,8 +1,8 @@
-//! The command line, the environment and the configuration file of `quorate serve`.
+//! The fuzz target for the command line, the environment and the configuration file of `quorate serve`.
 //!
 //! | first byte | what follows |
 //! |---|---|
-//! | 0 | lines: the arguments, and among them variables as `NAME=value` |
+//! | 0 | one argument per line; a line `ETCD_NAME=value` is an environment variable instead |
 //! | 1 | a file for `--config-file` |
 //!
 //! The flags are part of a binary, so they cannot be imported: `fuzz/` includes their source by path. The

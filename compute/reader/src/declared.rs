@@ -1,4 +1,5 @@
-//! Columns whose types the user has chosen or declared.
+//! Handles column types that come from the user. The user can *choose* the type of a single column
+//! ([`Options::types`]), or *declare* all columns of the table ([`Options::columns`]).
 
 use std::borrow::Cow;
 
@@ -15,8 +16,9 @@ pub fn by_name(declared: &[(String, InferredType)], name: &str) -> Option<usize>
     exact.or_else(|| declared.iter().position(|(known, _)| known.eq_ignore_ascii_case(name)))
 }
 
-/// Maps each field of a CSV file to its declared column: by name if the header has all names, and otherwise
-/// in order. Columns that `folders` give are not expected in the file.
+/// Maps each field of a CSV file to its declared column: by name if the header has all declared names, and
+/// otherwise by position. The columns in `folders` get their values from folder names, so they are not
+/// expected in the file.
 pub fn places(
     declared: &[(String, InferredType)],
     names: &[&str],
@@ -47,7 +49,8 @@ pub fn places(
     }
 }
 
-/// Returns the type that is chosen or declared for the column with a name.
+/// Returns the type that the user has set for the column `name`, in `options.types` or else in
+/// `options.columns`.
 pub fn type_of<'a>(options: &'a Options, name: &str) -> Option<&'a InferredType> {
     options.types.get(name).or_else(|| Some(&options.columns[by_name(&options.columns, name)?].1))
 }

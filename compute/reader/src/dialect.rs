@@ -17,11 +17,11 @@ const RECORDS: usize = 1000;
 #[derive(Clone, Debug, PartialEq)]
 pub struct SniffedCsv {
     pub dialect: Dialect,
-    /// The column names in its header.
+    /// The column names; `None` if the file has no header.
     pub names: Option<Vec<String>>,
     /// The number of fields in a record.
     pub width: usize,
-    /// The first byte and the first line after the header.
+    /// The byte offset at which the rows begin, after any title and header. `line` is the line number there.
     pub start: usize,
     pub line: u64,
     pub heading: Heading,

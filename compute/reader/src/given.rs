@@ -1,5 +1,5 @@
-//! Arrow types that are given (stored in a file, or declared) and not inferred, and the common type of two of
-//! them. The rule is that of [`InferredType::merge`](crate::InferredType::merge).
+//! Finds the common type of two *given* Arrow types: types that are stored in a file or declared, and not
+//! inferred. It follows the same rule as [`InferredType::merge`](crate::InferredType::merge).
 
 use std::cmp::max;
 use std::sync::Arc;

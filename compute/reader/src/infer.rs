@@ -23,8 +23,8 @@ use crate::{declared, parquet, partition};
 /// How much of the files is examined.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Depth {
-    /// The beginning of each file, and some places of large ones. What comes later may contradict it: readers
-    /// then fail.
+    /// Examine the beginning of each file, and some places of large files. A value outside of this sample may
+    /// contradict the inferred layout; a reader then fails.
     Sample,
     All,
 }
@@ -134,8 +134,8 @@ impl Sniffer<'_> {
         }
         let found = dialect::detect(&head, is_last, self.options);
         let csv = self.csv(&file, &found, &head, is_last);
-        // A backslash before a quote may first appear after the beginning from which the dialect was
-        // detected. So if the whole file fails to parse, try again with backslashes as escapes.
+        // The dialect was detected from `head` alone, but the first quote that is escaped with a backslash
+        // may come later. So if the whole file fails to parse, try again with backslashes as escapes.
         let may_escape = self.depth == Depth::All && self.options.has_backslashes.is_none();
         match csv {
             Err(error) if may_escape && !found.dialect.has_backslashes => {
@@ -222,7 +222,7 @@ impl Sniffer<'_> {
             file.coding.open_part(self.path, from, from + SPOT_BYTES)?.read_to_end(&mut text)?;
             let begin = memchr::memchr(b'\n', &text).map_or(text.len(), |end| end + 1);
             if from >= found.start as u64 && memchr::memchr(found.dialect.quote, &text).is_none() {
-                // Errors there are left for the readers to find.
+                // Ignore errors in this sample: a reader will report them when it gets there.
                 let _ = self.records(Buffer::new(&text[begin..]), found, None, rows, false);
             }
         }

@@ -1,7 +1,8 @@
-//! INT96, in which Spark, Hive and Impala write times: a day, and the nanoseconds within it.
+//! Handles INT96, the Parquet type in which Spark, Hive and Impala write times: a day, and the nanoseconds
+//! within it.
 //!
-//! No unit of Arrow holds all of them, and the library wraps around or truncates without an error. So the
-//! values are checked.
+//! No time unit of Arrow can represent all such times, and the `parquet` crate wraps around or truncates
+//! without an error. So this module checks the values.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use parquet::file::reader::ChunkReader;
 use parquet::file::serialized_reader::SerializedPageReader;
 use parquet::schema::types::SchemaDescriptor;
 
-/// Returns the leaf columns that have this type.
+/// Returns the indexes of the leaf columns of the type INT96.
 pub fn leaves(schema: &SchemaDescriptor) -> impl Iterator<Item = usize> {
     (0..schema.num_columns()).filter(|leaf| schema.column(*leaf).physical_type() == Type::INT96)
 }

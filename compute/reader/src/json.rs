@@ -233,8 +233,8 @@ impl Brackets {
     }
 }
 
-/// Returns the length of an object. Any other value extends to the next punctuation, and the parser then
-/// reports what is wrong.
+/// Returns the length of the object at the start of `data`. If something other than an object is there, it is
+/// taken to end at the next punctuation, and the parser later reports the error.
 fn value_length(data: &[u8]) -> Option<usize> {
     let (mut depth, mut at) = (0usize, 0);
     while let Some(byte) = data.get(at) {

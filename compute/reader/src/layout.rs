@@ -99,7 +99,8 @@ impl FileLayout {
         }
     }
 
-    /// Returns the value of a column in all rows, if a folder gives it.
+    /// Returns the value that a column has in all rows of this file, if that value comes from a folder name
+    /// such as `year=2026`.
     pub fn constant(&self, column: usize) -> Option<&str> {
         self.constants.iter().find(|(at, _)| *at == column).map(|(_, value)| value.as_str())
     }
@@ -143,13 +144,13 @@ pub struct Layout {
     pub files: Vec<FileLayout>,
     pub columns: Vec<ColumnLayout>,
     pub notation: Notation,
-    /// Whether all values were examined. Otherwise files are also split at offsets that are only probably
-    /// between two records.
+    /// Whether inference has examined all values. If not, the record boundaries are not known either, so a
+    /// file may be split at an offset that is only probably between two records.
     pub is_complete: bool,
     /// Whether the user declared the columns. Other columns in the files are then ignored.
     pub is_declared: bool,
     pub keeps_empty_rows: bool,
-    /// Files and folders beside those of the table that are not read.
+    /// Files and folders that were found next to the table's files, but are not read.
     #[serde(skip)]
     pub left_out: Vec<PathBuf>,
 }

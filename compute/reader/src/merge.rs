@@ -1,4 +1,4 @@
-//! The columns of one file, and those of all files of a table.
+//! Collects the columns of each file, and merges those of all files into the columns of the table.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -87,8 +87,8 @@ impl Columns {
         Ok(places)
     }
 
-    /// Adds the columns that the folders of a file give. A column that the file has itself keeps its own
-    /// values.
+    /// Adds a column for each folder such as `year=2026` in a file's path. If the file itself has that
+    /// column, the file's values are used instead.
     fn add_folders(&mut self, file: &mut FileLayout, own: &[Option<usize>], options: &Options) {
         for (name, value) in partition::values(&file.path, options.root.as_deref()) {
             let place = match &options.columns[..] {
@@ -134,8 +134,8 @@ pub struct FileSchema {
 /// Brings the columns of all files together by name.
 ///
 /// # Errors
-/// A file has none of the names of the others, or it has no names and a different number of columns; or no
-/// type holds a column of all files.
+/// A file shares no column name with the others, or it has no header and a different number of columns. Or a
+/// column has types in two files that cannot be merged.
 pub fn merge(mut schemas: Vec<FileSchema>, options: &Options, is_complete: bool) -> Result<Layout, Error> {
     let is_declared = !options.columns.is_empty();
     let header = schemas.iter().find(|schema| schema.nameless.is_none() && !schema.columns.all.is_empty());
@@ -217,8 +217,8 @@ fn declared_places(schema: &FileSchema, options: &Options) -> Result<Vec<Option<
     Ok(places)
 }
 
-/// Checks that a file shares names with another file's header. A file without a header gets that header's
-/// names.
+/// Compares a file with `names`, the header of the file at `path`. A CSV file with a header must have at
+/// least one of these names. A file without a header must have equally many columns, which get these names.
 fn take_names(
     file: &FileLayout,
     columns: &mut [ColumnLayout],
@@ -242,7 +242,7 @@ fn take_names(
     Ok(())
 }
 
-/// Gives columns the types that were chosen for them.
+/// Overrides the types of columns as the user has asked in `options.is_text` and `options.types`.
 fn with_types(
     mut columns: Vec<ColumnLayout>,
     files: &[FileLayout],

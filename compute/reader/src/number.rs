@@ -19,7 +19,7 @@ pub struct Shape {
     pub fraction: Option<u8>,
     /// Some number ends with a zero that a floating-point number would not show, as 5.50 does.
     pub has_zeros: bool,
-    /// Some number is written as only floating-point numbers are: 1e9, NaN, inf.
+    /// Whether some number has a form that only floating-point numbers have: 1e9, NaN, inf.
     pub is_floating: bool,
     /// Some number has more digits than a floating-point number keeps.
     pub is_precise: bool,

@@ -82,7 +82,7 @@ impl FileEncoding {
         }
     }
 
-    /// Returns true if the file's bytes are those of its text, so that it can be read from any offset.
+    /// Returns true if the file is uncompressed UTF-8, so that it can be read from any offset.
     pub fn is_plain(&self) -> bool {
         self.compression.is_none() && self.encoding.is_none()
     }

@@ -10,7 +10,7 @@ use crate::inferred_type::InferredType;
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Format {
     Csv,
-    /// An object on each line, in an array, or one after the other.
+    /// JSON objects: one on each line, all in an array, or simply concatenated.
     Json,
     Parquet,
     /// Lines without columns.
@@ -36,7 +36,7 @@ pub struct Notation {
     pub dates: Dates,
 }
 
-/// The options for reading a table. A property of the files whose option is `None` is inferred.
+/// The options for reading a table. An option that is `None` is inferred from the files, or has a default.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Options {
     pub format: Option<Format>,
@@ -53,7 +53,7 @@ pub struct Options {
     /// The encoding, named as in HTML: `windows-1252`, `utf-16le`, `shift_jis`.
     pub encoding: Option<String>,
     pub notation: Notation,
-    /// The chosen types of columns, by name.
+    /// The types that the user has chosen for single columns (`type.zip=text`), by column name.
     pub types: BTreeMap<String, InferredType>,
     /// Whether all values are read as text, exactly as written.
     pub is_text: bool,
@@ -62,9 +62,10 @@ pub struct Options {
     /// Whether the files of a Delta Lake, Iceberg or Hudi table are read, although they include replaced
     /// rows.
     pub ignores_table_log: bool,
-    /// All columns of the table, if they are declared.
+    /// All columns of the table, as the user has declared them. If empty, the columns are inferred.
     pub columns: Vec<(String, InferredType)>,
-    /// Below this folder, a name such as `year=2026` gives a column.
+    /// The root folder of the table. A folder below it with a name such as `year=2026` adds the column
+    /// `year`, which has the value 2026 for all files in that folder.
     pub root: Option<PathBuf>,
     /// Whether text in Parquet files becomes `Utf8View`.
     pub has_views: bool,

@@ -1,4 +1,4 @@
-//! Parquet files: their columns, and their statistics. The library does the decoding.
+//! Reads the columns and the statistics of Parquet files. The `parquet` crate does the decoding.
 
 mod chunks;
 mod read;
@@ -202,7 +202,8 @@ fn of_statistics(footer: &ArrowReaderMetadata, at: usize, data_type: &DataType) 
     })
 }
 
-/// Returns the value that a folder's name gives a column, repeated `rows` times.
+/// Returns an array with `rows` copies of `text`, the value that a column gets from a folder name such as
+/// `year=2026`.
 fn constant(layout: &Layout, column: usize, text: &str, rows: usize) -> Result<ArrayRef> {
     let column = &layout.columns[column];
     let mut value = Column::new(&column.seen, layout.notation, column.witness.is_none());

@@ -8,7 +8,8 @@ use quorate_filesystem::below;
 /// What Hive writes for a null.
 const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
 
-/// Returns the names and values of the folders between `root` and a file. A null is empty.
+/// Returns a column name and a value for each folder named `NAME=VALUE` between `root` and the file at
+/// `path`. A null is returned as an empty string.
 pub fn values(path: &Path, root: Option<&Path>) -> Vec<(String, String)> {
     let folders = path.parent().zip(root).and_then(|(folder, root)| below(folder, root));
     let decoded = |text: &str| percent_decode_str(text).decode_utf8().map_or(text.to_owned(), Into::into);

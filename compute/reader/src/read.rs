@@ -19,8 +19,8 @@ const BATCH_BYTES: u64 = 4 << 20;
 
 /// Reads some columns of some splits.
 ///
-/// A value that contradicts the layout is an [`Error`], never another value. If the layout was inferred from
-/// a sample, one inferred from all values may hold it.
+/// A value that contradicts the layout is an [`Error`], and is never read as another value. If the layout was
+/// inferred from a sample, inferring it again from all values may give a layout that the value fits.
 pub struct Reader {
     layout: Arc<Layout>,
     splits: std::vec::IntoIter<Split>,
@@ -152,7 +152,8 @@ impl Reader {
     }
 }
 
-/// The limits at which a part stops reading: a number of records, or of bytes.
+/// The limits for one read from a [`Part`]. The read stops after `rows` records, or when `consumed` bytes of
+/// the part have been consumed in total.
 #[derive(Clone, Copy)]
 struct Wanted {
     rows: usize,
@@ -175,7 +176,7 @@ impl Iterator for Reader {
 }
 
 impl Part {
-    /// Appends records, and returns how many.
+    /// Reads CSV records, appends them to `columns` as rows, and returns their number.
     fn csv(
         &mut self,
         dialect: Dialect,
@@ -246,7 +247,7 @@ impl Part {
         Ok(rows)
     }
 
-    /// Appends objects or lines, and returns how many.
+    /// Reads JSON objects or lines of text, appends them to `columns` as rows, and returns their number.
     fn values(
         &mut self,
         layout: &Layout,
@@ -305,7 +306,8 @@ fn next_line(data: &[u8], is_last: bool) -> Next {
     }
 }
 
-/// Appends the value of a column that a record does not have: that of the file's folder, or a null.
+/// Appends a value to a column that the record lacks. If the file is in a folder such as `year=2026` for that
+/// column, the value comes from the folder's name. Otherwise it is a null.
 fn push_missing(file: &FileLayout, at: usize, column: &mut Column) -> Result<(), String> {
     let value = file.constant(at).unwrap_or_default();
     if column.push(value) {

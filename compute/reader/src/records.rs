@@ -1,4 +1,4 @@
-//! CSV records: where one ends, and its fields.
+//! Finds the end of each CSV record, and splits the record into fields.
 //!
 //! CSV libraries accept any input: a quote that is never closed silently swallows the rest of a file. Here
 //! that is an error. The error also verifies split points: if a file was split within quotes, the reader of
@@ -50,7 +50,7 @@ pub struct Fields {
     unquoted: Vec<u8>,
     /// Whether there is a space after each separator.
     pub are_spaced: bool,
-    /// Whether a field is in quotes, even if there is nothing in them.
+    /// Whether any field is in quotes, even an empty one.
     pub has_quotes: bool,
 }
 
@@ -59,7 +59,7 @@ impl Fields {
         self.ranges.len()
     }
 
-    /// Returns a field of the record whose text is `record`.
+    /// Returns the field at index `at`. `record` is the text from which the fields were parsed.
     pub fn get<'a>(&'a self, record: &'a str, at: usize) -> Option<&'a str> {
         let (from, to, is_unquoted) = *self.ranges.get(at)?;
         // Only quotes and backslashes were removed, so this is UTF-8 if the record is.

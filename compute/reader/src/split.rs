@@ -1,10 +1,10 @@
 //! Divides files among readers.
 //!
 //! A file can be split only between two records. The record boundary near an offset cannot be known without
-//! reading all that comes before: the offset may lie within quotes. So both cases are tried, and what follows
-//! must look like records in only one of them. This is a guess (Ge et al., "Speculative Distributed CSV Data
-//! Parsing for Big Data Analytics", SIGMOD 2019), but it is verified: a reader that reads up to a wrong split
-//! point finds a quote that is never closed, and fails.
+//! reading all that comes before: the offset may lie inside or outside of quotes. So both cases are tried,
+//! and what follows must look like records in only one of them. This is a guess (Ge et al., "Speculative
+//! Distributed CSV Data Parsing for Big Data Analytics", SIGMOD 2019), but it is verified: a reader that
+//! reads up to a wrong split point finds a quote that is never closed, and fails.
 
 use std::io::{self, Read};
 
@@ -29,7 +29,7 @@ pub struct Split {
     pub to: Option<u64>,
 }
 
-/// Divides the files among readers: each gets about as many bytes, in the order of the files.
+/// Divides the files, in their order, among `partitions` readers. Each gets about the same number of bytes.
 pub fn splits(layout: &Layout, partitions: usize) -> io::Result<Vec<Vec<Split>>> {
     splits_of(layout, partitions, |_, _| true)
 }

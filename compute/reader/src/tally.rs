@@ -5,7 +5,7 @@
 /// numbers, however often they occur. They are taken as placeholders for missing values.
 const PLACEHOLDERS: usize = 3;
 
-/// This many values of a text column are enough to decide.
+/// This many values are enough to decide whether a text column has mostly numbers.
 const ENOUGH: u64 = 1000;
 
 #[derive(Default)]

@@ -12,7 +12,7 @@ use crate::options::Dates;
 pub struct TimestampShape {
     /// Minutes east of Greenwich. None if the times have no zone.
     pub zone: Option<i32>,
-    /// The times have different offsets, and `zone` is UTC.
+    /// Whether the times have different offsets. If so, `zone` is UTC.
     pub has_offsets: bool,
     /// The number of digits in the fraction of a second.
     pub digits: u8,

@@ -1,4 +1,4 @@
-//! Files as people write them, and the tables that are read from them.
+//! Tests which tables are read from files of the kinds that people write.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use arrow::util::display::{ArrayFormatter, FormatOptions};
 use quorate_reader::{Depth, Error, Format, Layout, Options, Reader, infer, splits};
 use tempfile::TempDir;
 
-/// A folder, which is removed at the end, and its files.
+/// A temporary folder, which is removed on drop, and the paths of its files.
 struct Files(#[expect(dead_code)] TempDir, Vec<PathBuf>);
 
 fn files(texts: &[&[u8]]) -> Files {
@@ -145,7 +145,7 @@ fn values_keep_their_digits() {
     ] {
         let quoted = values.replace('\n', "\"\n\"");
         assert_csv(&format!("x\n\"{quoted}\"\n"), "", &format!("x {expected}"));
-        // In the other order the type is the same.
+        // Reversing the values does not change the inferred type.
         let reversed: Vec<&str> = values.split('\n').rev().collect();
         let reversed = format!("x\n\"{}\"\n", reversed.join("\"\n\""));
         let found = read(&[reversed.as_bytes()], Format::Csv, "").unwrap();
@@ -219,7 +219,7 @@ fn columns_are_matched_by_name() {
         read(&["id,name\n1,Ada", "Bob,York\nCyd,Hull"]).split(" names").next(),
         Some("its first line has none of the")
     );
-    // As the Unix tool `split` cuts a table: only the first part has the header.
+    // Only the first file has the header, as in a table that was cut with the Unix tool `split`.
     assert_eq!(read(&["id,name\n1,Ada", "2,Bob\n3,Cyd"]), "id bigint, name text\n1 | Ada\n2 | Bob\n3 | Cyd");
     assert_eq!(
         read(&["id,name\n1,Ada", "2,Bob,x\n3,Cyd,y"]).split(" of ").next(),
@@ -308,7 +308,8 @@ fn compression_and_encodings() {
     assert!(read(&[&broken[..broken.len() - 12]], Format::Csv, "").is_err());
 }
 
-/// Values that no sample has seen make a reader fail, and inference from all values finds the layout.
+/// A reader fails on a value that the sample has missed and that does not fit the layout. Inference from all
+/// values then finds a layout that works.
 #[test]
 fn late_values() {
     let long = "x".repeat(1000);

@@ -73,7 +73,8 @@ fn nothing_panics() {
                 continue;
             };
             let found = read(&Arc::new(layout), 1);
-            // The whole file was examined, so every value fits. Lines of text are not examined.
+            // Even a sample covers all of this small file, so every value fits. The exception is
+            // `Format::Text`, whose lines are not sampled.
             assert!(found.is_some() || format == Format::Text, "{:?}", String::from_utf8_lossy(&text));
             readable += 1;
         }

@@ -89,8 +89,8 @@ impl Index {
         }
     }
 
-    /// Adds a block to the index. An earlier copy with the same key is queued to be freed, so in that case
-    /// the new copy must be sound and durable.
+    /// Adds a block to the index. An earlier copy with the same key is queued to be freed. The caller must
+    /// therefore replace a copy only with one that is sound and durable.
     pub fn insert(&mut self, key: Key, location: Location) {
         self.replaced.extend(self.get(&key));
         self.remove(&key);

@@ -22,8 +22,8 @@ use crate::client::{Client, Timeouts};
 /// How often a waiting connection looks for another to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(50);
 
-/// While unauthenticated clients hold less than 1/N of the port's limit, connections of authenticated clients
-/// may be evicted, too.
+/// Connections of authenticated clients may be evicted, too, while the number of unauthenticated connections
+/// is below the port's limit divided by this number.
 const NEWCOMERS_DIVISOR: usize = 8;
 
 /// The open connections of a port, and their limit. See the [module](self).

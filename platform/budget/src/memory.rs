@@ -22,7 +22,7 @@ use crate::client::{Client, Standing};
 /// How often a request that waits looks for holders that have stalled.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Unauthenticated clients together get 1/N of a budget.
+/// Unauthenticated clients together get a budget's size divided by this number.
 const STRANGERS_DIVISOR: usize = 8;
 
 /// The budgets of a member, which all its ports share.

@@ -55,7 +55,7 @@ impl SignMethod {
         [Hs256, Hs384, Hs512, Rs256, Rs384, Rs512, Ps256, Ps384, Ps512, Es256, Es384, EdDsa]
     };
 
-    /// Returns the name in a token's header.
+    /// Returns the algorithm's name, as it is written in a token's header.
     pub fn name(self) -> &'static str {
         match self {
             SignMethod::Hs256 => "HS256",

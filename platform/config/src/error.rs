@@ -1,4 +1,4 @@
-//! Why a configuration is refused. Nothing has changed on disk.
+//! The reasons for refusing a configuration. It is refused before anything is changed on disk.
 
 use super::Protocol;
 use super::{MAX_DRIFT_PERCENT, MAX_ELECTION_MS, Url, UrlError};

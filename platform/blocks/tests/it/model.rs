@@ -99,7 +99,8 @@ fn inject(disk: &MemoryDisk, nth: u64, count: u64, injection: Injection) -> Arc<
     seen
 }
 
-/// Runs one sequence. Returns false if it had fewer than `nth` operations.
+/// Runs the random steps of one seed, with faults from the `nth` operation that changes the disk. Returns
+/// false if the steps ended before that operation.
 fn run(seed: u64, nth: u64, count: u64, injection: Injection) -> bool {
     let case = format!("seed {seed}, {count} of {injection:?} at {nth}");
     let (disk, mut random, mut model) = (MemoryDisk::new(), Random(seed), Model::default());
