@@ -1,4 +1,4 @@
-//! Checkpoints: make the state durable without blocking it.
+//! Checkpoints make the state durable. The store can be read and changed while one is being written.
 //!
 //! There are three steps. The middle one is long and needs no lock:
 //!

@@ -44,7 +44,7 @@ const TALLY: u128 = 3;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// The cache for pages of the file in bytes, both read and not yet written.
+    /// The size of the page cache in bytes. It holds pages that were read, and pages that wait to be written.
     pub cache_bytes: usize,
     /// Verify everything at opening: the checksums of all pages and records, and that none is missing. This
     /// costs two more passes over the file, but reports damage at opening instead of at a later read.
@@ -106,7 +106,8 @@ impl Db {
             .create_with_backend(backend)
             .map_err(failed)?;
         let db = Db { engine, path: path.to_owned(), portion: Portion::default() };
-        // A crash may have left only the engine's first commit in a new file.
+        // Test for missing tables, not for an empty file: a crash may have come after the engine set up a new
+        // file, but before the tables were created.
         match db.is_blank()? {
             true => db.initialise()?,
             false => db.check_format()?,

@@ -74,7 +74,7 @@ impl StorageError {
 
     pub(crate) fn engine(action: &'static str, path: &Path, error: impl Into<redb::Error>) -> StorageError {
         match error.into() {
-            // The engine's error for a foreign file and for a truncated one.
+            // The engine reports these errors if the file is not a redb database, or is truncated.
             redb::Error::Io(error)
                 if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) =>
             {

@@ -170,7 +170,8 @@ pub fn set_aside(dir: &Path) -> Result<Option<PathBuf>, StorageError> {
     Ok(Some(place))
 }
 
-/// Moves any directory out of the way, durably, to `<dir>.<what>-<n>` beside it. All of them are kept.
+/// Durably renames `dir` to `<dir>.<what>-<n>`. Unlike [`set_aside`], it keeps all directories that
+/// were moved aside before.
 ///
 /// # Errors
 /// The directory cannot be moved. A retry is safe.

@@ -135,7 +135,7 @@ impl Encoder {
         full
     }
 
-    /// Closes the last block of leases; the end follows.
+    /// Closes the last block of leases. Only the end block may follow.
     pub(crate) fn leases_done(&mut self) -> Option<Bytes> {
         (!self.payload.is_empty()).then(|| self.block(LEASES))
     }
@@ -273,8 +273,8 @@ pub fn encode(storage: &dyn Storage) -> Vec<Bytes> {
     blocks
 }
 
-/// Fills an empty storage from a complete image, in pieces of any size. Returns the metadata, which is set
-/// last.
+/// Fills an empty storage from a complete image, which may be split into pieces of any size. Sets the
+/// metadata last, and returns it.
 ///
 /// # Errors
 /// The pieces are not an image. The storage holds whatever was decoded before the error: discard it.

@@ -179,7 +179,8 @@ impl ImageWriter {
     /// Adds the next part of the stream, of any size.
     ///
     /// # Errors
-    /// [`StorageError::Image`] if the stream is invalid, others for disk errors. Drop the writer.
+    /// [`StorageError::Image`] if the stream is invalid, others for disk errors. After any error, the caller
+    /// must drop the writer.
     pub fn write(&mut self, chunk: &[u8]) -> Result<(), StorageError> {
         self.decoder.feed(chunk);
         while let Some(block) = self.decoder.next_block().map_err(|error| self.faulty(error))? {

@@ -192,7 +192,7 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
 }
 
 pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
-    // A slice would keep the whole block of an image in memory.
+    // Copy the decoded values: slices of `bytes` would keep a whole block of an image in memory.
     let mut input = Reader::copying(bytes);
     let mut meta = Meta {
         applied_index: input.u64()?,
@@ -223,7 +223,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
     Ok(meta)
 }
 
-/// Returns an option as the metadata encodes it: a flag, and a value even if the option is `None`.
+/// Converts an `Option` to its form in the metadata: a flag and a value. `None` gets the default value.
 fn padded<T: Clone + Default>(value: &Option<T>) -> (bool, T) {
     (value.is_some(), value.clone().unwrap_or_default())
 }
@@ -331,7 +331,8 @@ mod tests {
         (!all.is_empty()).then_some(all)
     }
 
-    /// Without the maintenance part, the layout is that of releases that had no alarms, so they can read it.
+    /// Metadata with no `maintenance` value is encoded as in the releases that had no alarms, so that those
+    /// releases can read it.
     #[test]
     fn metadata_without_maintenance_keeps_its_layout() {
         let meta = Meta { applied_index: 7, ..Meta::default() };

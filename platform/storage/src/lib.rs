@@ -12,13 +12,13 @@
 //!                             redb file ──────┘
 //! ```
 //!
-//! [`Store`] collects changes in memory (*pending*). A checkpoint freezes them (*frozen*, immutable, still
-//! read), writes them in one atomic transaction without the state machine's lock, and then replaces them by a
-//! new read handle. Reads never start a transaction and never wait for a commit.
+//! [`Store`] collects changes in memory (*pending*). A checkpoint freezes them (*frozen*, immutable but still
+//! readable), writes them in one atomic transaction without the state machine's lock, and then replaces them
+//! by a new read handle. Reads never start a transaction and never wait for a commit.
 //!
-//! The state is in one file, the current [generation](generation): `state-<n>.redb`, named in
-//! `CURRENT`. An [`ImageWriter`] builds a snapshot from another member as the next generation, which
-//! then becomes the current one.
+//! The state is in one file, the current [generation](generation): `state-<n>.redb`, named in `CURRENT`.
+//! When another member sends a snapshot, an [`ImageWriter`] stores it as the next generation, which then
+//! becomes the current one.
 //!
 //! Invariants:
 //! 1. A reopened store has exactly the state as of one `begin_checkpoint`: records, leases and

@@ -1,6 +1,6 @@
 //! The store that the state machine reads and writes.
 //!
-//! It deletes other generations only once the current one has been opened.
+//! It opens the current generation of the state's file first, and only then deletes other generations.
 
 use std::iter::Peekable;
 use std::path::Path;
@@ -17,7 +17,8 @@ use crate::generation;
 use crate::image_file::{Image, ImageReader};
 use crate::layer::Layer;
 
-/// Records, leases and metadata: changes in memory over a file. See the crate's documentation.
+/// Holds records, leases and metadata. Recent changes are in memory, and take precedence over the file. See
+/// the crate's documentation.
 pub struct Store {
     pending: Layer,
     /// The changes that an unfinished checkpoint has frozen.
@@ -81,8 +82,8 @@ impl Store {
         Ok(store)
     }
 
-    /// Makes an image the current generation, and opens it. Deletes older generations only: another image may
-    /// be arriving.
+    /// Makes an image the current generation, and opens it. Deletes older generations. Newer ones are kept,
+    /// because they may belong to another image that is still arriving.
     ///
     /// # Errors
     /// Any [`StorageError`]. If it is [`StorageError::Missing`], nothing has changed.
@@ -192,7 +193,7 @@ impl Store {
         Retired { _layer: self.frozen.take(), _reading: reading }
     }
 
-    /// Runs all three steps of a checkpoint, for callers without a lock.
+    /// Runs all three steps of a checkpoint, for callers that do not share the store through a lock.
     ///
     /// # Errors
     /// As [`Checkpoint::commit`].
@@ -202,8 +203,8 @@ impl Store {
         Ok(())
     }
 
-    /// Gives the file's unused space back to the file system. Takes several fsyncs, and reads all that is in
-    /// use. Does nothing while a checkpoint, an image or a view is open. A disk error is
+    /// Gives the file's unused space back to the file system. Takes several fsyncs, and reads every page that
+    /// is in use. Does nothing while a checkpoint, an image or a view is open. A disk error is
     /// [fatal](Options::fatal).
     pub fn shrink(&mut self) {
         let Some(db) = Arc::get_mut(&mut self.db) else { return };
@@ -224,8 +225,8 @@ impl Store {
         self.or_fatal(result);
     }
 
-    /// Returns a reader of the last committed checkpoint. It never changes and needs no lock; while it
-    /// exists, the file cannot reuse the pages it reads.
+    /// Returns a reader of the last committed checkpoint. The reader needs no lock, and sees no later
+    /// changes. While it exists, the file cannot reuse the pages of that checkpoint.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -348,7 +349,7 @@ mod tests {
         assert_eq!(all, [(0, 'l'), (1, 'u'), (3, 'u'), (4, 'u'), (5, 'l'), (9, 'u')]);
     }
 
-    /// Many threads read the state machine, and another commits its checkpoint.
+    /// These types cross threads: many threads read the store while another thread commits a checkpoint.
     #[test]
     fn the_store_is_send_and_sync() {
         fn shared<T: Send + Sync>() {}

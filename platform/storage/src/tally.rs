@@ -90,8 +90,8 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// A tally depends only on the remaining values, whatever the order of changes, and differs for any
-        /// other values.
+        /// Values that were added and then removed leave no trace in a tally. A missing or altered
+        /// value changes the tally.
         #[test]
         fn a_tally_covers_the_remaining_values(
             stored in proptest::collection::btree_map((any::<bool>(), any::<u128>()), any::<u32>(), 1..20),

@@ -20,7 +20,7 @@ const EXTENSIONS: u8 = 0xa3;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
-/// The version field of certificates that may have extensions.
+/// The DER encoding of the version field for version 3, the only version that may have extensions.
 const VERSION_3: [u8; 5] = [VERSION, 3, 2, 1, 2];
 
 /// X.520's attribute type of common names.

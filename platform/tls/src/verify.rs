@@ -1,5 +1,5 @@
-//! The requirements on the other side's certificate: an authority's signature, then no revocation, then an
-//! allowed name.
+//! Checks the other side's certificate, in this order: an authority has signed it, it is not revoked, and
+//! its name is allowed.
 //!
 //! A certificate that is itself in the file of authorities is trusted directly, as in Go. This needs its own
 //! check, because `webpki` refuses the most common such certificate: a self-signed one that

@@ -1,17 +1,17 @@
 //! The cluster's time, as one member computes it from the clocks of the voters.
 //!
-//! An object's age is the current time minus the timestamp of its write. It expires too early if
-//! the current time is too late, or if the timestamp is too early. So each of the two is computed
+//! An object's age is the current time minus the timestamp of its write. The object expires prematurely if
+//! the current time is overestimated, or if the timestamp is underestimated. So each of the two is computed
 //! to err on its safe side:
 //!
 //! | time | is | so a minority of wrong clocks |
 //! |---|---|---|
-//! | the current time, for expiry | the latest time that a majority has reached | cannot make it too late |
-//! | the timestamp of a write | the earliest time that a majority has not passed | cannot make it too early |
+//! | the current time, for expiry | the latest time that a majority has reached | cannot make it too high |
+//! | the timestamp of a write | the earliest time that a majority has not passed | cannot make it too low |
 //!
-//! Both are the median if the voters are odd in number and all answer. If two clocks differ and no third
-//! decides, writes get the later time and expiry the earlier, so things expire late. A lone member has only
-//! its own clock.
+//! Both are the median if the voters are odd in number and all answer. If two clocks differ and no
+//! third decides, writes get the later time and expiry the earlier, so objects expire late. A lone
+//! member has only its own clock.
 //!
 //! A clock is kept as its *base*: its value when this member's monotonic clock was 0. So a timestamp needs no
 //! message, and a jump of this member's wall clock changes only its own reading.
@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 
 use quorate_group::Now;
 
-/// Clocks that differ by no more than this agree. The tolerance exceeds the time that an answer may take.
+/// Two clocks agree if they differ by at most this much. It exceeds the timeout for reading a voter's clock.
 const TOLERANCE_MS: u64 = 5_000;
 
 /// If the voters' clocks were last read longer ago than this, a write waits until they are read again.

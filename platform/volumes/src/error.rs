@@ -28,9 +28,10 @@ pub enum Error {
     NotAllUpgraded,
     /// Between members only: the member that was asked has no such replica or block.
     NotHere,
-    /// A block fails its checksum, or a record of its owner cannot be decoded.
+    /// A block fails its checksum, or a record in the state of an owner cannot be decoded.
     Damaged,
-    /// A member is to be removed, and the remaining replicas have not confirmed that they have its blocks.
+    /// A member cannot be removed, because the members that stay have not confirmed that they have
+    /// copies of its blocks.
     Unconfirmed,
     /// A response is of the wrong variant for its request.
     UnexpectedResponse,
@@ -69,7 +70,8 @@ impl fmt::Display for Error {
 
 impl core::error::Error for Error {}
 
-// The tags that are missing here are taken by a service that uses the same connections.
+// The error type of the S3 service uses the same tags for the same errors. Its own errors
+// fill the gaps below 12.
 layout!(enum Error "error: unknown kind" {
     1 => NoSuchOwner,
     2 => NameTaken,

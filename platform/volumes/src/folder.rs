@@ -10,11 +10,11 @@
 //! |---|---|
 //! | `folder` | a missing or exchanged folder. This needs no other member, and works at every cluster level |
 //! | `generation` | an older copy of the data directory, which would take newer blocks for garbage |
-//! | `store`, `member` | without a copy of the label: whether a former member of this store had the folder |
+//! | `store`, `member` | whether a former member of this store had the folder. Used if there is no copy |
 //!
-//! The copy is written before the label, so the label's generation never exceeds the copy's. The one
-//! exception to that order is a folder's first label. It has generation 0, and is ignored until a copy
-//! exists. Release 0.3 wrote no labels, and ignores them.
+//! The copy is written before the label, so the label's generation never exceeds the copy's. Only a folder's
+//! first label is written before its copy. That label has generation 0, and is ignored until the copy exists.
+//! Release 0.3 wrote no labels, and ignores them.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -112,7 +112,7 @@ pub enum Verdict {
     Refuse(Refusal),
 }
 
-/// Why a folder is refused. The message follows the path of the folder.
+/// Why a folder is refused. The `Display` text is meant to be printed after the folder's path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     Missing,
@@ -122,8 +122,8 @@ pub enum Refusal {
     OtherMember(u64),
     /// The folder has been written more recently than the data directory.
     Newer,
-    /// The folder is fine, but a [`Consent`] flag is set. It is refused, because a flag left in the
-    /// configuration would disable the check when it is next needed.
+    /// The folder is fine, but a [`Consent`] flag is set. The member refuses to start, because a flag left in
+    /// the configuration would disable the check when it is next needed.
     NeedlessConsent,
 }
 
@@ -171,7 +171,8 @@ pub fn is_of_other_store(label: &Label, store: Option<u64>) -> bool {
     label.store.zip(store).is_some_and(|(theirs, ours)| theirs != ours)
 }
 
-/// Judges a folder with blocks and a label when the data directory has never had a folder.
+/// Judges a folder that has blocks and a label, if the data directory has no record that this member has
+/// had a folder before.
 fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
     let is_former = facts.removed.contains(&label.member);
     match label.store {
@@ -180,8 +181,8 @@ fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
         }
         _ if label.member == facts.member => Verdict::Refuse(Refusal::Newer),
         // The label has no store id to compare, so trust the operator's claim that this member replaces the
-        // label's former member. `Restarted` covers a replacement that was made under release 0.3, which kept
-        // no copy of the label.
+        // removed member that the label names. `Restarted` covers a replacement that was made under release
+        // 0.3, which kept no copy of the label.
         None if is_former
             && matches!(facts.origin, Origin::Replaced | Origin::Restarted { has_volumes: true }) =>
         {
@@ -194,7 +195,8 @@ fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
     }
 }
 
-/// Returns the refusal that says who owns a folder that is not this member's.
+/// Returns the reason to refuse a folder that is not this member's: it belongs to another store or to another
+/// member, or its origin is unproven.
 fn stranger(label: &Label, member: u64, store: Option<u64>) -> Refusal {
     match label.store {
         Some(_) if label.store != store => Refusal::OtherStore,

@@ -91,8 +91,9 @@ pub trait Host: Send + Sync {
     /// Returns true if this member believes that it leads a group.
     fn leads(&self, group: u32) -> bool;
 
-    /// Returns a handle to a group whose kind [owns blobs](GroupKind::owns_blobs). `name` is without the
-    /// kind's prefix. If the result is `None`, the group is treated as unreachable, so its blocks are kept.
+    /// Returns a handle to a group whose kind [owns blobs](GroupKind::owns_blobs). `name` does not
+    /// include the kind's prefix. If the result is `None`, the group is treated as unreachable, and its
+    /// blocks are not removed.
     fn owner(&self, kind: GroupKind, name: &str, id: u32) -> Option<Box<dyn Owner>>;
 
     fn is_connected(&self, member: u64) -> bool;

@@ -8,7 +8,8 @@
 //! | owner | a consensus group that lists the blobs which it needs: see [`Owner`] |
 //! | epoch | a counter that an owner raises at intervals, so that no clock decides what is garbage |
 //!
-//! An upload that began two epochs ago is *fenced*: it can no longer commit, unless its owner lists the blob.
+//! An upload that began two epochs ago is *fenced*: it can no longer commit, unless the owner
+//! already lists its blob.
 //!
 //! [`Volumes`] is written as futures which reach clock, disk and network only through a [`Host`]: the server
 //! polls them with threads, the simulator in an order that its seed decides.
@@ -16,8 +17,8 @@
 //! Invariants:
 //! 1. A blob is committed only after each of its blocks is on the disks of a majority of its volume's
 //!    replicas.
-//! 2. If an owner does not list a blob two epochs after its upload began, it never will. Only then are the
-//!    blob's blocks garbage.
+//! 2. If an owner does not list a blob two epochs after its upload began, it will never list it. Only the
+//!    blocks of such a blob are garbage.
 //! 3. A member removes a block that is not garbage only after all replicas of the block's volume have
 //!    confirmed that they have it.
 //! 4. A reachable member is removed from the cluster only after a majority of the remaining replicas has

@@ -29,7 +29,8 @@ fn fill(storage: &mut dyn Storage, from: i64, to: i64) {
     });
 }
 
-/// Returns a small store with a history: several checkpoints, removed records, and a graceful close.
+/// Returns the bytes of a small store, and its expected content. The store has had several checkpoints and
+/// removals, and was closed gracefully.
 fn stopped() -> (Vec<u8>, Model) {
     let disk = Disk::default();
     let mut store = Store::with_backend("disk", disk.clone(), &options()).unwrap();
@@ -92,7 +93,8 @@ fn a_flipped_bit_is_detected_or_in_unused_space() {
     assert!(pages.damaged > 500 && pages.equal > 500, "{pages:?}");
 }
 
-/// A write that went to the wrong place, or never happened: pages that carry another page's bytes, or none.
+/// Overwrites each page with each of the other pages in turn, and with zeros. This simulates a write that
+/// went to the wrong place, or never happened.
 #[test]
 fn a_misplaced_page_is_detected_or_unused() {
     let (good, expected) = stopped();

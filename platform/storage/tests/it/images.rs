@@ -1,4 +1,4 @@
-//! Images: whole, truncated, damaged, and read while the store keeps changing.
+//! Tests images that are whole, truncated or damaged, and images that are read while the store changes.
 
 use crate::common::{Disk, Model, block, chunks, contents, options, put, rev};
 use bytes::Bytes;

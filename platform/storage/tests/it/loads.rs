@@ -1,4 +1,4 @@
-//! Records that replace discarded ones of the same revisions, as when a snapshot is loaded again.
+//! Tests that new records can reuse the revisions of discarded ones, as when a snapshot is loaded again.
 
 use quorate_kv::{Meta, Revision, Storage};
 use quorate_storage::Store;

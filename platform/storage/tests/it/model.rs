@@ -1,4 +1,4 @@
-//! The store compared with a simple model: any changes, checkpoints, reopenings and power failures.
+//! Compares the store with a simple model, under random changes, checkpoints, restarts and power failures.
 
 use crate::common::{Disk, Model, contents, in_use, options, rev};
 use proptest::collection::vec;
@@ -61,7 +61,7 @@ struct World {
     frozen: Model,
     /// The model at the last durable checkpoint.
     durable: Model,
-    /// The model at checkpoints committed after it.
+    /// The model at each checkpoint that was committed after the last durable one.
     since: Vec<Model>,
 }
 

@@ -112,7 +112,8 @@ fn it_must_be_valid_now() {
     assert_eq!(verify_client(&late, &[], &[ca.der().clone()], &algorithms, then), Ok(()));
 }
 
-/// An end-to-end test, with files and with handshakes of both TLS versions.
+/// A server accepts a client certificate of version 1. The test uses real files, and
+/// handshakes of TLS 1.2 and 1.3.
 #[test]
 fn a_client_with_such_a_certificate_is_let_in() {
     let directory = tempfile::tempdir().expect("a directory");

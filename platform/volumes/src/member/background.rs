@@ -1,4 +1,4 @@
-//! The tasks that run beside a member's requests. Until there are volumes they have nothing to do.
+//! A member's background tasks. They have nothing to do until the cluster has volumes.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

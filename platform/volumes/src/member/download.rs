@@ -1,9 +1,9 @@
 //! Reads a range of blobs: from this member's disk if it has the blocks, otherwise from a replica of
 //! their volume.
 //!
-//! A source that fails is replaced at the same offset. Blobs never change, so the bytes are those of one
-//! version wherever they come from. A download that takes long asks the members to keep its blobs, in case
-//! their owner deletes them meanwhile.
+//! If a read from one member fails, the same bytes are requested from the others. Blobs never change, so
+//! every member returns the same bytes. A download that takes long asks the members to keep its blobs, in
+//! case their owner deletes them meanwhile.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;

@@ -1,10 +1,11 @@
 //! Removes the blocks of deleted blobs, of uploads that were never committed, and of deleted owners.
 //!
 //! Before a member removes a block, it must know one of two things:
-//! * Its owner does not list its blob and has [fenced](crate::BlobId::is_fenced) it, so it never will. Both
-//!   are read in one linearizable query. So that running downloads can finish, the blob is kept for two more
-//!   epochs after it was first found unlisted, or after a download last asked to keep it.
-//! * The directory has allocated its owner's id, and no longer lists it.
+//! * The owner does not list the block's blob, and never will, because the blob is
+//!   [fenced](crate::BlobId::is_fenced). Both facts are read in one linearizable query. So that running
+//!   downloads can finish, the blob is kept for two more epochs after it was first found unlisted, or after a
+//!   download last asked to keep it.
+//! * The directory has allocated the owner's id, but no longer lists the owner.
 //!
 //! No block is removed while its owner does not answer.
 

@@ -5,16 +5,16 @@
 //!
 //! | a member is | if | and then |
 //! |---|---|---|
-//! | slow | it lags a second on a block, or its disk stalls or fails | uploads skip it while others suffice |
+//! | slow | it stores a block 1 s late, or its disk stalls or fails | uploads skip it if others suffice |
 //! | suspected | a heartbeat has had no answer for a second | it is slow; reads and commands go to it last |
 //! | hung | a heartbeat has had no answer for five seconds | moves and operator commands treat it as dead |
 //!
 //! A suspicion can be false. So a client's request never fails because of one, and nothing is removed because
 //! of one.
 //!
-//! A heartbeat also carries *hints*, as in Dynamo's hinted handoff: the owners of blocks that the receiver
-//! has missed. Hints are lost when the sender's process ends. But its connections then close, which makes the
-//! other members check all owners for missing blocks.
+//! A heartbeat also carries *hints*, as in Dynamo's hinted handoff. A hint tells the receiver that it has
+//! missed blocks, and names their owner. Hints are lost when the sender's process ends. But its connections
+//! then close, which makes the other members check all owners for missing blocks.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;

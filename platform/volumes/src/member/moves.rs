@@ -1,4 +1,4 @@
-//! Moves of volumes. The directory says where a volume ought to be; then
+//! Moves of volumes. The directory says which members should hold a volume. When that changes:
 //!
 //! 1. members that leave refuse new blocks, and those that join fetch the blocks that the owners list, in
 //!    their rounds of repair;
@@ -8,8 +8,8 @@
 //! 3. the first group's leader tells the directory that the move has settled.
 //!
 //! While a member hands over a volume, it confirms none of that volume's blocks to others. So if two members
-//! each take the other for a replica, at most one of them removes a block. No block is lost, however stale
-//! their directories are and however moves overlap. An error or a missing answer is not a confirmation.
+//! each believe that the other is a replica, at most one of them removes a block. No block is lost, however
+//! stale their directories are and however moves overlap. An error or a missing answer is not a confirmation.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -32,7 +32,7 @@ const PAGE_BLOCKS: usize = 256;
 const WINDOW: usize = 8;
 
 impl Volumes {
-    /// Hands over the blocks of all volumes that have left this member.
+    /// Hands over the blocks of all volumes of which this member is no longer a replica.
     ///
     /// # Errors
     /// This member still has blocks of volumes of which it is not a replica. The text gives the reason for

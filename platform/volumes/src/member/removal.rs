@@ -1,11 +1,12 @@
 //! What must hold before a member is removed from the cluster, which takes its blocks away.
 //!
 //! The directory cannot tell whether a removal is safe: a block needs only a majority, so a replica that was
-//! down or full lacks blocks, and the directory does not record that. So the member itself is asked. It first
-//! stops accepting and confirming blocks. Then it has a majority of the remaining replicas confirm each of
-//! its blocks, and sends them those that they lack. That covers uploads that are not committed yet. Of two
-//! members that are removed at the same time, at most one relies on the other, just as in a
-//! [hand-over](super::moves). If only one replica stays, its copies are also read, to verify them.
+//! down or full lacks blocks, and the directory does not record that. So the member itself is asked. It
+//! first stops accepting and confirming blocks. Then it sends the remaining replicas the blocks that they
+//! lack, until a majority of them has confirmed each block that the member has. This includes the blocks of
+//! uploads that are not committed yet. Of two members that are removed at the same time, at most one relies
+//! on the other, just as in a [hand-over](super::moves). If only one replica stays, its copies are also
+//! read, to verify them.
 //!
 //! A dead member cannot do this, but must still be removable. In that case the blocks that no other replica
 //! has are only counted, and the count is reported.
@@ -95,8 +96,8 @@ impl Volumes {
         until_ms.is_some_and(|until_ms| self.now_ms() < until_ms)
     }
 
-    /// Prepares this member for its removal. The future is boxed because it makes requests itself, and so
-    /// that the future of every other request stays small.
+    /// Prepares this member for its removal. The future is boxed for two reasons: it makes requests itself,
+    /// and it would otherwise enlarge the future of every other request.
     pub(super) fn prepare_removal(&self, attempt: u64) -> Task<'_, Result<(), Error>> {
         Box::pin(self.pause_and_secure(attempt))
     }

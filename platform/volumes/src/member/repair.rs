@@ -7,7 +7,7 @@
 //! | a round begins | and compares |
 //! |---|---|
 //! | after a start, a move, or a change of connections, space or disk; on an operator's command | every owner |
-//! | after a hint, or a read that has failed | that owner |
+//! | after a [hint](super::heartbeat) about missed blocks, or a failed read | the owner of those blocks |
 //! | at intervals | the owners that have changed |
 //! | after the deletion of an owner | none |
 //!
@@ -42,8 +42,8 @@ const MAX_NAMED: usize = 10;
 /// The state that repair keeps for an owner.
 #[derive(Default)]
 pub(super) struct Known {
-    /// The owner's count of changes, and its epoch when that count was first seen. `None` if it is not known,
-    /// as below cluster level 6.
+    /// The owner's count of changes, and its epoch when that count was first seen. `None` if the count is
+    /// unknown, which it always is below cluster level 6.
     changes: Option<(u64, u32)>,
     epoch: u32,
     /// This disk has no garbage of the owner, and nothing that could become garbage unless the owner or the
@@ -124,8 +124,8 @@ impl Volumes {
         self.note(rounds, "move", handed_over) && is_filled && is_clean
     }
 
-    /// Returns the owners to ask in this round. Takes and clears the requests to compare (`stale`) that have
-    /// accumulated since the last round.
+    /// Returns the owners to ask in this round. Consumes `stale`, which lists the comparisons that were
+    /// requested since the last round.
     fn owners_to_ask(&self, rounds: &mut Rounds) -> Vec<OwnerHandle> {
         let (volumes, now) = (self.own_volumes(), self.now_ms());
         let (mut stale, written) = self.state(|state| {
@@ -152,8 +152,8 @@ impl Volumes {
             rounds.owners.insert(owner.id, known);
             asked.extend(is_asked.then_some(owner));
         }
-        // A hint can name an owner that was not in this member's directory above, because it is too new.
-        // Carry such a hint over to the next round.
+        // A hint can name an owner so new that it was not yet in this member's directory when the loop above
+        // began. Carry such a hint over to the next round.
         let last_id = self.host.directory().last_id();
         let is_pending = |id: &u32| !rounds.owners.contains_key(id) && (*id > last_id || self.is_owner(*id));
         stale.owners.into_iter().filter(is_pending).for_each(|id| self.compare(Some(id)));
