@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use ahash::AHashMap;
 use quorate_dataset::{Context, Error, Text};
 
-/// Counts words without any library: a thread for each processor, and a table in each.
+/// Counts words with plain threads, one for each processor. Each thread counts in a hash map of its own.
 fn by_hand(folder: &Path) -> usize {
     let files: Vec<PathBuf> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     let (files, total) = (Mutex::new(files), Mutex::new(AHashMap::<String, u64>::new()));

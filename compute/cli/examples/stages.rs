@@ -69,7 +69,7 @@ fn initials(cx: &Context, parameters: &Parameters) -> Result<Totals<Text>, Error
     }))
 }
 
-/// Returns the output of each step, as lines that begin with the step's name.
+/// Applies many kinds of step to the files. Returns their outputs as lines that begin with the step's name.
 fn steps(cx: &Context, files: &str) -> Dataset<Text> {
     fn named<T: Debug + 'static>(name: &'static str, records: &Dataset<T>) -> Dataset<Text> {
         records.map(move |record| Text::from(format!("{name} {record:?}")))

@@ -85,7 +85,7 @@ fn with_unique_names(schema: &SchemaRef) -> SchemaRef {
     Arc::new(Schema::new(fields))
 }
 
-/// Answers a query on the standard output.
+/// Runs a query, and prints its answer to the standard output.
 pub fn print(cx: &Context, query: &str, format: Format) -> Result<(), Error> {
     if format == Format::Parquet && io::stdout().is_terminal() {
         return Err(Error::Engine("Parquet is not for a terminal: name an --output".into()));

@@ -72,7 +72,7 @@ impl FileSchema {
     }
 }
 
-/// Groups the files by how they are written.
+/// Groups the files by a description of their format, separator, header, encoding and compression.
 fn forms(layout: &Layout) -> Vec<(String, Vec<PathBuf>)> {
     let mut forms = BTreeMap::<String, Vec<PathBuf>>::new();
     layout.files.iter().for_each(|file| forms.entry(form(file)).or_default().push(file.path.clone()));

@@ -29,7 +29,8 @@ pub struct Query {
     /// and into files lines with tabs between the columns]
     #[arg(long, value_enum, conflicts_with = "output_keys")]
     format: Option<Format>,
-    /// Whether the answer goes to a screen, where it has one heading.
+    /// If true, the answer is printed. It is then written in one piece, so that its
+    /// heading appears only once.
     #[arg(skip)]
     is_printed: bool,
     /// Whether the output is one file, not a folder.
@@ -129,7 +130,7 @@ fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
             continue;
         }
         let answered = match queries(&text) {
-            // A string continues on the next line.
+            // Probably a string literal is still open, so read another line.
             Err(_) if !is_over => continue,
             Err(error) => vec![Err(error)],
             Ok(queries) => queries.iter().map(|query| print(cx, query, format)).collect(),

@@ -81,8 +81,8 @@ impl App {
 /// Logs the activity of a cluster's processes to standard error. `RUST_LOG` sets the filter, as with
 /// `env_logger`.
 pub fn log_to_stderr() {
-    // Ballista repeats its messages while a scheduler is unreachable, and logs the errors that the client
-    // prints.
+    // Silence parts of Ballista: it repeats its messages while a scheduler is unreachable, and it logs errors
+    // that the client prints anyway.
     let filter = "warn,ballista_executor::execution_loop=error,ballista_scheduler=off,quorate_cluster=info";
     env_logger::Builder::from_env(env_logger::Env::default().default_filter_or(filter)).init();
 }

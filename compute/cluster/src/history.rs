@@ -1,4 +1,5 @@
-//! Describes a job for users from Ballista's state: its progress, and afterwards its lineage.
+//! Turns Ballista's state of a job into descriptions for users: the job's progress while it runs,
+//! and its lineage afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,7 +78,8 @@ fn collect_steps(plan: &Plan, steps: &mut Vec<String>) {
     }
 }
 
-/// Shortens the executor ids in a text to their addresses. An id ends with `#` and a lease.
+/// Shortens the first executor id in a text to its address. An id is the address, `#`, and the id of the
+/// executor's lease in hexadecimal.
 fn without_lease(text: &str) -> String {
     match text.split_once('#') {
         Some((address, rest)) => {

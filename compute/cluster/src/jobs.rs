@@ -16,7 +16,7 @@ pub struct Built {
     pub output: FileOutput,
     /// The output as lines for the screen.
     pub lines: Dataset<Text>,
-    /// Whether the files have lines of [`Context::table_as_text`], whose values are escaped.
+    /// If true, the values in the files' lines are escaped, as [`Context::table_as_text`] escapes them.
     pub is_escaped: bool,
 }
 
@@ -43,7 +43,7 @@ impl Jobs {
         })
     }
 
-    /// Adds a function that decides how its output is written.
+    /// Adds a job whose function returns a [`Built`], and so decides how the job's output is written.
     pub fn with_output<P: DeserializeOwned>(
         mut self,
         name: &'static str,
@@ -81,7 +81,7 @@ fn line(record: &impl Line) -> Text {
 /// The job's id, as an extension of the session's configuration.
 struct Id(String);
 
-/// Returns the id of the job that a context belongs to, for the functions of [`Jobs`].
+/// Returns the id of the job that a context belongs to. A function that was added to [`Jobs`] can call this.
 pub fn job_id(cx: &Context) -> String {
     cx.session().copied_config().get_extension::<Id>().map_or(String::new(), |id| id.0.clone())
 }

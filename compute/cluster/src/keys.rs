@@ -29,8 +29,8 @@ pub fn connect(cx: &Context, access: &Access) {
     cx.session().state_ref().write().config_mut().set_extension(Arc::new(access.clone()));
 }
 
-/// Returns the keys that begin with `prefix`, and their values, as they were at a revision. Both must be
-/// UTF-8.
+/// Returns the keys that begin with `prefix`, and their values, as they were at `revision`. Keys
+/// and values must be UTF-8.
 ///
 /// The job fails if the store has compacted the revision before all is read.
 #[track_caller]

@@ -105,7 +105,7 @@ fn start(options: &Options, is_executor: bool) -> Result<Child, Error> {
             command.arg("--memory").arg(memory.to_string());
         }
     }
-    // In its own process group, the child does not receive Ctrl-C before this process has seen it.
+    // Give the child its own process group, so that Ctrl-C reaches only this process, which then ends it.
     command.arg("--with-parent").stdin(Stdio::piped()).process_group(0);
     command.kill_on_drop(true);
     Ok(command.spawn()?)

@@ -1,4 +1,4 @@
-//! Tells the stages of a task which partitions they have.
+//! Tells each stage in a task's plan which partitions it processes.
 //!
 //! Ballista gives a task only some partitions of its inputs, and renumbers them from 0. A stage needs
 //! the numbers that these partitions have in the whole plan: it names its files by them, and seeds
@@ -14,7 +14,7 @@ use quorate_dataset::datafusion::physical_plan::sorts::sort_preserving_merge::So
 use quorate_dataset::datafusion::physical_plan::union::UnionExec;
 
 /// Returns the plan for a task, with each stage set to the `partitions` that the task runs. `None` means all
-/// partitions, which applies to the inputs of an operator that merges partitions.
+/// partitions. The inputs of an operator that merges partitions get `None`.
 pub fn with_partitions(plan: &Plan, partitions: Option<&[usize]>) -> Plan {
     let inputs = plan.children().into_iter().enumerate();
     let inputs: Vec<Plan> =

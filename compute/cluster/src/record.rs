@@ -53,7 +53,7 @@ pub struct Record {
     pub partitions: Option<usize>,
     /// The client's [`build`].
     pub build: String,
-    /// How often a scheduler has started the job.
+    /// The number of times that a scheduler has started the job.
     pub attempts: u32,
     pub state: State,
 }

@@ -45,7 +45,7 @@ impl Counts {
 /// A line of a task's file: the stage's number in the plan, the partition, and their counts.
 type Line = (usize, usize, Counts);
 
-/// Writes what a task has counted. Each attempt writes the same file.
+/// Writes a task's counts to a file. If the task runs again, it overwrites that file.
 pub fn write(folder: &Path, reports: Vec<Report>) -> io::Result<()> {
     let line = |report: Report| {
         let Report { node, partition, read, written, counters } = report;

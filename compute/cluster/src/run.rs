@@ -34,7 +34,7 @@ use crate::task::{message, reports_folder};
 /// The largest message between processes. Plans are small; data is sent in pieces.
 pub const MESSAGE_BYTES: usize = 64 << 20;
 
-/// How often a plan is run when its result was lost, or was found to be wrong.
+/// The maximum number of runs of a plan. A plan runs again if its result was lost or found to be wrong.
 const ATTEMPTS: usize = 3;
 
 #[derive(Clone)]

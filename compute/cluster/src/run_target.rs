@@ -126,8 +126,8 @@ impl RunTarget {
         Ok(answer.header().map_or(0, |header| header.revision()))
     }
 
-    /// Returns the folder that a cluster is to create for the result, and the temporary folder around it, if
-    /// any.
+    /// Returns the path at which the cluster will create the result. If a temporary parent folder was made
+    /// for that path, it is returned too.
     fn target(&self) -> io::Result<(PathBuf, Option<TempDir>)> {
         const PREFIX: &str = "quorate-output-";
         if let Some(output) = &self.output {

@@ -52,7 +52,7 @@ pub struct Options {
     pub parent: signals::Parent,
 }
 
-/// Waits for the leadership, and then runs jobs until it is lost.
+/// Waits until this scheduler is elected, and then runs jobs for as long as it leads.
 pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
     let secret = options.store.secret()?;
     options.listen.warn_if_open(&secret).await;
@@ -176,7 +176,7 @@ async fn refuse_unsigned(store: &Client, secret: &Secret, records: &mut BTreeMap
     }
 }
 
-/// Tells the client of a job without a signature why it does not run.
+/// Marks an unsigned job as failed, with a message that tells its client why.
 async fn refuse(store: &Client, secret: &Secret, id: &str, record: Record, entry: &Entry) {
     log::warn!("job {id}: refused, since it is not signed with the secret");
     let state = State::Failed(format!(

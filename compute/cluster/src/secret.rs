@@ -105,7 +105,7 @@ impl Secret {
         value.starts_with(SIGNATURE)
     }
 
-    /// Returns true if a holder of the secret has written a value for this place.
+    /// Returns true if `value` was signed for `place` with the secret, or if no secret is set.
     pub fn has_signed(&self, place: &str, value: &[u8]) -> bool {
         let Some(keys) = &self.0 else { return true };
         let parts = || {
@@ -129,7 +129,7 @@ impl Secret {
             .map_err(|error| Error::new(format!("cannot use TLS: {error}")))
     }
 
-    /// Configures mutual TLS on an endpoint, if a secret is set.
+    /// Returns a function that configures mutual TLS on an endpoint, if a secret is set.
     pub fn client(&self) -> EndpointOverrideFn {
         let keys = self.0.clone();
         Arc::new(move |mut endpoint: Endpoint| {
@@ -146,7 +146,7 @@ impl Secret {
         })
     }
 
-    /// Configures a session so that its tasks connect as `client` does.
+    /// Configures a session so that its tasks make their connections with [`Self::client`].
     pub fn configure(&self, config: SessionConfig) -> SessionConfig {
         config
             .with_ballista_use_tls(self.is_set())

@@ -1,5 +1,5 @@
-//! Ends the stages of a cluster's task when the task ends. Ballista keeps reading their output after a task
-//! is cancelled.
+//! Stops the stages in a task's plan when that task ends on a cluster. Without this, Ballista would keep
+//! reading their output after the task is cancelled.
 
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -13,7 +13,8 @@ use crate::error::Error;
 pub struct Attempt(pub watch::Receiver<()>);
 
 impl Attempt {
-    /// Wraps the output of a stage, so that it is dropped and fails when the task ends.
+    /// Wraps the output stream of a stage. When the task ends, the wrapper drops the stream and
+    /// returns [`Error::Cancelled`].
     pub(crate) fn limit(&self, output: SendableRecordBatchStream) -> SendableRecordBatchStream {
         let schema = output.schema();
         let batches = try_unfold((output, self.0.clone()), |(mut output, mut task)| async move {

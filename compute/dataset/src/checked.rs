@@ -1,7 +1,8 @@
-//! Operators on integers that fail where DataFusion's wrap around, and casts that keep their digits.
+//! Integer operators that fail on overflow, and casts that keep a number's digits. DataFusion's own integer
+//! operators wrap around instead.
 //!
-//! They replace DataFusion's own before a plan is optimized, because the optimizer folds constants. As
-//! functions they also survive serialization to an executor.
+//! The checked forms replace DataFusion's before a plan is optimized, because the optimizer folds constants.
+//! As functions they also survive serialization to an executor.
 
 use std::sync::Arc;
 
@@ -78,7 +79,8 @@ pub fn checked_function(name: &str) -> Option<ScalarUDF> {
     NAMES.iter().find(|(_, known)| *known == name).map(|(checked, _)| checked.function())
 }
 
-/// An analyzer rule that puts these operators, and the functions of [`extreme`], in place of DataFusion's.
+/// An analyzer rule that replaces DataFusion's operators with the [`Checked`] ones, and its `min` and `max`
+/// with those of [`extreme`].
 #[derive(Debug)]
 pub struct Arithmetic;
 

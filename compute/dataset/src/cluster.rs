@@ -1,4 +1,4 @@
-//! What a cluster needs to run datasets: for `quorate-cluster`, not for programs.
+//! What a cluster needs to run datasets. This module is meant for `quorate-cluster`, not for users' programs.
 //!
 //! | process | uses |
 //! |---|---|

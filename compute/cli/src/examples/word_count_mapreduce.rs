@@ -1,7 +1,8 @@
 //! Counts words with the two functions of MapReduce.
 //!
-//! `map` makes a pair of each word and 1. `combine` adds what one part of the input has for a word, before
-//! the shuffle. `reduce` gets a word with the sums of all parts. The words of a partition come in order.
+//! `map` makes a pair of each word and 1. Before the shuffle, `combine` sums a word's counts within one part
+//! of the input. `reduce` gets a word with its sum from each part. Within a partition, the words reach
+//! `reduce` in sorted order.
 
 use quorate_dataset::{Context, Dataset, MapReduce, Out, Text};
 

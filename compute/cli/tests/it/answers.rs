@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use crate::data::{below, folder, names};
 use crate::examples::{compute, printed};
 
-/// Eight times in nanoseconds, whose sum does not fit into a BIGINT.
+/// A table of eight timestamps in nanoseconds. Their sum does not fit into a BIGINT.
 const TIMES: &str = "at,place\n1767571200000000000,a\n1767571200000000001,a\n1767571200000000002,b\n1767571200000000003,a\n\
     1767571200000000004,a\n1767571200000000005,b\n1767571200000000006,a\n1767571200000000007,a\n";
 

@@ -1,4 +1,4 @@
-//! Integers that overflow are errors, and NaN and infinity are values.
+//! Tests that integer overflow is an error, and that NaN and infinity are treated as ordinary values.
 
 use quorate_dataset::datafusion::prelude::{col, lit};
 

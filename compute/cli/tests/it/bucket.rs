@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 
 use crate::cluster::Cluster;
 
-/// The keys of `quorate dev`.
+/// The S3 access key and secret key that `quorate dev` accepts.
 const KEY: &str = "quorate";
 const SECRET: &str = "quorate-dev-secret";
 

@@ -1,4 +1,5 @@
-//! A cluster of real processes, with a store of its own, and commands that wait for the test.
+//! Starts a cluster of real processes, with a store of its own. A [`Gate`] blocks a job's tasks until
+//! the test lets them continue.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -37,8 +38,8 @@ pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Waits for a command's output, for at most five minutes. If the only scheduler has lost its lease and
-/// exited, a client waits for the next one without a timeout.
+/// Waits for a command's output, for at most five minutes. The limit is needed because a client would wait
+/// forever if the only scheduler has lost its lease and exited.
 pub fn wait_for_output(child: Child) -> Output {
     let id = child.id().to_string();
     let (sender, ended) = mpsc::channel();

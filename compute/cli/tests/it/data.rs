@@ -1,4 +1,4 @@
-//! Seeded data of many shapes, and what tests share.
+//! Generates test data of many shapes from a seed, and has the helpers that the tests share.
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -22,8 +22,8 @@ impl Random {
     }
 }
 
-/// Returns lists of pairs: empty, with one pair, with one key, with a frequent key among others, and with few
-/// and many keys.
+/// Returns six lists of pairs. They have no pair, one pair, a single key, one frequent key among others, few
+/// distinct keys, and many distinct keys.
 pub fn shapes(seed: u64) -> Vec<Vec<Pair>> {
     let mut random = Random(seed);
     let mut make = |count: usize, keys: u64, frequent: u64| -> Vec<Pair> {

@@ -15,8 +15,8 @@ const COLUMNS: [&str; 8] = ["id", "amount", "code", "big", "day", "at", "note", 
 type Row =
     (i64, Option<f64>, Option<Text>, Option<Text>, Option<Text>, Option<Text>, Option<Text>, Option<bool>);
 
-/// Generates rows from whose beginning the wrong column types would be inferred: the first three quarters
-/// have no fractions, no leading zeros and no large numbers.
+/// Generates rows that mislead type inference if it sees only the first ones: the first three quarters of the
+/// rows have no fractions, no leading zeros and no large numbers.
 fn rows(seed: u64, count: i64, padding: usize) -> Vec<Row> {
     let mut random = Random(seed);
     let notes = [
@@ -149,7 +149,7 @@ fn utf16(text: &str) -> Vec<u8> {
 
 type Writer = Box<dyn Fn(&[Row], &[usize]) -> Vec<u8>>;
 
-/// Returns all ways of writing, each with an extension.
+/// Returns a writer for each file format and dialect under test, with the extension of its files.
 fn writers() -> Vec<(&'static str, Writer)> {
     let mut writers: Vec<(&str, Writer)> = vec![];
     for dialect in DIALECTS {
@@ -290,7 +290,8 @@ fn one_answer_on_a_cluster() {
     }
 }
 
-/// DuckDB reads everything as text, since it would take 00123 for a number.
+/// A script that runs a query in DuckDB. It makes DuckDB read all columns as text, because DuckDB would
+/// otherwise take 00123 for a number.
 const DUCKDB: &str = r#"
 import sys, duckdb
 table = "(SELECT * REPLACE (amount::DOUBLE AS amount) FROM read_csv(?, all_varchar=true, union_by_name=true, header=true))"

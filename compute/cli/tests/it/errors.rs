@@ -108,7 +108,7 @@ fn commands_that_fail() {
 }
 
 fn is_running(pid: &str) -> bool {
-    // A zombie process has a status, too.
+    // A zombie still has a status file, but does not count as running.
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     !status.is_empty() && !status.contains("State:\tZ")
 }
@@ -160,7 +160,7 @@ fn no_process_stays_behind() {
     assert!(error.to_string().contains("panicked: enough"), "{error}");
     assert_ended(&read_ids(&ids));
 
-    // The program cancels.
+    // Another thread cancels the job while the command runs.
     let ids = folder.path().join("cancelled");
     let (file, canceller) = (ids.clone(), cx.clone());
     let cancel = std::thread::spawn(move || {

@@ -55,8 +55,8 @@ impl Scene {
         json!({ "files": self.texts.path().join("*"), "commands": commands }).to_string()
     }
 
-    /// Starts the job, and waits until a task of `stage` is held at its gate. The first `free` tasks of a
-    /// later stage pass that gate.
+    /// Starts the job, and waits until a task of `stage` is held at its gate. Unless `stage` is 0, its first
+    /// `free` tasks pass the gate without waiting.
     fn begin(&mut self, stage: usize, free: usize) {
         let (first, later) = (self.first.command(0), self.later.command(free));
         let mut commands = [&*first, "cat", "cat"];
@@ -91,7 +91,7 @@ impl Scene {
         });
     }
 
-    /// Lets the job end, compares its result, and returns its lineage.
+    /// Lets the job end, compares its result with that of a local run, and returns its lineage.
     fn end(mut self) -> String {
         self.first.open();
         self.later.open();

@@ -108,7 +108,8 @@ fn persisting() {
     });
 }
 
-/// The table of counts fills up before a line repeats, so the counting ends at its first flush.
+/// `sort_lines` counts equal lines in a hash table before the shuffle. Here the table fills up before any
+/// line repeats, so `sort_lines` stops counting after it has flushed the table once.
 #[test]
 fn sorting_lines() {
     spills(|cx| {

@@ -60,7 +60,7 @@ fn reduces_all_values_of_a_key() {
         let found =
             data.map_reduce(Sum { combines: true }).map(|(key, sum, _)| (key, sum)).collect().unwrap();
         assert_same(found, groups.iter().map(|(key, (sum, _))| (key.clone(), *sum)));
-        // At most one value from each partition.
+        // With the combiner, `reduce` gets at most one value for each key from each partition.
         let values = cx.counters().get("values").copied().unwrap_or(0);
         assert!(values <= kept.min(groups.len() as u64 * 8), "{values}");
     }

@@ -1,4 +1,5 @@
-//! An output is what its name says, reads back equal, and replaces nothing.
+//! Tests that an output file has the format that its extension names, that reading it back gives the same
+//! table, and that it does not replace an existing file by default.
 
 use crate::shell::Shell;
 

@@ -1,4 +1,5 @@
-//! Parquet files keep their values, and are merged as other files are.
+//! Tests that values are read from Parquet files unchanged, and that files with different columns are merged
+//! into one table, as for other formats.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::shell::Shell;
 
 const ALL: &str = "SELECT * FROM t";
 
-/// Returns a file with row groups of three rows.
+/// Returns the answer to a query as a Parquet file, with at most three rows in each row group.
 pub fn of_query(query: &str) -> Vec<u8> {
     let (schema, batches) = CONTEXTS[0].answer(query).unwrap();
     let properties = WriterProperties::builder().set_max_row_group_row_count(Some(3)).build();

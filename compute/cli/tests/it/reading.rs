@@ -21,8 +21,8 @@ fn options(name: &str, value: &str) -> Options {
     options
 }
 
-/// Writes files into a folder, and compares what a query finds in a pattern of them, with several numbers of
-/// partitions.
+/// Writes `files` into a folder, and registers those that match `pattern` as the table `t`. Asserts that
+/// `query` returns `expected`, with several numbers of partitions.
 #[track_caller]
 fn assert_finds(files: &[(&str, &str)], pattern: &str, query: &str, expected: &[&str]) {
     let folder = folder(&[]);

@@ -25,8 +25,8 @@ fn path(files: &Shell, name: &str) -> String {
     files.path(name).to_str().unwrap().to_owned()
 }
 
-/// Starts a cluster whose processes have the secret, if there is one. Commands that start later do not have
-/// it.
+/// Starts a cluster. If `secret` names a file, the scheduler and the executors get it. Clients that the test
+/// starts later do not inherit it.
 fn start(secret: Option<String>, executors: usize) -> Cluster {
     let mut cluster = Cluster::without_processes(env!("CARGO_BIN_EXE_quorate-compute").into());
     cluster.variables.extend(secret.map(|path| (VARIABLE, path)));
@@ -60,7 +60,7 @@ fn only_who_has_the_secret_submits_a_job() {
     }
     assert!(!files.path("runs").exists());
     assert_eq!(cluster.printed(&[&job[..], &["--secret-file", &ours]].concat()).trim(), "3");
-    // Executors fetch from each other.
+    // This job has a shuffle, so the executors must also connect to each other with the secret.
     let count = ["run", "word-count", &input, "--cluster", "--partitions", "6", "--secret-file", &ours];
     assert_eq!(cluster.printed(&count), "a\t2\nb\t1\n");
     assert!(

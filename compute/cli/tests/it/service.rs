@@ -1,4 +1,4 @@
-//! A cluster in use: jobs of all kinds, their errors, and their ends.
+//! Runs jobs of all kinds on a cluster, and tests how they complete, fail and are cancelled.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -48,8 +48,8 @@ fn examples_run_as_in_one_process() {
 #[test]
 fn every_step_gives_what_it_gives_in_one_process() {
     let cluster = Cluster::start(stages(), 2);
-    // Few and many keys, a frequent one, a record of more than a mebibyte, both kinds of line ending, and a
-    // last line without one.
+    // The inputs cover few keys, many keys, one frequent key, a record of more than a mebibyte, both kinds of
+    // line ending, and a last line without a line ending.
     let many: String = (0..2000).map(|number| format!("{} {number}\n", number % 90)).collect();
     let all = [&*many, &"same\n".repeat(500), &"a long line ".repeat(100_000), "\na\r\nb\n\nc"].concat();
     // Most partitions of the first input are empty.

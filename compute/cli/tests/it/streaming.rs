@@ -45,7 +45,7 @@ fn a_map_command_starts_for_each_file() {
     assert!(error.contains("ended with exit code 3; the last record it was given: \"x\""), "{error}");
 }
 
-/// Prints the variables that are the same wherever the task runs.
+/// A command that prints those of a task's environment variables that do not depend on where the task runs.
 const VARIABLES: &str = r#"cat >/dev/null
 echo "$mapreduce_task_is_map $mapreduce_task_partition ${mapreduce_map_input_file:-none} ${mapreduce_task_id#task_$mapreduce_job_id}""#;
 
@@ -119,8 +119,8 @@ fn a_terminal_shows_how_a_job_gets_on() {
         );
         text(Command::new("script").args(["-qec", &job, "/dev/null"]).output().unwrap().stdout)
     };
-    // A program that stalls for a second skips that second, or shows progress for a short job. So a wrong
-    // screen is excused only if its run took a second longer than its sleep, and only four times.
+    // If the program stalls for a second, its progress line skips a number, or appears for a short job. So a
+    // run with wrong output is repeated, up to four times, if it took a second longer than its sleep.
     let check = |seconds: f64, is_right: fn(&str) -> bool| {
         for _ in 0..5 {
             let begun = Instant::now();
@@ -139,7 +139,7 @@ fn a_terminal_shows_how_a_job_gets_on() {
     assert_eq!(on_terminal("2", "2>&1 | cat"), "x\r\n");
 }
 
-/// Each reduce command writes its partition before its lines.
+/// Each reduce command prefixes its lines with the number of its partition.
 #[test]
 fn all_lines_of_a_key_reach_one_reduce_command_in_order() {
     let endings = ["", "\t", "\ta", "\ta\tb", "\tb"];

@@ -52,7 +52,7 @@ fn datasets_and_tables_are_the_same_data() {
             data.map(|(name, total)| (total, name)).filter(|(total, _)| *total > 100).collect().unwrap();
         expected.sort();
         assert_eq!(large.collect().unwrap(), expected);
-        // From a table to a dataset, through a table and back.
+        // Convert the query's result to a table, and that table back to a dataset.
         let table = large.map(|(total, name)| (name, total)).to_table(&["name", "total"]).unwrap();
         let back = cx.table::<(Text, u64)>(table).map(|(name, total)| (total, name));
         assert_same(back.collect().unwrap(), expected);

@@ -41,7 +41,7 @@ const SEEDS: u64 = 400;
 const PARTITIONS: usize = 4;
 const LOSSES: usize = 4;
 
-/// A stand-in for a cluster that records the plan of an action instead of running it.
+/// A stand-in for a cluster. It records the plan of an action instead of running it.
 #[derive(Default)]
 struct Recorder(Mutex<Option<Plan>>);
 
@@ -381,7 +381,7 @@ fn broken(task: &TaskDescription, reader: &ShuffleReaderExec, executor: &str, pa
     })
 }
 
-/// Returns the ways in which the runs ended, each with its first seed.
+/// Runs the plan with each seed. Returns each distinct outcome, with the first seed that led to it.
 async fn ends(plan: &Plan, is_ours: bool) -> BTreeMap<End, u64> {
     let mut ends = BTreeMap::new();
     for seed in 0..SEEDS {
