@@ -116,7 +116,8 @@ impl Claims {
     }
 }
 
-/// A core's part of the shared script vocabulary.
+/// Adapts a core to the shared scripts: it names and formats the core's messages, and says what each claims
+/// about its sender's disk.
 pub trait CoreAdapter {
     type Core: Consensus;
 
@@ -141,7 +142,7 @@ pub fn conform<D: CoreAdapter>(path: &Path) -> Result<(), Box<dyn std::error::Er
 /// Runs every script (`*.txt`) of a folder.
 ///
 /// # Panics
-/// If there is none, or one fails; the others run first.
+/// If the folder has no script, or if a script fails. All scripts are run before the panic.
 pub fn each_script(folder: impl AsRef<Path>, run: impl Fn(&Path) -> Result<(), Box<dyn std::error::Error>>) {
     let files = std::fs::read_dir(folder.as_ref()).expect("the folder can be read");
     let mut scripts: Vec<_> = files.map(|file| file.expect("the folder can be read").path()).collect();

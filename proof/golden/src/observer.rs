@@ -257,8 +257,8 @@ mod tests {
         broken(observer.holds(&a, &three, |_| true, later.into_iter()), "LeaderCompleteness");
     }
 
-    /// Covers two leaders in a round, entries under other ballots, and a chosen value that a later leader
-    /// lacks.
+    /// Covers two leaders in a round, the same value under different ballots, and a chosen value that
+    /// a later leader lacks.
     #[test]
     fn sparse_logs_are_compared_by_value_and_their_leaders_by_ballot() {
         let mut observer = Observer::new(true);

@@ -365,7 +365,7 @@ fn operator<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(),
     Ok(())
 }
 
-/// Returns the ballot of a round's made-up leader.
+/// Returns the ballot of a round in a preset log. Its leader is derived from the number of the round.
 fn named(voters: u64, round: u64) -> Ballot {
     Ballot { round, node: NodeId(1 + round % voters) }
 }

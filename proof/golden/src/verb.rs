@@ -71,7 +71,7 @@ pub enum Verb {
     },
     /// Request a leadership transfer from a node: `transfer 1 2`.
     Transfer(u64, u64),
-    /// Damage a node's log after its first entries, and restart it: `damage 1 3`.
+    /// Damage a node's log and restart the node: `damage 1 3` leaves the first 3 entries of node 1 intact.
     Damage(u64, u64),
     Tick {
         #[arg(pos, many, optional)]
@@ -81,7 +81,7 @@ pub enum Verb {
     },
     /// Let ticks pass at a node until its election timer runs out.
     Campaign(u64),
-    /// Campaign until elected, with everything delivered.
+    /// Let a node campaign until it is elected. After each attempt, deliver all messages.
     Elect(u64),
     /// Deliver the messages in flight, oldest first.
     Deliver(#[arg(key, many, optional)] Pick),
@@ -126,7 +126,7 @@ pub enum Verb {
     Compact(u64, u64),
     /// Deliver messages and sync writes until nothing is left to do.
     Stabilize(#[arg(pos, many, optional)] Vec<u64>, #[arg(key = "traffic")] Option<bool>),
-    /// Let time pass at all nodes, a tick at a time, with everything delivered.
+    /// Let `n` ticks pass at all running nodes. After each tick, deliver all messages.
     Settle {
         #[arg(key)]
         n: Option<u32>,

@@ -38,7 +38,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns the number of requests, or of listed entries.
+/// Runs the operation that the command line names. Returns the number of requests that it made, or for a
+/// listing the number of entries.
 fn run(words: &[String]) -> Result<u64, Failed> {
     let [ports, operation, numbers @ ..] = words else { return Err(USAGE.into()) };
     let ports: Vec<u16> = ports.split(',').map(str::parse).collect::<Result<_, _>>().or(Err(USAGE))?;
@@ -84,7 +85,7 @@ struct Load<'a> {
 }
 
 impl Load<'_> {
-    /// Returns the number of requests that this client has made.
+    /// Sends requests through this client until the load ends. Returns their number.
     fn run(&self, mut client: Client) -> Result<u64, Failed> {
         let (mut count, mut buffer) = (0, Vec::new());
         while !IS_OVER.load(Ordering::Relaxed) {

@@ -264,7 +264,7 @@ impl Cluster {
         self.member(at).signal(if hang { Signal::STOP } else { Signal::CONT });
     }
 
-    /// Removes a member that has ended by itself, and keeps its output. A running member is killed.
+    /// Forgets a member's process and keeps its output. If the process still runs, it is killed first.
     pub fn bury(&mut self, at: usize) {
         if let Some(mut process) = self.members[at].take() {
             process.kill();

@@ -69,7 +69,7 @@ pub fn protocol_flag() -> Option<String> {
 /// The tests of the others take minutes, and the simulator covers much of them in seconds; `.ci/run` sets it.
 pub const ALL_PROTOCOLS: &str = "QUORATE_TEST_ALL_PROTOCOLS";
 
-/// Returns true if tests run under this protocol.
+/// Returns true if the tests of this protocol are enabled. Otherwise reports the calling test as skipped.
 pub fn is_selected(protocol: &str) -> bool {
     let selected = protocol == "raft" || std::env::var_os(ALL_PROTOCOLS).is_some();
     if !selected {

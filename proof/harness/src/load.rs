@@ -98,7 +98,7 @@ impl Writer {
         }
     }
 
-    /// Returns true if there was an answer.
+    /// Makes one attempt to put the key. Returns true if there was an answer.
     async fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> bool {
         let call = Call::Put { key: key.clone().into(), value: value.clone().into() };
         let answer = |answer: &PutResponse| Return::Put { revision: revision(answer.header()) };
@@ -188,7 +188,8 @@ impl Writer {
         response
     }
 
-    /// Pauses after an error. Any error but a lost server is a bug of the test or of the server.
+    /// Pauses after an error. Panics unless a lost or unavailable server explains the error, since any other
+    /// is a bug of the test or of the server.
     async fn back_off(&mut self, error: &Error) {
         use tonic::Code;
         match error {

@@ -12,7 +12,7 @@ use tokio::net::TcpSocket;
 pub fn free_pairs(pairs: u16) -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     for _ in 0..200 {
-        // Processes with consecutive ids begin far apart.
+        // Processes with consecutive ids begin their search at ports that are far apart.
         let block = (std::process::id() % 200 * 77 + NEXT.fetch_add(1, Ordering::Relaxed)) % 200;
         let base = 10_000 + 100 * block as u16;
         if (0..pairs).all(|at| (0..4).all(|offset| is_free(base + at * 10 + offset))) {

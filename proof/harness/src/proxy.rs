@@ -49,7 +49,7 @@ const MAX_HELLO_BYTES: usize = 1024;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
     pub cut: bool,
-    /// Connections with an earlier number are closed.
+    /// Changing this number closes all connections of the link that were made before.
     pub epoch: u64,
     pub delay: Duration,
     /// The bandwidth limit; 0 means none.

@@ -27,8 +27,8 @@ pub async fn status(endpoint: &str) -> Option<pb::StatusResponse> {
     tokio::time::timeout(CALL, at(endpoint).call(pb::StatusRequest {})).await.ok()?.ok()
 }
 
-/// Returns the member's hash of all revisions up to this one (0: all), with the revision and that of the last
-/// compaction, if it answers.
+/// Asks a member for the hash of its history up to `revision` (0: all of it). Returns the hash, the revision
+/// in the answer's header, and the revision of the last compaction; `None` if the call fails.
 pub async fn hash_kv(endpoint: &str, revision: i64) -> Option<(u32, i64, i64)> {
     let call = at(endpoint).call(pb::HashKvRequest { revision });
     let answer = tokio::time::timeout(CALL, call).await.ok()?.ok()?;

@@ -103,7 +103,7 @@ struct Field {
     /// The hash and revision that all members must reach.
     expected: (u32, i64),
     compacted: i64,
-    /// The history, and the resulting records.
+    /// All events of the store so far. `state` has the record of each key after these events.
     events: Vec<Event>,
     state: BTreeMap<Bytes, Record>,
     keys: u64,
@@ -285,7 +285,7 @@ impl Field {
             );
             return Err(Looked::Wrong(Violation::new("StateHash", detail)));
         }
-        // Read once more, now that the hash is correct.
+        // The first read may have seen an earlier revision, so check the keys again at the last one.
         Ok(self.read_all(member).await? == self.expected.1)
     }
 

@@ -243,8 +243,8 @@ impl Client {
         self.put_if(bucket, key, body, Condition::Always)
     }
 
-    /// Puts an object conditionally, and returns its ETag. If the condition does not hold, the status is 412,
-    /// or 404 for an ETag of a missing key.
+    /// Puts an object conditionally, and returns its ETag. If the condition does not hold, the status is 412.
+    /// It is 404 instead if the condition names an ETag and the key does not exist.
     pub fn put_if(
         &mut self,
         bucket: &str,

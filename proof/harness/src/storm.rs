@@ -19,7 +19,7 @@
 //! | TransactionWhole | a transaction that wrote two keys wrote both, in one revision, or none |
 //! | LeaseNotEarly, LeaseEnds | the lease holders' recordings; no lease and none of their keys is left in the end |
 //! | MemberEnded | no member ended unless it was killed or its disk was full |
-//! | Convergence | the end |
+//! | Convergence | after healing, all members serve and reach one state in time, and watchers catch up |
 //!
 //! The history is not compacted during the run, because it is the reference for all other checks.
 

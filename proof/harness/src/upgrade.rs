@@ -1,10 +1,11 @@
 //! A cluster whose members change their release, one by one and under load.
 //!
 //! Three members are upgraded from an old release to a new one, downgraded, and upgraded again; then the
-//! cluster's level is raised, and the old release is refused. After each exchange the leader is killed,
-//! members are emptied and filled again by a leader of each running release, and a keyspace is added. While a
-//! member is away, the others must accept a write: two releases that do not understand each other would not
-//! form a majority.
+//! cluster's level is raised, and the old release is refused. An *exchange* restarts one member with the
+//! other release. During the first upgrade and the downgrade, a keyspace is added and the leader is killed
+//! after each exchange. During the first upgrade, a leader of each running release must also restore a member
+//! whose disk was wiped. While a member is away, the others must accept a write: two releases that do not
+//! understand each other would not form a majority.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -27,7 +28,8 @@ struct Upgrade<'a> {
     steps: usize,
 }
 
-/// Exchanges the members of a running cluster of `old`, and checks everything that was written meanwhile.
+/// Takes a cluster that runs the release `old` to `new`, back to `old`, and to `new` again, one member at a
+/// time. Then checks everything that was written meanwhile.
 ///
 /// # Errors
 /// The first violation.
@@ -182,7 +184,7 @@ impl Upgrade<'_> {
         };
     }
 
-    /// Returns the level and the highest level of each member that answers.
+    /// Returns the current level and the highest supported level of each member that answers.
     fn levels(&self) -> Vec<(u32, u32)> {
         let status = |at| self.runtime.block_on(raw::status(&self.cluster.endpoint(at)));
         let level = |status: pb::StatusResponse| (status.level, status.max_level);

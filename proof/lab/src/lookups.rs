@@ -1,9 +1,10 @@
-//! `quorate-lab lookups`: lookups per second of each placement function, beside a public crate's.
+//! `quorate-lab lookups`: measures the lookups per second of each placement function, and compares them with
+//! those of public crates.
 //!
 //! There are a hundred nodes. Every function looks up a million random keys, the slow ones fewer. The public
 //! crates hash keys themselves, which costs some of them more than the lookup. Quorate's functions take a
 //! hashed key, so they have two columns: "placed" without hashing, and "hashed" with the hashing of eight
-//! bytes. Takes about two seconds.
+//! bytes. The command takes about two seconds.
 
 use std::hash::Hash;
 use std::hint::black_box;
@@ -16,7 +17,7 @@ const NODES: u64 = 100;
 const VIRTUAL_NODES: u32 = 100;
 const KEYS: u64 = 1_000_000;
 
-/// Measures millions of lookups per second.
+/// Looks up `keys` keys, and returns the rate in millions of lookups per second.
 fn rate(keys: u64, lookup: impl Fn(u64) -> u64) -> f64 {
     let places: Vec<u64> = (0..keys).map(|n| mix(n + 1)).collect();
     let began = Instant::now();

@@ -27,7 +27,7 @@ impl Cluster {
         self.retry(&[at], &words, TIMEOUT);
     }
 
-    /// Returns a client of one member, with that key.
+    /// Returns an S3 client of one member, which signs with the access key [`KEY_ID`].
     pub fn s3(&self, at: usize) -> Client {
         Client::new(self.s3_port(at), KEY_ID, SECRET)
     }

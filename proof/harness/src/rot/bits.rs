@@ -1,4 +1,4 @@
-//! Bits of files.
+//! Helpers for flipping a single bit in a file of a data directory.
 
 use std::fmt;
 use std::fs;

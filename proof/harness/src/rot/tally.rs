@@ -7,13 +7,13 @@ use std::process::ExitStatus;
 
 use super::bits::Flip;
 
-/// The flag that a member must name when it exits.
+/// The flag that a member must name in its output if it exits because of the damage.
 const REMEDY: &str = "--replace-lost-disk";
 
 /// The outcome of one flip.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FlipResult {
-    /// The member recovered without a message.
+    /// The member recovered without logging any damage.
     Unharmed,
     /// The member recovered, and logged the damage.
     Repaired,
@@ -146,7 +146,7 @@ pub(super) fn tail(text: &str) -> String {
     lines[lines.len().saturating_sub(4)..].join(" | ")
 }
 
-/// Removes time, places and numbers from a line.
+/// Replaces the words of a line that contain a digit, such as times and offsets, by an ellipsis.
 pub(super) fn plain(line: &str) -> String {
     let words = line
         .split_whitespace()

@@ -169,7 +169,7 @@ impl History {
     }
 }
 
-/// Checks the properties over operations and records.
+/// Checks the clients' operations and the store's `history` of events, each alone and against each other.
 fn judge(
     operations: &[Operation],
     stale: &[Operation],

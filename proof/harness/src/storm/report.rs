@@ -1,4 +1,4 @@
-//! The figures of a storm.
+//! The report of a storm: its counts and measured times.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::time::Duration;
 /// Maximum number of pauses listed, the longest first.
 const WINDOWS_SHOWN: usize = 12;
 
-/// A pause without an acknowledged write.
+/// A period during which no write was acknowledged.
 #[derive(Clone, Debug)]
 pub struct Window {
     pub at: Duration,
@@ -43,7 +43,7 @@ pub struct Report {
     pub served_in: Duration,
     /// Time from the last fault until all leases had expired and all members had the same state.
     pub converged_in: Duration,
-    /// Pauses without an acknowledged write.
+    /// The periods during which no write was acknowledged.
     pub windows: Vec<Window>,
     /// Latency of answered operations: median, 99th percentile, maximum.
     pub latency: [Duration; 3],

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use quorate_protocol::Random;
 
-/// Duration of a fault and of the pause after it in a long run, in milliseconds. A run shorter than
-/// [`LONG`] uses shorter ones, to reach every class.
+/// The ranges of the duration of a fault and of the pause after it, in milliseconds. A run shorter than
+/// [`LONG`] uses a third of these durations, so that it has time for every fault class.
 const LASTS_MS: (u64, u64) = (800, 4_500);
 const CALM_MS: (u64, u64) = (500, 3_500);
 /// How long a disk stays full: long enough for a checkpoint to fall into that time.
