@@ -435,8 +435,8 @@ impl World {
     fn check_prompt(&mut self, member: u64, began_ms: u64) {
         let (now, victim) = (self.runtime.now(), self.settings.victim.filter(|victim| *victim != member));
         let Some(hang) = victim.map(|victim| self.members[&victim].hang.clone()) else { return };
-        // Members notice a hang by a heartbeat that stays unanswered. With a timeout below `NOTICED_MS`, that
-        // call may end before the hang is noticed, so the property is not checked.
+        // Members notice a hang by a heartbeat that stays unanswered. If the timeout of calls is below
+        // `NOTICED_MS`, the heartbeat may time out before the hang is noticed, so Prompt is not checked.
         let is_noticeable = self.settings.store.timeout_ms >= NOTICED_MS && self.settings.founders >= 3;
         if is_noticeable && hang.start + NOTICED_MS <= began_ms && began_ms < hang.end {
             self.count("uploads beside a hang");
@@ -447,8 +447,8 @@ impl World {
     }
 
     /// Returns true if no request may fail, because the store must tolerate all faults so far. An unreadable,
-    /// read-only or full disk must be tolerated only if it is the only one, no copy has been lost, and the
-    /// cluster has at least three founders.
+    /// read-only or full disk must be tolerated only if no other disk has had such a fault, no copy of a
+    /// block has been lost, and the cluster has at least three founders.
     fn must_be_available(&self) -> bool {
         let is_one_of_three =
             self.troubled_disks.len() <= 1 && self.losses.is_empty() && self.settings.founders >= 3;

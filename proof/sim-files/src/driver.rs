@@ -37,7 +37,7 @@ use crate::story::trace::{Trace, log};
 /// The event kind under which the poll of a task enters the trace hash.
 const POLL: u8 = 70;
 
-/// The time for which a process that is restarted at once is down.
+/// How long a process stays down during an immediate restart.
 const RESTART_US: u64 = 1_000;
 
 /// The world of `--protocol files`.

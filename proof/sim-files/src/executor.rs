@@ -78,7 +78,7 @@ impl Runtime {
         result
     }
 
-    /// Drops the tasks that a member has now, before any other task is polled.
+    /// Drops all current tasks of a member. They are dropped before the next task is polled.
     pub fn kill(&self, member: u64) {
         let mut queues = lock(&self.0);
         let now_ms = queues.now_ms;

@@ -24,8 +24,8 @@ pub fn tag(request: u64) -> Operation {
     Operation::Check { key: request.to_string(), condition: Condition::Always }
 }
 
-/// Returns a deletion without effect that marks a command as a client's, so that the checks do not take its
-/// deletions for expiry.
+/// Returns a deletion that has no effect. A client adds it to a command that deletes versions, so that the
+/// checks know that a client sent the command, and do not treat those versions as expired.
 pub fn tag_of_deletes() -> Delete {
     Delete { key: "client".into(), version: Some(VersionId::Null), condition: Condition::Always }
 }

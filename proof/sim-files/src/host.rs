@@ -23,8 +23,8 @@ use crate::plant::Plant;
 /// The longest time that an operation of a slow disk takes.
 const SLOW_DISK_MS: u64 = 1_000;
 
-/// The text in a violation of the property Available which says that a member has refused to start with its
-/// folder of blocks. The driver looks for it where such a refusal is allowed.
+/// If a member refuses to start with its folder of blocks, the property Available is violated, and the
+/// violation's message contains this text. The driver looks for the text where such a refusal is allowed.
 pub const NO_START: &str = "does not start";
 
 type Reply = Result<Response, Error>;

@@ -37,10 +37,16 @@
 //! | OneRevision | the pages of a listing have one revision, unless that was compacted |
 //! | AppliedOnce | a change is made at most once, and never if its client was told that it failed |
 //! | BucketFound | a bucket that exists throughout a request is found |
-//! | Available | no request fails because of moves, flipped bits, duplicated or reordered messages, a lagging directory, wrong clocks or one disk alone, unless a volume returns during its hand-over, or the replica that took the request's command leaves or ends, or its bucket is closed. A member starts on any disk, and reads from one that is full or read-only |
+//! | Available | no request fails because of a fault that the store must tolerate; see below |
 //! | Prompt | no upload waits for a member that has hung for two seconds, if all else is well |
 //! | Liveness | after the faults, moves settle, what is due expires, every replica has every block, and all is readable at every member |
 //! | NoGarbage | after that, two sweeps leave no block on any disk that no record names |
+//!
+//! Under Available, the store must tolerate moves, flipped bits, duplicated or reordered messages, a lagging
+//! directory, wrong clocks, and a single disk that is unreadable, read-only or full. A request may still fail
+//! if a volume moves back to a member that is still handing it over, if the replica that took the request's
+//! command leaves its group or stops, or if the request's bucket is closed. Available also demands that a
+//! member starts on any disk, and reads from one that is full or read-only.
 #![forbid(unsafe_code)]
 
 mod clients;

@@ -18,7 +18,7 @@ pub fn beside(folder: Folder, random: &mut Random) -> Folder {
     let (origin, remembered) = match random.below(5) {
         0 => (Some(Origin::Founded), None),
         1 => (Some(Origin::Joined), None),
-        // The data directory has been used, without a folder or with another one.
+        // The data directory has been used before, either without a folder of blocks or with a different one.
         2 => (None, None),
         3 => (None, folder.label.map(|label| Label { folder: random.next_u64(), ..label })),
         // The data directory is an older copy.
@@ -27,8 +27,8 @@ pub fn beside(folder: Folder, random: &mut Random) -> Folder {
     Folder { origin, remembered, ..folder }
 }
 
-/// Directs the separate world: its only member creates a bucket and sweeps until everything that it takes for
-/// garbage is gone.
+/// Runs the separate world in which a member has a different data directory. Its only member creates a
+/// bucket, and sweeps until everything that it takes for garbage is gone.
 pub async fn direct(sim: Sim) {
     if let Some((id, files)) =
         sim.with(|world| world.up().first().and_then(|id| Some((*id, world.files(*id)?))))
@@ -45,7 +45,8 @@ pub async fn direct(sim: Sim) {
 }
 
 impl World {
-    /// Checks that a member still has the blocks that it `held` before it ran in the other world.
+    /// Checks that a member still has the blocks that it `held` before it ran with a different data
+    /// directory.
     pub fn check_foreign(&mut self, id: u64, held: &[BlockId]) {
         let member = self.member(id);
         member.survey(held);

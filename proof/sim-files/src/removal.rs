@@ -66,9 +66,9 @@ impl Sim {
         let blocks = world.discard(id, &lost)?;
         world.change_members(Order::Remove(id));
         world.count("members removed");
-        // The removal guard has counted the remaining replicas in one of the directory's states since the
-        // request, but it is unknown in which. So for each volume, assume the state with the fewest remaining
-        // replicas. The checks then require only a majority of that number.
+        // `secure_blocks_of` has counted the remaining replicas in some state of the directory, but any state
+        // since the removal was requested could be the one. So for each volume, assume the state with the
+        // fewest remaining replicas. The checks then require only a majority of that number.
         let World { views, fewest_replicas, .. } = &mut *world;
         for view in &views[began.view..] {
             for (_, volume) in view.directory.of_kind(GroupKind::Volume) {
@@ -92,16 +92,16 @@ impl World {
             && 2 * self.wrong_clocks.len() < voters
     }
 
-    /// Returns the member's blocks that the removal guard has not secured on other replicas, or `None` if
-    /// their loss cannot be tolerated.
+    /// Returns the member's blocks for which `secure_blocks_of` has not ensured copies on other replicas, or
+    /// `None` if their loss cannot be tolerated.
     fn unsecured(&self, id: u64, began: u64) -> Option<Vec<BlockId>> {
         let member = self.members.get(&id)?;
         let has_answered = member.agreed_at > began.max(member.started_at)
             || self.faults_so_far().all(|fault| is_masked(fault) || fault == Fault::Remove);
         let mut blocks = member.block_ids();
         blocks.retain(|block| !has_answered || !member.lists(*block));
-        // A replica confirms a block without reading it, so the guard could rely on a damaged copy. Remove no
-        // member while any copy is damaged.
+        // A replica confirms that it has a block without reading it, so `secure_blocks_of` could rely on a
+        // damaged copy. Remove no member while any copy is damaged.
         let has_damage = |member: &Member| member.flipped.iter().any(|block| member.has_damaged(*block));
         let can_lose =
             blocks.iter().all(|block| (has_answered && self.is_named(*block)) || self.can_lose_copy(*block));

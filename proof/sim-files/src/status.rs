@@ -15,7 +15,7 @@ use quorate_files::{BlockId, Health};
 use super::world::{Sim, World};
 use crate::plant::Plant;
 
-/// The longest time between two audits.
+/// The longest time between two comparisons of the members' reported status with their disks.
 const LOOK_MS: u64 = 800;
 
 /// How long a block may be in transit to its last replica before any member knows that it is late. Also how

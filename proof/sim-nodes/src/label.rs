@@ -107,7 +107,8 @@ fn of_client(message: &ClientMessage, stamp: (&'static str, Value)) -> Label {
     }
 }
 
-/// Labels a snapshot chunk that is not followed by a message.
+/// Labels a packet that holds only a snapshot chunk. If a message follows the chunk in the same packet, the
+/// packet gets that message's label instead.
 fn of_chunk(chunk: &SnapshotChunk) -> Label {
     let (from, bytes) = (chunk.offset, chunk.bytes.len() as u64);
     let fields = vec![("offset", from.into()), ("bytes", bytes.into()), ("last", chunk.last.into())];

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! A message is drawn when it arrives or, if it never does, when it is sent. `┃` is a node that believes that
-//! it is the leader, `╎` a paused node; a node that is down has no line. Background messages are left out,
-//! and so is everything but elections and faults at the beginning of a long run.
+//! it is the leader, `╎` a paused node; a node that is down has no line. Background messages are left out. Of
+//! the early part of a long run, only elections and faults are shown.
 
 use std::fmt::Write;
 

@@ -200,7 +200,7 @@ impl TraceEvent {
         }
     }
 
-    /// Returns the event's other fields, in a fixed order.
+    /// Returns the event's fields except its kind and its node, in a fixed order.
     pub fn fields(&self) -> Vec<(&'static str, Value)> {
         match self {
             TraceEvent::Send { id, to, label, delivery, .. } => {

@@ -91,7 +91,7 @@ impl Group {
             chosen_first: ChosenFirst::default(),
             promises: if sparse { PromiseKept::of_whole_ballots() } else { PromiseKept::new() },
             membership: Default::default(),
-            // The initial state.
+            // The initial state of a group already has the applied index 1.
             applied: 1,
         }
     }

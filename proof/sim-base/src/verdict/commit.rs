@@ -90,7 +90,7 @@ impl CommitChecks {
             history: Vec::new(),
             balances: Vec::new(),
         };
-        // There is no bound before the faults have ended.
+        // Until the faults have ended, a site may stay in doubt for any length of time.
         checks.termination.failed();
         if !faultless {
             checks.non_triviality.failed();

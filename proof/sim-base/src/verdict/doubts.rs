@@ -10,11 +10,11 @@ use std::ops::AddAssign;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DoubtCause {
     NoCrash,
-    /// The driver of the coordinator crashed, and some site had recorded the decision.
+    /// The leader of the coordinating site crashed, and some site had recorded the decision.
     CrashAfterDecision,
-    /// The driver of the coordinator crashed, and no site had recorded the decision.
+    /// The leader of the coordinating site crashed, and no site had recorded the decision.
     CrashBeforeDecision,
-    /// The driver of the site itself crashed.
+    /// The site that is in doubt lost its own leader in a crash.
     OwnCrash,
 }
 
@@ -66,12 +66,12 @@ impl fmt::Display for Doubt {
     }
 }
 
-/// The doubts of one or of many runs, by cause.
+/// Statistics of the periods that sites spent in doubt, in one or in many runs, by cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Doubts {
     by: [Doubt; DoubtCause::ALL.len()],
-    /// The longest time that a site stayed in doubt after the faults had ended, among the doubts that began
-    /// before.
+    /// The longest time that a site stayed in doubt after the faults had ended. Only sites that were already
+    /// in doubt when the faults ended are counted.
     pub healed_us: u64,
     /// Sites still in doubt at the end.
     pub open: u64,

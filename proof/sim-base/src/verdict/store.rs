@@ -31,7 +31,7 @@ use crate::settings::swarm::FASTEST_PERMILLE;
 pub struct History {
     /// The operations on keys that only clients change.
     pub operations: Vec<Operation>,
-    /// The operations on keys that are deleted with a lease.
+    /// The operations on keys that are attached to a lease, and so are deleted when the lease ends.
     pub leased: Vec<Operation>,
     pub streams: Vec<Stream>,
     pub rights: Rights,

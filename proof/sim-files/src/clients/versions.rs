@@ -1,5 +1,5 @@
-//! Requests that change the inputs of lifecycle decisions: versioning, the rules, tags, and the ranks of
-//! versions.
+//! Requests that change the inputs of lifecycle decisions: versioning, the rules, tags, and the position of a
+//! version among the versions of its key.
 //!
 //! Such a request can change which objects are current. The client does not add that change to the history:
 //! the checks do, by comparing the bucket's records before and after the command.
@@ -63,8 +63,8 @@ impl Request {
     }
 
     /// Does one of three things: changes the bucket's lifecycle rules, changes the tags of a version, or
-    /// removes a version. A removal changes the ranks of the key's other versions. It usually hits the latest
-    /// version, and so makes the previous one current again.
+    /// removes a version. A removal changes the positions of other versions in the key's list of versions. It
+    /// usually hits the latest version, and so makes the previous one current again.
     pub(super) async fn tend_lifecycle(&self) -> Result<(), Error> {
         let mut bucket = self.open().await?;
         if self.below(8) == 0 {

@@ -11,7 +11,8 @@ use crate::story::trace::log;
 
 /// Ticks between two sweeps of the keys.
 const SWEEP_TICKS: u64 = 15;
-/// In rough runs, ticks between two checks whether the node can be found.
+/// In rough runs (see the [parent module](super)), a node asks the well-known node to look up its identifier
+/// at this interval, to check that lookups still find it.
 const FIND_TICKS: u64 = 60;
 /// A node leaves and joins again after this many consecutive lookups of its own identifier have returned
 /// another node.

@@ -13,10 +13,10 @@ use crate::settings::swarm::Timing;
 use crate::story::event::TraceEvent;
 use crate::story::trace::record;
 
-/// Ticks between two checks.
+/// The number of ticks between two checks of how far the ring has recovered.
 const CHECK_TICKS: u64 = 4;
 
-/// The next goal of the recovery. The numbers are part of the trace hash.
+/// The next goal of the recovery. The discriminants of the variants are part of the trace hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     /// An ideal ring.
@@ -24,7 +24,7 @@ enum Stage {
     Ideal,
     /// All keys at the responsible nodes.
     Keys,
-    /// Replies to all lookups.
+    /// Every lookup has received a reply.
     Lookups,
 }
 

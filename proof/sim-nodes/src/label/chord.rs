@@ -38,12 +38,13 @@ fn hex(id: u64) -> String {
     format!("{id:016x}")
 }
 
-/// Formats a position on the ring as text, because most are above 2^53.
+/// Formats a position on the ring as text. Most positions are above 2^53, and not every JSON reader
+/// represents such numbers exactly.
 fn place(id: u64) -> Value {
     Value::Text(hex(id))
 }
 
-/// Returns the first digits of an identifier, which are enough for a dozen nodes.
+/// Returns the first four hex digits of an identifier, which are enough to tell a dozen nodes apart.
 fn short(id: u64) -> String {
     format!("{:04x}", id >> 48)
 }

@@ -25,7 +25,7 @@ use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
 use crate::verdict::commit::{is_list, recorded_read, txn_of};
 
-/// How often an aborted transaction is tried again.
+/// The maximum number of retries of an aborted transaction. The limit does not apply to probes.
 const MAX_RETRIES: u64 = 6;
 
 #[derive(Debug)]
