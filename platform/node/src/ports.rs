@@ -1,8 +1,8 @@
 //! The client ports, for any protocol.
 //!
-//! A service describes each of its flags as a [`Listener`]. They are [bound](Binder) before the member runs.
-//! The service then [opens](PortOpener::open) each port with a [`Frontend`], which gets every connection once
-//! it has been admitted and its TLS handshake is complete.
+//! A service has one [`Listener`] for each of its flags with listen URLs. The ports of these listeners are
+//! [bound](Binder) before the member runs. The service then [opens](PortOpener::open) each port with a
+//! [`Frontend`], which gets every connection once it has been admitted and its TLS handshake is complete.
 
 mod bind;
 mod connection;

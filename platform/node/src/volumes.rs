@@ -25,8 +25,8 @@ pub use folder::{Folder, FolderError, Known};
 pub use host::unavailable;
 use host::{BlockCalls, VolumeHost};
 
-/// The increase of the block threads' nice value. Such a thread gets about a tenth of a processor that it
-/// shares with one normal thread.
+/// How much is added to the nice value of the threads that work on blocks. Such a thread gets about a tenth
+/// of a processor that it shares with one normal thread.
 const NICENESS: i32 = 10;
 
 /// How long a block write may take to finish when the member stops.
@@ -72,7 +72,8 @@ impl RunningVolumes {
         RunningVolumes { cluster: Arc::clone(cluster), volumes, runtime: Some(runtime), folder }
     }
 
-    /// Serves other members at once, and begins repairs when this member is ready. The first group must run.
+    /// Starts answering other members' calls at once, and begins repairs when this member is ready. Call it
+    /// only after the first group has started.
     pub fn start(&self) {
         let Some(runtime) = self.runtime.as_ref().map(Runtime::handle) else { return };
         let cluster = &self.cluster;

@@ -4,8 +4,8 @@
 //! one for bulk data, and one for small requests, which should not wait behind bulk data. Neither shares a
 //! connection with consensus, whose heartbeats must not wait at all.
 //!
-//! A member closes a tunnel on which it gets a request that it does not know. So a new request may be sent
-//! only once the cluster has its [level](quorate_protocol::level).
+//! A member closes a tunnel on which it gets a request that it does not know. So a new type of request may be
+//! sent only once the cluster has reached the [level](quorate_protocol::level) that introduced it.
 
 mod frames;
 mod server;
@@ -35,8 +35,8 @@ use server::Handlers;
 const MAX_BULK: usize = 32;
 const MAX_SMALL: usize = 1024;
 
-/// How long a request may wait before it is sent. It waits until its tunnel is below the limit of requests in
-/// flight, and is open.
+/// How long a request may wait before it is sent. A request waits for a free slot among its tunnel's requests
+/// in flight, and then for the tunnel to open.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A tunnel with requests in flight is closed if it is silent for the request timeout plus this margin.

@@ -72,8 +72,9 @@ impl ThreadBudget {
         self.is_near_limit.store(spare < BATCH, Ordering::Relaxed);
     }
 
-    /// Returns true if the last measurement found threads for only a few more replicas. New groups are then
-    /// refused, so that these threads remain for the groups that are already being created.
+    /// Returns true if, at the last measurement, the spare threads were enough for only a few more replicas.
+    /// New groups are then refused, so that these threads remain for the groups that are already being
+    /// created.
     pub fn is_near_limit(&self) -> bool {
         self.is_near_limit.load(Ordering::Relaxed)
     }
@@ -130,8 +131,9 @@ fn number(path: impl AsRef<Path>) -> Option<usize> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// Returns the lowest limit on the threads of this process. The per-user limit is applied to root too,
-/// although Linux exempts root.
+/// Returns how many threads this process may have. That is the lowest of three limits: the user's, the
+/// control groups', and the one that follows from the limit on memory mappings. The user's limit is applied
+/// to root too, although Linux exempts root.
 fn system_limit() -> usize {
     let of_user = getrlimit(Resource::Nproc).current.and_then(|limit| usize::try_from(limit).ok());
     let mappings = number("/proc/sys/vm/max_map_count");

@@ -33,7 +33,8 @@ impl DrainGuard {
         self._busy = Some(Arc::new(busy));
     }
 
-    /// Returns the client of the connection's slot, or a client outside all limits if there is no slot.
+    /// Returns the client of the connection's slot. Without a slot, returns a new client that does not count
+    /// against any port's limit.
     pub fn client(&self) -> Client {
         self.slot.as_ref().map_or_else(Client::default, |slot| slot.client().clone())
     }

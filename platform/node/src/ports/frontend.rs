@@ -18,7 +18,8 @@ pub struct Listener {
     pub urls: Vec<Url>,
     /// Whether TLS offers HTTP/2 (ALPN).
     pub has_http2: bool,
-    /// Whether TLS asks clients for certificates, if the configuration says so.
+    /// If true, TLS asks clients for certificates, provided that a trusted CA is configured. If false, it
+    /// never asks.
     pub asks_for_certificates: bool,
 }
 

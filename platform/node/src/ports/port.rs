@@ -15,7 +15,7 @@ use super::tls::Acceptor;
 pub struct Port {
     listener: Listener,
 
-    /// Completes an accepted connection.
+    /// Turns each accepted socket into a connection, with a TLS handshake if needed.
     pub(super) acceptor: Acceptor,
 }
 

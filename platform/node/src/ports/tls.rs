@@ -1,9 +1,9 @@
 //! Turns an accepted socket into a connection that can be served, with a TLS handshake if there is one.
 //!
 //! Handshakes are computed on threads of their own. A thousand clients that dial at once (or a deliberate
-//! flood) take their share of the processor, but no request waits behind a handshake. Each has a deadline,
-//! and there is a bound on how many are open; beyond it the oldest is aborted, since honest clients finish
-//! theirs within a few round trips.
+//! flood) take their share of the processor, but no request waits behind a handshake. Each handshake has a
+//! deadline, and only a limited number may be in progress. Beyond that limit the oldest one is aborted, since
+//! honest clients finish theirs within a few round trips.
 //!
 //! If a client speaks plaintext to an `https` port, it gets an error message in its own protocol.
 
@@ -59,13 +59,13 @@ const INADEQUATE_SECURITY: u8 = 0xc;
 #[derive(Clone, Debug)]
 pub struct Acceptor {
     tls: Option<Arc<Handshakes>>,
-    /// Clients that speak in the clear are served, too.
+    /// If true, clients that do not use TLS are served, too.
     takes_plain: bool,
-    /// HTTP/2 is negotiated with clients that support it.
+    /// If true, HTTP/2 is negotiated with clients that support it.
     has_http2: bool,
 }
 
-/// The handshakes of all client ports.
+/// Runs TLS handshakes on threads of its own, for all client ports that share one TLS configuration.
 pub struct Handshakes {
     server: quorate_tls::Server,
     /// Whether the common name of a client's certificate counts as the client's user name.
@@ -153,7 +153,8 @@ async fn is_tls(stream: &TcpStream) -> io::Result<bool> {
     }
 }
 
-/// Tells the client in its own protocol what is wrong. Returns the same reason as an error, for the log.
+/// Tells a plaintext client, in its own version of HTTP, that this port needs TLS. Returns the reason for the
+/// refusal as an error, for the log.
 async fn refuse_plain(stream: &mut TcpStream) -> io::Error {
     let mut begun = [0; PREFACE.len()];
     let is_http2 = stream.peek(&mut begun).await.is_ok_and(|read| PREFACE.starts_with(&begun[..read]));
@@ -183,8 +184,8 @@ fn goaway() -> Vec<u8> {
 }
 
 impl Handshakes {
-    /// Starts the handshake threads. With `names_users`, the common name of a client's certificate is its
-    /// user.
+    /// Starts the handshake threads. If `names_users` is true, the common name of a client's certificate
+    /// counts as the client's user name.
     ///
     /// # Errors
     /// The threads cannot be started.
@@ -227,7 +228,8 @@ impl Handshakes {
         HandshakeGuard { handshakes: self, id }
     }
 
-    /// Logs why a client is refused, at a limited rate. Port probes are logged only at debug level.
+    /// Logs why a client is refused, at a limited rate. A client that just hangs up, as a port scanner does,
+    /// is logged only at debug level.
     fn log(&self, from: &str, error: &io::Error) {
         let is_gone = matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset);
         let mut logged = self.logged.lock();

@@ -93,8 +93,8 @@ impl<H: KindHost> SharedMachine<H> {
         self.machine.lock()
     }
 
-    /// Submits an input to the machine. The input is dropped before the replica has started and after it has
-    /// stopped.
+    /// Submits an input to the machine. If the replica has not started yet or has stopped, the input is
+    /// dropped.
     pub fn submit(&self, input: InputOf<H>) {
         if let Some(running) = self.applier.get().and_then(Weak::upgrade) {
             running.applier.submit(Queued::Kind(input));

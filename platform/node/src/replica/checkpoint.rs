@@ -15,15 +15,16 @@ use quorate_storage::{StorageError, Store};
 use super::Replica;
 use super::handles::AnyMachine;
 
-/// Bytes of records not yet in the file that make a checkpoint due.
+/// A checkpoint is due once this many bytes of records are not yet in the file.
 const MAX_PENDING_BYTES: u64 = 8 << 20;
 
-/// The age of the last checkpoint that makes another one due.
+/// A checkpoint is due once this much time has passed since the last one.
 const MAX_PENDING_AGE: Duration = Duration::from_secs(5);
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The number of index steps that a compaction takes each time it holds the state's lock.
+/// A compaction visits at most this many keys, and removes at most this many records, each time it holds the
+/// state's lock.
 const COMPACT_STEP: usize = 500;
 
 /// A file is shrunk only if it has at most this many bytes in use, because the group's clients wait while it

@@ -130,8 +130,8 @@ impl ClusterView {
         is_new
     }
 
-    /// Adds the members in a peer's list that this member does not know as unconfirmed peers. Returns true if
-    /// there were any.
+    /// Finds the members in a peer's list that are not in the members table, and records them as unconfirmed
+    /// peers. Returns true if any of them is new or has new addresses.
     pub fn add_unconfirmed(&self, roster: &Roster) -> bool {
         let mut known = self.known.write();
         let is_new = |node: &NodeId, at: &Vec<String>| {
@@ -194,7 +194,7 @@ impl ClusterView {
         self.known.read().last.index
     }
 
-    /// Returns true while the log lacks entries that its disk has lost and the peers have not sent yet.
+    /// Returns true if this replica's disk has lost log entries, and the peers have not restored them yet.
     pub fn is_repairing(&self) -> bool {
         self.repairing.load(Ordering::Relaxed)
     }

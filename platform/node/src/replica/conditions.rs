@@ -1,8 +1,8 @@
 //! Waits for a condition on a group: a revision has arrived, a transaction is decided, a compaction is
 //! complete.
 //!
-//! Every such wait has a deadline that its caller knows, and ends when the group stops. A client that goes
-//! away drops its wait.
+//! Every such wait has a deadline, which the caller passes in. A wait also ends when the group stops, and it
+//! is dropped if its client goes away.
 
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ impl Replica {
         }
     }
 
-    /// Returns the error for a request that took too long, by the likely reason.
+    /// Returns the error for a request that took too long. The error names the likely cause, if there is one.
     pub fn timeout_error(&self) -> RequestError {
         let window_ms = self.node.request_timeout().as_millis() as u64;
         let peers = &self.node.peers;

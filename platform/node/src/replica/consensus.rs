@@ -1,7 +1,7 @@
 //! Runs a replica's [`Orderer`], and carries out its outputs.
 //!
-//! The thread that has an input runs it (see [`combiner`](crate::node::combiner)): a peer's receiver thread
-//! for a message, the log thread for a completed write, a client's thread for a proposal. A run takes
+//! The thread that has an input runs the orderer (see [`combiner`](crate::node::combiner)): a peer's receiver
+//! thread for a message, the log thread for a completed write, a client's thread for a proposal. A run takes
 //! everything that has arrived, merges the proposals into one batch and the reads into another, and never
 //! waits for a disk or a socket. The one exception is the installation of a snapshot, during which the
 //! replica has nothing else to do.
@@ -52,7 +52,7 @@ pub enum ConsensusInput<M> {
     Clock,
     /// A peer has stopped answering pings.
     Silent(NodeId),
-    /// The log thread needs all entries of this group again.
+    /// The log thread asks for all entries of this group, in order to rewrite them and reuse old segments.
     RewriteLog,
     Stop,
 }
@@ -69,7 +69,7 @@ pub struct Driver<C: Core> {
     orderer: Orderer<C>,
     machine: Arc<dyn AnyMachine>,
     in_progress: Arc<InProgress>,
-    /// The snapshot that came with the message being stepped.
+    /// The snapshot that came with the message that the orderer is processing.
     staged: Option<Image>,
     /// A buffer for the orderer's outputs, reused to avoid allocations.
     outputs: Vec<Output<C::Message>>,
@@ -181,7 +181,7 @@ impl<C: Core> Driver<C> {
         }
     }
 
-    /// Steps an input that is not batched.
+    /// Passes the orderer an input that is not merged into a batch.
     fn take(&mut self, input: Input<C::Message>) {
         let (peers, id) = (&self.replica.node.peers, self.replica.id);
         match input {

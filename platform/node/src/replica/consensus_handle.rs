@@ -152,7 +152,8 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
     }
 
     fn image_writer(&self) -> Result<ImageWriter, StorageError> {
-        // Two connections may begin to send a snapshot at the same time.
+        // Two connections may begin to send a snapshot at the same time. Without the lock, their writers
+        // could pick the same generation number.
         let _files = self.replica.files_lock.lock();
         ImageWriter::create(&self.replica.files.directory, &self.replica.files.options)
     }

@@ -8,7 +8,7 @@ use quorate_storage::{Image, Store};
 use quorate_wire::{PeerRequest, PeerResponse};
 
 /// An orderer of any protocol. Each method gives the orderer an [`Input`](quorate_group::orderer::Input).
-/// None waits for the outcome.
+/// No method waits for the outcome.
 pub trait AnyOrderer: Send + Sync {
     fn propose(&self, commands: Vec<Bytes>);
 
@@ -50,7 +50,7 @@ pub enum ApplyInput {
 pub trait AnyMachine: Send + Sync {
     fn submit(&self, input: ApplyInput);
 
-    /// Runs as the machine's own thread, until it ends.
+    /// The main loop of the machine's own thread. Returns when the machine has stopped.
     fn run(&self);
 
     /// Calls `read` under the state's read lock.

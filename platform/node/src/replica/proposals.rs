@@ -18,8 +18,8 @@ use super::waiters::{Inbox, Sent, Waiter, Waiters};
 use super::{MAX_REQUESTS, Replica, RequestError};
 use crate::node::entropy;
 
-/// A former leader returns the forwarded proposals that it has not accepted. This is how long to wait for
-/// them after the new leader's first entry is applied.
+/// Proposals that a former leader has not accepted are forwarded again, to the new leader. This is how long
+/// to wait for that, after the new leader's first entry is applied here.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
 /// New writes are refused while more than this many entries are committed but not applied.
@@ -140,7 +140,8 @@ impl<T> Proposer<T> {
         Sent { leader: self.replica.leadership.leader().unwrap_or(0), bytes }
     }
 
-    /// Converts the end of a wait for a proposal into its result, and counts a failure.
+    /// Returns the result of a proposal, given how the wait for it ended. Counts a failure in the metrics,
+    /// unless the member is stopping.
     pub fn result(&self, waited: Waited<Proposed<T>>, deadline: Deadline) -> Proposed<T> {
         let error = match waited {
             Waited::Done(Ok(outcome)) => return Ok(outcome),
@@ -195,10 +196,10 @@ impl<T> Proposer<T> {
     /// is applied, too. A proposal that was sent to a predecessor and is not applied by then is probably
     /// lost: its client gets an error without waiting for the request timeout.
     ///
-    /// But a leader that has transferred its leadership returns the proposals that it has not accepted, and
-    /// they are proposed again. So this function waits for a short grace period, and then replicates a no-op.
-    /// The no-op is ordered after all proposals that were repeated by then. Only the proposals that are still
-    /// unanswered after the no-op are failed.
+    /// But a leader that has transferred its leadership tells the sender which proposals it has not accepted,
+    /// and these are proposed again. So this function waits for a short grace period, and then replicates a
+    /// no-op. The no-op is ordered after all proposals that were repeated by then. Only the proposals that
+    /// are still unanswered after the no-op are failed.
     pub(super) async fn fail_lost(&self, before: u64, leader: NodeId, noop: impl FnOnce(Origin) -> Bytes) {
         tokio::time::sleep(FORWARDING_GRACE).await;
         let unanswered = || self.waiters.sent_to_others(before, leader.0);

@@ -53,7 +53,8 @@ impl Replica {
         Some(Duration::from_millis(now_ms().saturating_sub(current_at)))
     }
 
-    /// Converts the end of a wait for a read's confirmation (`true` on success) into the client's result.
+    /// Returns the result of a read for its client, given how the wait for the read's confirmation ended.
+    /// `Waited::Done(true)` means that the read was confirmed.
     ///
     /// # Errors
     /// The read could not be confirmed.

@@ -1,18 +1,18 @@
 //! Decides when a tick of the consensus core is due.
 //!
-//! The core's thread wakes for every tick, but any thread with an input runs the core. That can happen while
-//! the core's thread is late with its ticks. For example, the machine is busy, or the process was suspended
-//! (SIGSTOP, a paused virtual machine) and continues with a message that it has already received. Where reads
-//! are served by lease, that would be unsafe: a leader that slept past the end of its lease would answer from
-//! an outdated state. So with leases, every run of the core takes its inputs, *then* reads the clock, and
-//! processes the due ticks before the inputs. A read among those inputs was requested before the clock was
-//! read, and is answered after it. So if the lease is valid at that clock reading, the read is linearizable.
+//! The core's thread wakes for every tick, but any thread with an input runs the core. So the core can run
+//! while ticks are overdue: the processors may be busy, or the process was suspended (SIGSTOP, a paused
+//! virtual machine) and continues with a message that it has already received. Where reads are served by
+//! lease, that would be unsafe: a leader that slept past the end of its lease would answer from an outdated
+//! state. So with leases, every run of the core takes its inputs, *then* reads the clock, and processes the
+//! due ticks before the inputs. A read among those inputs was requested before the clock was read, and is
+//! answered after it. So if the lease is valid at that clock reading, the read is linearizable.
 //!
 //! Without leases, ticks only pace elections and heartbeats. Then the clock is read when the core's thread
 //! wakes, and all but a few missed ticks are dropped: after a suspension a whole election timeout must not
 //! pass in one step.
 //!
-//! On Linux, the clock used here keeps counting while the machine is suspended.
+//! On Linux, the clock used here keeps counting while the computer is suspended.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub struct Ticks {
 }
 
 impl Ticks {
-    /// Starts counting ticks. `is_keyspace` is for a group other than the first, which gets
+    /// Starts counting ticks. `is_keyspace` is true for every group except the first. Such a group gets
     /// [`TICKS_OF_KEYSPACE`] ticks at once.
     pub fn begin(leases: bool, is_keyspace: bool) -> Self {
         let max = match (leases, is_keyspace) {

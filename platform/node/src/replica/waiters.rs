@@ -31,7 +31,8 @@ impl<T> Inbox<T> {
         Inbox { arrivals: Mutex::default(), owner }
     }
 
-    /// Moves everything that has arrived into `arrivals`, which must be empty. Its capacity is reused.
+    /// Moves everything that has arrived into `arrivals`, which must be empty. The vector's capacity is
+    /// reused.
     pub fn take_all(&self, arrivals: &mut Vec<Arrival<T>>) {
         debug_assert!(arrivals.is_empty(), "the arrivals taken before must be processed first");
         std::mem::swap(&mut *self.arrivals.lock(), arrivals);

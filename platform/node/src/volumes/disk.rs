@@ -25,7 +25,7 @@ pub struct Disk {
     writes: Semaphore,
     /// The directory of the blocks.
     directory: PathBuf,
-    /// The directories of the log and the states.
+    /// The directories that hold the log and the groups' state files.
     record_directories: Vec<PathBuf>,
 }
 

@@ -95,7 +95,8 @@ struct State {
 }
 
 impl Folder {
-    /// Creates the value without touching the disk. `nonce` is random.
+    /// Creates a `Folder` without touching the disk. `nonce` is a random number, in case the folder needs an
+    /// id.
     pub fn new(config: &Config, identity: Identity, origin: Origin, nonce: u64) -> Folder {
         let path = config.files_directory();
         Folder {
@@ -351,7 +352,8 @@ impl Folder {
         }
     }
 
-    /// Records that a write or a removal has failed. The failure stands until a check succeeds.
+    /// Records that a write or a removal has failed. The folder counts as failed until a later
+    /// [`check`](Self::check) succeeds.
     pub fn report(&self, error: &BlockError) {
         if !self.has_failed() {
             self.set_failure(Some(error.to_string()));

@@ -27,7 +27,7 @@ use crate::node::threads;
 /// The largest frame from a process that is not a member.
 const MAX_QUESTION_BYTES: usize = 64 << 10;
 
-/// Silence after which a peer counts as gone: it pings when it has nothing else to send.
+/// A peer that sends nothing for this long counts as gone. A live peer sends pings when it is idle.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Accepts connections until the member stops.

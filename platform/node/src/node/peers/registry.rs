@@ -92,8 +92,8 @@ pub struct Peers {
     /// The rate limit for all snapshots together.
     pub(super) rate_limit: RateLimit,
     stopping: AtomicBool,
-    /// Every open socket with the peer at its other end, to be shut down when the member stops or the peer is
-    /// removed.
+    /// All open sockets, each with the id of the peer at its other end. A socket is shut down when the member
+    /// stops or that peer is removed.
     pub(super) sockets: Mutex<HashMap<u64, (NodeId, TcpStream)>>,
     /// The limit on incoming connections.
     pub(super) slots: Arc<Slots>,

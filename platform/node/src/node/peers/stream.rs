@@ -1,9 +1,9 @@
 //! A peer's connection, in the clear or over TLS, on a blocking socket.
 //!
-//! Received bytes come through [`Stream`]. Sent messages do not: the [link](super::link) writes to the socket
-//! itself, without blocking, so a [`Seal`] encrypts them first. A connection needs only one of the two paths.
-//! After the handshake, a member reads nothing on a link that it has dialled, and an accepted connection
-//! writes its few answers through its `Stream`.
+//! Incoming bytes are read through a [`Stream`]. Outgoing messages bypass it: a [`Seal`] encrypts them, and
+//! the [link](super::link) writes them to the socket without blocking. After the handshake, a connection
+//! needs either a `Stream` or a `Seal`, never both. A member reads nothing on a link that it has dialled, and
+//! on an accepted connection it writes its few answers through the `Stream`.
 
 use std::fmt;
 use std::io::{self, IoSlice, Read, Write};

@@ -53,7 +53,8 @@ pub fn split(tunnel: Tunnel) -> io::Result<(Incoming, Outgoing)> {
 }
 
 impl Incoming {
-    /// Reads the next message, still encoded, with its number. The end of the tunnel is an error, too.
+    /// Reads the next message, still encoded, with its number. Returns an error if reading fails, a frame is
+    /// malformed, or the tunnel has ended.
     pub async fn next(&mut self) -> io::Result<(u64, Bytes)> {
         loop {
             if let Some(frame) = self.decoder.next_frame().map_err(io::Error::other)? {
