@@ -1,5 +1,5 @@
-//! Each anomaly in its own history is found and classified; correct histories pass; a large one takes
-//! seconds.
+//! Tests the isolation checker. Each kind of anomaly must be found and classified in a history that is
+//! written for it. Correct histories must pass, and checking a large history must take only seconds.
 
 use std::time::Duration;
 

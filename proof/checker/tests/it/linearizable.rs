@@ -1,4 +1,5 @@
-//! The linearizability check against planted histories, and its speed on long ones.
+//! Tests the linearizability check on valid histories and on histories with planted faults. Also tests its
+//! speed on long histories.
 
 use crate::common::*;
 use quorate_checker::history::{Call, Completion, Operation, Recorder, Return};

@@ -1,5 +1,5 @@
-//! Sends the same random requests about users, roles and permissions to a genuine etcd and to Quorate, with
-//! the same attempts to use them, and expects the same answers.
+//! Sends the same random requests to a genuine etcd and to Quorate, and expects the same answers. Some
+//! requests manage users, roles and permissions. Others try to read and write keys as these users.
 //!
 //! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes. Every
 //! sequence is named by its seed.

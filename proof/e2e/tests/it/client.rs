@@ -69,7 +69,7 @@ const DATA: &[Step] = &[
     ("lock a false", ""),
 ];
 
-/// Users and roles, up to a cluster that asks for a password.
+/// Steps that manage users and roles, enable authentication, use passwords, and disable authentication again.
 const ACCESS: &[Step] = &[
     ("user add ann:secret", ""),
     ("user add ann:secret", ""),
@@ -222,7 +222,8 @@ fn compare(
 
 fn is_same(due: &Result<String, String>, got: &Result<String, String>, format: &str) -> bool {
     match (due, got) {
-        // An older etcdctl prints its help for a command that it does not have, and an older etcd says so.
+        // An older etcdctl prints its help for a command that it does not have. An older etcd answers
+        // "unknown method" to a call that it does not have.
         (Ok(due), _) if due.starts_with("NAME:\n") => true,
         (Err(due), Ok(_)) if due.contains("unknown method") => true,
         // Some commands of etcdctl lack the format `fields`, and one of them crashes.

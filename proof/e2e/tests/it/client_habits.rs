@@ -1,5 +1,5 @@
-//! Scripts and runbooks call the client as they call etcdctl: with its addresses, empty variables and flags,
-//! and they search for its output.
+//! Scripts and runbooks call the client as they call etcdctl. They write addresses in the forms that etcdctl
+//! accepts, pass empty variables and flags, and search the output for text that etcdctl prints.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -1,5 +1,6 @@
-//! The console's files: types, caching, the policy for browsers, and how it is switched off. What the page
-//! does is tested in a browser, by `web/tests/console.test.mjs`.
+//! Tests how the console's files are served: their media types, caching and content security policy. Also
+//! tests that the console can be switched off. What the page does is tested in a browser, by
+//! `web/tests/console.test.mjs`.
 
 use quorate_harness::Cluster;
 

@@ -1,7 +1,8 @@
 //! Runs the commands and programs of the user documentation exactly as they are written there.
 //!
-//! Each page runs in a network of its own, so that ports and addresses are those of the text. [`TERMINAL`]
-//! stands in for the reader's other terminals, and a few lines before a page set up its prerequisites.
+//! The commands of each page run in a network of their own, so that ports and addresses are those of the
+//! text. [`TERMINAL`] stands in for the reader's other terminals. If a page has prerequisites, its test sets
+//! them up with a few extra commands.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -10,8 +11,9 @@ use std::process::{Command, Stdio};
 
 use crate::common::program;
 
-/// A script that is installed as `quorate` on the `PATH`. It runs servers and watches in the background, as
-/// if in another terminal. For a server it waits until that is ready. It also answers password prompts.
+/// A script that is installed as `quorate` on the `PATH`. It runs `dev`, `serve` and `watch` in the
+/// background, as if in another terminal, and waits until a server is ready. It also answers password
+/// prompts.
 const TERMINAL: &str = r#"#!/bin/bash
 case "$*" in
     dev*' -- '*) exec "$QUORATE" "$@" ;;
@@ -33,10 +35,12 @@ cat "$output" >&2
 exit 1
 "#;
 
-/// The time after which a page is ended and fails, as an argument of `timeout`.
+/// The time limit for the commands of a page, as an argument of `timeout`. After it they are killed, and the
+/// test fails.
 const PAGE_TIMEOUT: &str = "600s";
 
-/// The script that runs before each page. All processes end with the shell.
+/// The shell script that runs before the commands of each documentation page. All processes end with the
+/// shell.
 const BEGINNING: &str = r#"
 set -euo pipefail
 ip link set lo up
@@ -81,7 +85,8 @@ fn blocks(page: &str) -> Vec<Block> {
 /// the reason and returns `None`.
 fn isolated() -> Option<Command> {
     let unshare = |flags: &[&str]| {
-        // `timeout` stays outside: the first process inside must be the shell, which reaps orphans.
+        // `timeout` runs outside the new PID namespace. The first process in that namespace must be the
+        // shell, which reaps orphans.
         let mut command = Command::new("timeout");
         command.args(["--verbose", "--foreground", "--signal=KILL", PAGE_TIMEOUT, "unshare"]);
         command.args(["--net", "--pid", "--fork", "--kill-child"]).args(flags);
@@ -154,7 +159,8 @@ fn readme() {
     run_page("README.md", &[]);
 }
 
-/// Each line to paste in the table of uses is a command of the page that its row links to.
+/// The README's table of uses has commands for readers to paste. Each of them must also be on the page that
+/// its row links to.
 #[test]
 fn uses() {
     let readme = fs::read_to_string(root().join("README.md")).expect("README.md");
@@ -264,10 +270,11 @@ fn security() {
     run_page("docs/operate/security.md", &[("user add root", "quorate dev")]);
 }
 
-/// The output of each of the first programs.
+/// The expected output of each example program in `docs/etcd/README.md`.
 const GREETINGS: &str = "hello\nhello again\none at a time\n";
 
-/// The language of a program, whether its client library is installed, and the command that runs it.
+/// For each example program: its language, a command that succeeds if the client library is installed, and
+/// the command that runs the program.
 ///
 /// Debian has Go's client as of release 3.4, which has the same functions under another path.
 const LANGUAGES: &[[&str; 3]] = &[

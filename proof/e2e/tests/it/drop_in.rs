@@ -1,4 +1,5 @@
-//! Members that are started as others start etcd: with their command lines and variables, word by word.
+//! Starts members with exactly the command lines and environment variables with which tools and packages
+//! start etcd.
 
 use std::path::Path;
 use std::process::Command;
@@ -122,7 +123,7 @@ fn a_service_that_is_configured_by_variables_starts() {
     assert_eq!(get(&client, "/health").status, 200);
     drop(member);
 
-    // The member keeps its identity if its variables are given as flags later.
+    // The member keeps its identity if it is restarted with flags instead of environment variables.
     let words = [
         format!("--data-dir={data}"),
         format!("--listen-client-urls={client}"),

@@ -1,4 +1,4 @@
-//! Every fault of `quorate-lab faults`, in its short form, under each protocol.
+//! Runs short versions of the fault tests of `quorate-lab faults`, under each protocol.
 
 use std::time::Duration;
 

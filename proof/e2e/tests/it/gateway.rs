@@ -1,4 +1,4 @@
-//! The JSON gateway and the plain HTTP endpoints, as clients that know nothing else use them.
+//! Tests the JSON gateway and the plain HTTP endpoints, as they are used by clients without gRPC.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -12,8 +12,8 @@ use crate::http::{Exchange, Response, ask, get, post};
 /// Recorded answers of etcd 3.5.1: a request, then the body, status and content type.
 const RECORDED: &str = include_str!("gateway/recorded.txt");
 
-/// Where this differs from etcd 3.5.1 on purpose (`docs/etcd/reference.md`, JSON over HTTP): request, status,
-/// and a part of the body.
+/// The cases in which Quorate differs from etcd 3.5.1 on purpose (`docs/etcd/reference.md`, JSON over HTTP).
+/// Each has a request, the expected status, and a part of the expected body.
 const DIFFERENCES: &[(&str, u16, &str)] = &[
     // Newer releases have more fields.
     ("/v3/maintenance/status {}", 200, r#""storageVersion":"3."#),
@@ -91,8 +91,8 @@ fn masked(body: &str) -> String {
     text
 }
 
-/// As in the recording, a snapshot arrives in lines: the file, and then its hash. The number of lines depends
-/// on its size.
+/// As in etcd, a snapshot arrives in lines: the file, and then its hash. The number of lines depends on the
+/// size of the file.
 #[test]
 fn a_snapshot_comes_in_lines() {
     let cluster = start(1);
@@ -209,8 +209,8 @@ fn hostile_requests_get_clear_errors_and_harm_nobody() {
     assert!(!cluster.log(0).contains("panicked"), "{}", cluster.post_mortem());
 }
 
-/// Uses the gateway as Patroni does: a watch whose request ends, leases renewed by single requests, errors
-/// told apart by code and text.
+/// Uses the gateway as Patroni does. It keeps watching after the body of the watch request has ended, renews
+/// leases by single requests, and tells errors apart by code and text.
 #[test]
 fn patroni_keeps_its_leader_key() {
     let cluster = start(1);

@@ -16,7 +16,7 @@ quorate_harness::under_each_protocol!(
 
 const DOMAIN: &str = "keyspaces.test";
 
-/// Returns a client that asks for a host name.
+/// Returns a client that connects to `endpoint`, and sends `host` as the host name of its requests.
 async fn client_of(endpoint: &str, host: &str) -> Client {
     let origin = format!("http://{host}").parse().expect("a URL");
     let endpoint =
@@ -42,7 +42,8 @@ async fn every_call_in_a_keyspace(protocol: &str) {
         }
         every_call_on_data(&mut clients).await;
     }
-    // A client that follows the list of members stays in the keyspace.
+    // The member list must have URLs with the keyspace's host name, so that a client that switches to these
+    // URLs stays in the keyspace.
     let members = clients[0].member_list().await.expect("members");
     for member in members.members() {
         assert!(member.client_urls()[0].starts_with(&format!("http://tenant.{DOMAIN}:")), "{member:?}");

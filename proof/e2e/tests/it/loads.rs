@@ -8,8 +8,8 @@ use quorate_harness::{TIMEOUT, raw, wait_until};
 
 use crate::common::{free_ports, ok, program, refused, start};
 
-/// Writes history, deletions, a compaction, a lease, and a user: several megabytes, so that the load takes
-/// several commands.
+/// Writes history, deletions, a compaction, a lease, and a user. These are several megabytes, so that loading
+/// their snapshot takes several `Load` commands.
 async fn fill(client: &mut Client) -> i64 {
     client.lease_grant(600, Some(etcd_client::LeaseGrantOptions::new().with_id(77))).await.expect("a lease");
     client.put("leased", "x", Some(PutOptions::new().with_lease(77))).await.expect("put");

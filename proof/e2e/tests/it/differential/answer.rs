@@ -12,8 +12,8 @@ use super::generate::Op;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Observation {
     Range(pb::RangeResponse),
-    /// The answer to a range whose sort order allows ties. It is compared by the sequence of the sorted
-    /// field, and by the set of records.
+    /// The answer to a range whose sort order allows ties. The values of the sort field are compared in
+    /// order. If the request has no limit, the records are compared too, as a set.
     Ordered {
         header: i64,
         count: i64,

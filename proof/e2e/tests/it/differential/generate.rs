@@ -23,7 +23,7 @@ pub enum Op {
 /// Generates random requests.
 pub struct Generator {
     pub random: Random,
-    /// The stores' revision, to choose interesting revisions around.
+    /// The current revision of the two compared stores. Revisions for requests are chosen relative to it.
     pub revision: i64,
     /// Whether history may be compacted away.
     pub compacts: bool,

@@ -1,5 +1,6 @@
-//! Conditional writes are exact while members are killed. A writer whose outcome is unknown finds it out from
-//! the object's content.
+//! While members are killed, each contested key has one winner, and each increment of a counter counts
+//! exactly once. Both rely on conditional writes. If the outcome of a write is unknown, the writer learns it
+//! from the object's content.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -65,7 +66,8 @@ fn read_counter(roaming: &mut Roaming) -> (Vec<usize>, String) {
     )
 }
 
-/// Adds one to this writer's number, which is `own`. Returns how often another writer was faster.
+/// Increments this writer's count in the counter from `own` to `own + 1`. Returns how often another writer
+/// was faster.
 fn increment(roaming: &mut Roaming, writer: usize, own: usize) -> usize {
     let (mut may_be_done, mut conflicts) = (false, 0);
     loop {

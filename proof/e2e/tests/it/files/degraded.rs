@@ -1,4 +1,4 @@
-//! One member is full, hangs, or lacks blocks.
+//! Tests the object store while one member has a full disk, hangs, or lacks blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! A member uses a folder of blocks only if it is its own, and survives the failure of that folder.
+//! A member uses a folder of blocks only if the folder belongs to that member. It also survives the failure
+//! of that folder.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

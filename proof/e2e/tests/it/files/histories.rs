@@ -1,12 +1,12 @@
-//! PUT, GET, DELETE and LIST are linearizable, at all members, while these are killed.
+//! PUT, GET, DELETE and LIST are linearizable across all members, even while members are killed.
 //!
-//! A listing reads several keys at one instant, so the history is checked as one of transactions, for strict
-//! serializability. That checker needs two things, which the workload provides:
+//! A listing reads several keys at one instant. So each request is recorded as a transaction, and the history
+//! is checked for strict serializability. That checker needs two things, which the workload provides:
 //!
-//! * *Every read names its write.* Contents differ. A key exists before the clients use it, and is deleted at
-//!   most once.
+//! * *Every read names its write.* Each put writes a different content. A key exists before the clients use
+//!   it, and is deleted at most once.
 //! * *The order of each key's writes.* In a bucket with versions, every client writes every key, and version
-//!   ids give the order. In one without, each key has one writer.
+//!   ids give the order. In a bucket without versions, each key has one writer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -27,7 +27,7 @@ const CLIENTS: u64 = 6;
 /// new one.
 const FOLDER_REQUESTS: u64 = 120;
 
-/// The value of a key that was deleted.
+/// The value that stands for a deleted key in the history.
 const DELETED: u64 = 0;
 
 #[derive(Clone, Copy)]

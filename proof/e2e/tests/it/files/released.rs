@@ -1,7 +1,8 @@
 //! The objects of release 0.3 are all readable, and its members are upgraded one by one while clients write.
 //!
-//! Its folder is next to the one that `QUORATE_RELEASED` names. It has the program, the data directories of
-//! `quorate dev` after a kill, and what they hold (`content.json`).
+//! The tests need the folder `released-0.3`, next to the one that `QUORATE_RELEASED` names. It has that
+//! release's binary, the data directories of `quorate dev` after a kill, and a description of what they hold
+//! (`content.json`).
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -52,7 +53,7 @@ fn text(xml: &str, name: &str) -> String {
     elements(xml, name).pop().unwrap_or_else(|| panic!("no {name} in {xml}"))
 }
 
-/// Describes a version of a listing, in the form of `content.json`.
+/// Describes an object version in the form of `content.json`. `listed` is its entry in a listing.
 fn describe_version(client: &mut Client, bucket: &str, listed: &str) -> (String, Value) {
     let (key, version) = (text(listed, "Key"), text(listed, "VersionId"));
     let path = format!("/{bucket}/{key}");
@@ -106,7 +107,7 @@ fn describe(client: &mut Client) -> Map<String, Value> {
     found
 }
 
-/// Returns the level of each member, by `quorate upgrade`.
+/// Returns the level of each member, taken from the table that `quorate upgrade` prints.
 fn levels(table: &str) -> Vec<&str> {
     let rows = table.lines().filter(|line| line.contains("127.0.0.1:"));
     rows.filter_map(|row| row.split_whitespace().nth_back(1)).collect()

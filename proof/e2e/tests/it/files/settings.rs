@@ -1,4 +1,5 @@
-//! TLS, another folder for the blocks, and a cluster whose level has no buckets yet.
+//! Tests the object store with TLS, with another folder for the blocks, and in a cluster whose level is too
+//! low for buckets.
 
 use quorate_harness::s3::{List, Request};
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};

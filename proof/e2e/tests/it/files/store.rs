@@ -1,4 +1,5 @@
-//! A cluster with a bucket, clients that go from member to member, and members that are killed in turn.
+//! Helpers for the tests of the object store. They start a cluster with a bucket, send each request to the
+//! next member, and kill the members in turn.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -245,7 +246,7 @@ impl Drop for Store {
     }
 }
 
-/// Sets a flag when it is dropped, so that the threads that watch the flag end however a scope is left.
+/// Sets a flag when it is dropped. So the threads that watch the flag end even if a panic leaves the scope.
 pub struct SetOnDrop<'a>(pub &'a AtomicBool);
 
 impl Drop for SetOnDrop<'_> {

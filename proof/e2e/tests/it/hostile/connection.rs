@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamEnd {
     Answered,
-    /// The stream ended with an error status, and without a message.
+    /// The stream ended without a response message, as it does if the call fails with an error status.
     Refused,
     Reset,
     /// The server ended the connection.
@@ -215,7 +215,7 @@ impl Connection {
     }
 
     fn take_frame(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
-        // A failure to acknowledge shows with the next read.
+        // An error in sending an acknowledgement is ignored: the next read detects the broken connection.
         match kind {
             SETTINGS if flags & ACK == 0 => {
                 for setting in payload.chunks_exact(6).filter(|setting| setting[..2] == [0, 4]) {
