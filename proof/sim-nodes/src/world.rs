@@ -1,7 +1,8 @@
 //! Worlds whose nodes are replicas of a log.
 //!
-//! Both kinds are built on a [`Cluster`](cluster::Cluster): groups of replicas, each with an operator, and
-//! the faults that need a disk or an operator. They differ in their load and in what is checked at the end.
+//! The two worlds in the table are built on a [`Cluster`](cluster::Cluster): groups of replicas, each with an
+//! operator, and the faults that need a disk or an operator. The worlds differ in their load and in what is
+//! checked at the end.
 //!
 //! | world | file |
 //! |---|---|

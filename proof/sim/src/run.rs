@@ -1,4 +1,5 @@
-//! Running worlds: one, many at a time, and the search for a smaller run that fails in the same way.
+//! Runs one world. [`explore`] runs many in parallel, and [`shrink`] searches for a smaller run that fails in
+//! the same way as a given one.
 
 pub mod explore;
 pub mod shrink;

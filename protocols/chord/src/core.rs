@@ -28,7 +28,7 @@ pub enum Phase {
 pub struct View {
     pub own: Peer,
     pub phase: Phase,
-    /// The node is the only member, and its own successor.
+    /// True if the node is the only member, and so its own successor.
     pub alone: bool,
     pub predecessor: Option<Peer>,
     pub successors: Vec<Peer>,
@@ -229,7 +229,7 @@ impl<R: Rules> Chord<R> {
         self.token
     }
 
-    /// Ends the membership and everything in progress.
+    /// Takes this node out of the ring: clears its pointers and abandons everything in progress.
     pub(crate) fn end_membership(&mut self, phase: Phase, effects: &mut Effects) {
         self.phase = phase;
         self.alone = false;

@@ -107,8 +107,8 @@ impl Watchers {
         record!(env, TraceEvent::WatchMessage { watcher: at as u64, label: label::of_watch(&message) });
         env.stats.watched += message.events.len() as u64;
         let consumed = NodeEvent::Consumed { stream }.to(watcher.node, watcher.group);
-        // During recovery no watcher is slow: catching up with a long history would take longer than the
-        // bound.
+        // During recovery no watcher is slow: a slow one could not catch up with a long history before the
+        // recovery's deadline.
         let consume_us = if self.stable { 300 } else { watcher.consume_us };
         let delay = 200 + env.random.watchers.below(consume_us + 1);
         env.schedule(delay, consumed);

@@ -90,7 +90,7 @@ impl Generator {
 
     fn lists_and_registers(&self, env: &mut Env) -> Work {
         let most = env.swarm.load.participants as u64;
-        // Mostly few sites: locks on many sites at once are rarely granted.
+        // Most transactions use few sites, because locks on many sites at once are rarely granted.
         let count = if env.random.clients.percent(70) { most.min(3) } else { most };
         let count = env.random.clients.between(1, count + 1);
         let window = self.transactions / WINDOW;

@@ -1,4 +1,5 @@
-//! A site in the worlds of atomic commit, with its clients and its observers.
+//! A replica of a site in the worlds of atomic commit. It serves clients, and reports votes and decisions to
+//! the checks.
 //!
 //! A message to another site goes to all its replicas. Only the site's driver, which is its leader, acts on
 //! it.
@@ -36,7 +37,7 @@ use kind::Ledger;
 pub struct LedgerService {
     pub site: usize,
     running: Running<Ledger>,
-    /// Whether this replica is the site's driver, as last reported to the observers.
+    /// Whether this replica is the site's driver, as last reported to the checks.
     is_driver: bool,
     transactions: BTreeMap<TxnId, Vec<Waiter>>,
     reads: BTreeMap<ReadId, Waiter>,
@@ -238,7 +239,8 @@ impl LedgerService {
         }
     }
 
-    /// Checks the invariants, and tells the checks which replica is the driver.
+    /// Checks the invariants of the site's state and of its [`Driver`]. Also tells the checks if this replica
+    /// has begun or ceased to be the site's driver (its leader).
     fn check_driver(&mut self, place: usize, env: &mut Env) {
         if !env.plant.is_some_and(Plant::violates_core_invariant)
             && let Err(violation) = self.driver().check(&self.running.state.site)

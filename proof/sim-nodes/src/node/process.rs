@@ -180,7 +180,7 @@ impl Process {
     }
 }
 
-/// The log.
+/// The process's operations on its log.
 impl Process {
     pub fn journal(&mut self, group: GroupId) -> &mut Journal {
         self.journals.get_mut(&group).expect("the replica runs")

@@ -14,7 +14,7 @@ use crate::story::trace::log;
 
 const SECTOR_BYTES: u64 = 512;
 
-/// Operations that fail once.
+/// Faults that make a single disk operation fail.
 impl<C: Consensus> Cluster<C> {
     /// Lets one of the next disk operations fail.
     fn arm(&mut self, node: usize, after: u64, operations: Operations, verdict: Injection, fault: Fault) {

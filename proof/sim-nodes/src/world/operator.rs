@@ -304,7 +304,7 @@ impl<C: Consensus> Cluster<C> {
                 self.want_learner(group, id);
             }
             2 | 3 => self.want_removal(group, &settled, random),
-            // Several voters at once: one change through a joint membership.
+            // Replace one or more voters with new nodes in a single change, through a joint membership.
             4 | 5 if self.base.nodes.len() + 1 < max_nodes && self.base.env.damaged_in(group) == 0 => {
                 let mut old = voters;
                 let count = random.between(1, old.len() as u64 / 2 + 2) as usize;

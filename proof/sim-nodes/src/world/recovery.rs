@@ -31,20 +31,20 @@ const CHECK_TICKS: u64 = 2;
 enum Stage {
     #[default]
     Leader,
-    /// The membership that the operator wants, with every lost member replaced.
+    /// Waits for the membership that the operator wants, with every lost member replaced.
     Membership,
     /// The same state on all members. It must be reached without new requests, because a new request would
     /// also make the leader replicate older entries, and so could hide a bug.
     Quiescence,
-    /// A successful request through every member.
+    /// Waits until a request through every member has succeeded.
     Service,
-    /// The end of all leases.
+    /// Waits until all leases have ended.
     Leases,
-    /// The same state on all members again.
+    /// Waits until all members have the same state again.
     Convergence,
-    /// Quiescent keyspaces.
+    /// Waits until all replicas of the keyspaces are quiescent.
     Rest,
-    /// New leaders for the keyspaces after a leader has died.
+    /// Waits until every keyspace has a leader again after a leader has died.
     Failover,
 }
 

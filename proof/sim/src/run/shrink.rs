@@ -148,10 +148,10 @@ impl Size {
 struct Search<'a> {
     best: Failure,
     size: Size,
-    /// The events of the original run.
+    /// The number of events in the original run.
     original_events: u64,
     runs: u64,
-    /// The events of all runs.
+    /// The total number of events in all runs so far.
     spent: u64,
     effort: Effort,
     until: Option<Instant>,

@@ -56,7 +56,7 @@ const POWER: &str = "max_message_bytes=32,max_inflight=64,load.clients=8,load.re
                      timing.tail_us=50000,faults.power=100,faults.strike=90,faults.blackout=30,\
                      faults.crash=30,faults.every_us=150000,timing.disk_max_us=40000";
 
-/// Leaders that fail soon, and logs that grow by one entry at a time.
+/// Settings under which leaders fail soon and logs grow by one entry at a time.
 const LEADERS: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,timing.network_max_us=5000,\
                        timing.tail_us=50000,max_message_bytes=32,faults.strike=90,faults.isolate=30,\
                        faults.every_us=150000,load.clients=8,load.think_us=3000,load.read_percent=10";
@@ -81,7 +81,8 @@ const TRANSFERS: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,
                          timing.disk_max_us=1000,timing.apply_us=200,skew=1,catch_up=1,election_ticks=10,\
                          lease_drift=36,faults.transfer=50,faults.every_us=150000";
 
-/// The same settings as for transfers, with leaders that are deposed.
+/// Settings like [`TRANSFERS`], but leaders are deposed instead of transferring their leadership, and faults
+/// come half as often.
 const DEPOSED: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,timing.network_max_us=5000,\
                         timing.tail_us=50000,load.think_us=3000,load.read_percent=85,load.clients=8,\
                         timing.disk_max_us=1000,timing.apply_us=200,skew=1,catch_up=1,election_ticks=10,\

@@ -1,4 +1,4 @@
-//! Runs without violations, and runs that repeat.
+//! Tests that correct code violates no property, and that the same seed gives the same run.
 
 use quorate_sim::{FaultClass, Group, Options, Protocol, TraceEntry, explore, run};
 

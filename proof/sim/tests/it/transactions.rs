@@ -1,4 +1,5 @@
-//! Transactions over several sites: no property is violated, whatever the kind of sites, and runs repeat.
+//! Tests of transactions over several sites: no property is violated, whatever the kind of sites, and the
+//! same seed gives the same run.
 
 use quorate_sim::{Fault, Options, Plan, Protocol, Sites, Stats, explore, run};
 
@@ -6,7 +7,8 @@ use quorate_sim::{Fault, Options, Plan, Protocol, Sites, Stats, explore, run};
 const OPERATED: &str =
     "faults.change=6,faults.transfer=6,faults.crash=4,faults.partition=3,faults.every_us=300000";
 
-/// Runs some short worlds with few sites without a violation. `quorate-lab sim` runs longer and larger ones.
+/// Runs some short worlds with few sites, and asserts that none of them violates a property.
+/// `quorate-lab sim` runs longer and larger ones.
 fn run_all(protocol: Protocol, sites: Sites, nodes: usize, seeds: u64, faults: &str) -> Stats {
     let mut failures = Vec::new();
     let mut plan = Plan::default();

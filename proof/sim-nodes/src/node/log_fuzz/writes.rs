@@ -1,4 +1,5 @@
-//! Copies of a log that are written to: by many groups, as dense and sparse logs, until the disk is full.
+//! The fuzzer's cases that write to a copy of a log. One writes to many groups, one writes to a dense and a
+//! sparse log, and one writes until the disk is full.
 
 use std::collections::BTreeMap;
 
