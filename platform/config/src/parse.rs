@@ -1,4 +1,4 @@
-//! Parsers for the values of flags: clusters and retentions.
+//! Parses the values of `--initial-cluster`, `--auto-compaction-mode` and `--auto-compaction-retention`.
 //!
 //! Source: etcd's flag descriptions.
 

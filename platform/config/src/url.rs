@@ -47,7 +47,7 @@ pub struct Url {
     port: u16,
 }
 
-/// Why a text is not a [`Url`]. Nothing has changed; correct the text.
+/// The reason why a text cannot be parsed as a [`Url`]. Parsing has no side effects.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
     /// The text is empty or only whitespace.
@@ -61,7 +61,7 @@ pub enum UrlError {
     /// A path, a query or a fragment follows the port.
     #[error("URL \"{0}\" must not contain a path; write it as http://host:port")]
     Path(String),
-    /// The port is missing or not in 0..65535.
+    /// The port is missing, or is not a number from 0 to 65535.
     #[error("URL \"{0}\" does not have the form http://host:port: the port is missing or above 65535")]
     Port(String),
     /// The host is invalid.
@@ -96,7 +96,8 @@ impl Url {
         matches!(self.scheme, Scheme::Unix | Scheme::Unixs).then(|| Path::new(&self.host))
     }
 
-    /// Returns the host as written, an IPv6 address without its brackets; empty for every interface.
+    /// Returns the host as written, but an IPv6 address without its brackets. An empty host means every
+    /// interface.
     pub fn host(&self) -> &str {
         &self.host
     }

@@ -90,8 +90,8 @@ pub struct Placement {
     pub replicas: Vec<u64>,
 }
 
-/// Identifies a move of a group's replicas. `generation` is the entry's counter of moves, as this move set
-/// it.
+/// Identifies a move of a group's replicas. `generation` is the value that the entry's counter of moves got
+/// when this move began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
     pub id: u32,

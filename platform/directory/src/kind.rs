@@ -33,7 +33,7 @@ impl GroupKind {
         GroupKind::ALL.into_iter().rfind(has_prefix).unwrap_or(GroupKind::Keyspace)
     }
 
-    /// Returns an entry's full name in the directory: the kind's prefix, then `own`.
+    /// Prepends the kind's prefix to the name `own`, which gives the entry's full name in the directory.
     pub fn name(self, own: &str) -> String {
         [self.prefix(), own].concat()
     }

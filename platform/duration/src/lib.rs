@@ -49,7 +49,7 @@ fn scaled(number: &str, nanos: u64) -> Option<Duration> {
         return None;
     }
     let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    // Fifteen decimals of an hour are well below a nanosecond.
+    // Keep only fifteen decimals. Even in hours, the largest unit, the rest is far less than a nanosecond.
     let fraction = &fraction[..fraction.len().min(15)];
     let mut part: u128 = if fraction.is_empty() { 0 } else { fraction.parse().ok()? };
     part = part * u128::from(nanos) / 10u128.pow(fraction.len() as u32);

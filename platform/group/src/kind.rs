@@ -9,8 +9,8 @@ use bytes::Bytes;
 use quorate_kv::{State, Storage};
 use quorate_protocol::codec::Malformed;
 
-/// The replicated state of a kind, identical on all replicas that have applied the same entries. The plain
-/// store implements this trait.
+/// The replicated state of a kind, identical on all replicas that have applied the same entries. [`State`]
+/// implements this trait, for kinds that need nothing but the multi-version store.
 pub trait Replicated: Sized {
     type Storage: Storage;
 
@@ -65,7 +65,8 @@ pub struct Context<O> {
     pub outputs: Vec<O>,
 }
 
-/// The volatile part of a kind, which is lost with the process. Only [`Kind::apply`] can change the state.
+/// The behaviour of a kind of group. The implementing value is volatile: it is lost with the process. The
+/// replicated data is in [`Kind::State`], which only [`Kind::apply`] can change.
 pub trait Kind {
     type State: Replicated;
     type Command;
@@ -80,8 +81,8 @@ pub trait Kind {
     /// This release does not know the command.
     fn decode(entry: Bytes, max_level: u32) -> Result<Self::Command, Malformed>;
 
-    /// Executes the command of an entry, with [`State::execute_by`]. The change must depend only on the state
-    /// and the command.
+    /// Executes the command of an entry. Implementations change the store through [`State::execute_by`]. The
+    /// change must depend only on the state and the command.
     fn apply(
         &mut self,
         state: &mut Self::State,
@@ -92,8 +93,8 @@ pub trait Kind {
 
     fn step(&mut self, _state: &Self::State, _input: Self::Input, _context: &mut Context<Self::Output>) {}
 
-    /// Called when the role has changed or the leader has become established. All entries committed earlier
-    /// are applied.
+    /// Called when the role has changed or the leader has become established. By then, all entries that were
+    /// committed earlier have been applied.
     fn on_role(&mut self, _state: &Self::State, _context: &mut Context<Self::Output>) {}
 
     /// Called when the log has refused a proposal.

@@ -3,9 +3,9 @@
 //! The machine does not own the state, so that a host can share it with readers. [`decode`] does not need it,
 //! [`Machine::step`] reads it, and only [`Machine::apply`] writes it.
 //!
-//! An entry that this member cannot decode is never skipped, because its data would then diverge from the
-//! other members'. The member stops instead. A client cannot cause this, because the proposing member encodes
-//! only commands that it has understood.
+//! A member never skips an entry that it cannot decode, because its state would then diverge from that of the
+//! other members. It stops instead. A client cannot cause this, because the proposing member encodes only
+//! commands that it has understood.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -55,7 +55,7 @@ impl fmt::Display for UnknownEntry {
 impl core::error::Error for UnknownEntry {}
 
 /// # Errors
-/// Neither this entry nor a later one may be applied.
+/// The entry cannot be decoded. The caller must then apply neither this entry nor any later one.
 pub fn decode<K: Kind>(entry: Entry, max_level: u32) -> Result<Decoded<K::Command>, UnknownEntry> {
     let Entry { id, kind, data } = entry;
     let content = match kind {
@@ -122,7 +122,8 @@ pub struct Machine<K: Kind> {
     is_established: bool,
     /// Confirmed reads, each batch with the index that must be applied before it can be served.
     reads: Vec<(Index, Vec<ReadId>)>,
-    /// The members as last reported. `directory` and `level` also hold the last reported values.
+    /// The members table and the encoded membership as last reported to the host, kept to detect changes.
+    /// `directory` and `level` serve the same purpose.
     members: (Arc<Members>, Bytes),
     directory: Option<Arc<Directory>>,
     level: u32,

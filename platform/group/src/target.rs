@@ -36,9 +36,9 @@ impl Target {
         Target { members, ..Target::default() }
     }
 
-    /// Returns the target of another group from the first group's state, or `None` if the group is deleted.
-    /// Call this after a linearizable read of the first group: a stale directory could name members that have
-    /// removed their replicas.
+    /// Returns the target of a group other than the first, or `None` if the group is deleted. The target
+    /// comes from the directory in `first`, the first group's state. Call this after a linearizable read of
+    /// the first group: a stale directory could name members that have removed their replicas.
     pub fn of_directory(first: &Meta, group: GroupId) -> Option<Self> {
         let (_, listed) = first.directory.as_deref()?.iter().find(|(_, listed)| listed.id == group)?;
         Some(Target {

@@ -1,8 +1,8 @@
 //! A state that lags behind the log must not restore former members.
 //!
-//! Tested with Multi-Paxos, which makes the error likely: a new leader proposes the entries that it finds
-//! again, so old entries are applied under its own ballot. A state that has applied some of those can still
-//! be stale, and could make a voter of a member that was removed and switched off.
+//! Tested with Multi-Paxos, which makes the error likely: a new leader re-proposes the old entries that it
+//! finds, so they are applied under its own ballot. A state that has applied some of those can still be
+//! stale, and could make a voter of a member that was removed and switched off.
 
 use bytes::Bytes;
 use quorate_group::Target;

@@ -39,7 +39,7 @@ fn key(key: &'static str) -> KeyRange {
     KeyRange { key: key.into(), end: Bytes::new() }
 }
 
-/// Returns the commands of the test. Log entries hold only their numbers.
+/// Returns the commands of the test. A log entry holds only a command's index in this array.
 fn commands() -> [Command; 3] {
     let put = |value: &'static str| Put { key: "x".into(), value: value.into(), ..Put::default() };
     let compare =

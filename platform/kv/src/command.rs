@@ -61,13 +61,13 @@ pub struct Range {
     pub sort_target: SortTarget,
     pub keys_only: bool,
     pub count_only: bool,
-    /// Drop keys changed before this revision. Zero means no bound, here and in the next three fields.
+    /// Omit keys last changed before this revision. Zero means no bound, here and in the next three fields.
     pub min_mod_revision: i64,
-    /// Drop keys changed after this revision.
+    /// Omit keys last changed after this revision.
     pub max_mod_revision: i64,
-    /// Drop keys created before this revision.
+    /// Omit keys created before this revision.
     pub min_create_revision: i64,
-    /// Drop keys created after this revision.
+    /// Omit keys created after this revision.
     pub max_create_revision: i64,
     /// The *host* may serve the read without a quorum round. The state machine ignores this flag.
     pub serializable: bool,
@@ -125,7 +125,7 @@ pub enum CompareTarget {
     Value(Bytes),
     /// The attached lease; 0 for none or a missing key.
     Lease(LeaseId),
-    /// An unknown target: the fields compare as equal.
+    /// An unknown target. The comparison behaves as if field and operand were equal.
     Unknown,
 }
 
@@ -144,7 +144,7 @@ pub enum Op {
     Range(Range),
     Put(Put),
     DeleteRange(DeleteRange),
-    /// A nested transaction; its conditions see the state before the outermost one.
+    /// A nested transaction. Its conditions see the state as it was before the outermost transaction began.
     Txn(Txn),
     /// An operation without content: refused by validation.
     Empty,
@@ -192,7 +192,7 @@ pub enum MemberChange {
         id: u64,
         peer_urls: Vec<String>,
     },
-    /// Makes a learner a voter. The leader checks before the proposal that it has caught up.
+    /// Makes a learner a voter. Before this is proposed, the leader checks that the learner has caught up.
     Promote {
         id: u64,
         /// Refuse if the voters that have started, including this member, would not form a quorum.

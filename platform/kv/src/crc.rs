@@ -1,6 +1,7 @@
-//! CRC-32C (Castagnoli), the checksum of etcd's `HashKV`: reflected, initial value and final xor all ones.
+//! CRC-32C (Castagnoli), the checksum of etcd's `HashKV`. It is reflected, and both its initial value and its
+//! final xor are all ones.
 //!
-//! Eight bytes per step with eight tables ("slicing"), computed at compile time.
+//! Each step processes eight bytes with eight tables ("slicing"). The tables are computed at compile time.
 
 /// The reflected Castagnoli polynomial.
 const POLYNOMIAL: u32 = 0x82f6_3b78;

@@ -53,7 +53,8 @@ pub enum Error {
     RoleNotGranted,
     PermissionNotGranted,
     PermissionDenied,
-    /// The user or role `root` is needed while authentication is on, or a permission covers no key.
+    /// The change would delete the user or the role `root`, or take that role from that user, while
+    /// authentication is on. Or it would grant a permission that covers no key.
     InvalidAuthManagement,
     AuthNotEnabled,
     /// No such user, or a wrong password.

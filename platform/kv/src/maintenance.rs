@@ -46,7 +46,7 @@ pub struct AlarmChange {
 pub struct Maintenance {
     /// The alarms, and whether each was raised automatically.
     pub alarms: BTreeMap<Alarm, bool>,
-    /// The version of a downgrade in progress.
+    /// The target version of the downgrade in progress, if there is one.
     pub downgrade: Option<String>,
 }
 

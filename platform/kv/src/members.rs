@@ -100,12 +100,12 @@ impl Members {
         &self.removed
     }
 
-    /// Returns the ids of the intended voters, ascending.
+    /// Returns the ids of the voters in this table, ascending. The consensus membership may lag behind.
     pub fn voters(&self) -> impl Iterator<Item = u64> + '_ {
         self.list.iter().filter(|member| !member.is_learner).map(|member| member.id)
     }
 
-    /// Returns the ids of the intended learners, ascending.
+    /// Returns the ids of the learners in this table, ascending. The consensus membership may lag behind.
     pub fn learners(&self) -> impl Iterator<Item = u64> + '_ {
         self.list.iter().filter(|member| member.is_learner).map(|member| member.id)
     }

@@ -19,8 +19,8 @@ pub struct RangeOutcome {
 /// The result of an operation in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpOutcome {
-    /// The revision seen by this operation: the one before the transaction until its first change, and the
-    /// transaction's own from then on. Unused for nested transactions.
+    /// The store's revision after this operation. If the transaction has changed nothing so far, this is the
+    /// revision from before the transaction; otherwise it is the new one. Unused for nested transactions.
     pub revision: i64,
     pub outcome: OpResult,
 }

@@ -255,7 +255,7 @@ impl<S: Storage> State<S> {
     }
 
     /// From cluster level 5 on, every directory entry counts the moves of its replicas in its `generation`.
-    /// This sets the counters that are still 0 to 1, which enables them.
+    /// A counter of 0 is disabled, so this enables such counters by setting them to 1.
     fn begin_generations(&mut self) {
         if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level >= 5) {
             Arc::make_mut(directory)

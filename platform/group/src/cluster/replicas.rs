@@ -57,7 +57,7 @@ impl Stored {
 pub enum Origin {
     /// The state on the disk.
     Stored,
-    /// The first state of a new group with these members.
+    /// The initial state of a new group that has these members.
     Founding(Membership),
     /// No state: a leader will send one.
     Empty,

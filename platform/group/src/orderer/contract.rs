@@ -87,7 +87,8 @@ impl<M> From<Event<M>> for Input<M> {
 /// An action that the host must carry out, in output order.
 #[derive(Debug)]
 pub enum Output<M> {
-    /// An effect of the core, but never `Commit` or `ReadReady`. `Dropped` and `ReadFailed` are final.
+    /// An effect of the core, but never `Commit` or `ReadReady`. After `Dropped` or `ReadFailed`, the orderer
+    /// does not retry the request.
     Core(Effect<M>),
     /// Apply these entries, in order.
     Apply(Vec<Entry>),

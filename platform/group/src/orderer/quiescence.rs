@@ -10,9 +10,9 @@
 //!   connection opens or closes; otherwise a dead leader would go unnoticed. A leader that stops answering
 //!   pings counts as a closed connection.
 //! - A message also wakes the group, unless it arrives so soon after quiescing that it may be a reply to the
-//!   last heartbeat. This rule is for a follower that did not quiesce and campaigns. Replicas that have a
-//!   leader ignore its vote requests, so it would campaign for ever. Instead its requests wake the leader,
-//!   whose heartbeats end the campaign.
+//!   last heartbeat. Messages must wake it because a follower that did not quiesce will campaign. Replicas
+//!   that have a leader ignore its vote requests, so it would campaign for ever. Instead its requests wake
+//!   the leader, whose heartbeats end the campaign.
 //!
 //! To a consensus core, a stopped clock is a slow clock, which is safe. Only read leases rely on clocks.
 
@@ -24,7 +24,8 @@ use quorate_protocol::{Index, NodeId, Role, Status};
 pub struct Resting {
     /// Idle ticks after which a leader quiesces its group.
     pub idle_ticks: u64,
-    /// Ticks after quiescing during which a message counts as a reply to the last heartbeat.
+    /// For this many ticks after quiescing, a message is taken for a reply to the last heartbeat, and does
+    /// not wake the group.
     pub answer_ticks: u64,
 }
 
@@ -68,8 +69,8 @@ impl Quiescence {
     }
 }
 
-/// Returns the members to notify if the leader of an idle group may quiesce it, and `None` otherwise. `is_up`
-/// is true for a connected peer.
+/// Decides whether the leader of an idle group may quiesce it. If so, returns the members that must be told.
+/// `is_up` is true for a connected peer.
 pub fn may_rest(status: &Status, is_up: impl Fn(NodeId) -> bool) -> Option<Vec<NodeId>> {
     if status.role != Role::Leader || status.commit != status.last.index || status.membership.is_joint() {
         return None;

@@ -1,8 +1,8 @@
 //! Batches linearizable reads. In this module, a *group* is such a batch.
 //!
 //! One read of the core is in flight at a time, on behalf of a group; reads that arrive meanwhile form the
-//! next group. If it fails (the leadership ended, or no leader is known) it is retried a little later, until
-//! the reads time out.
+//! next group. If the core's read fails (the leadership ended, or no leader is known), it is retried a little
+//! later, until the reads time out.
 
 use alloc::vec::Vec;
 

@@ -41,9 +41,9 @@ struct Leadership {
     round: u64,
     /// The last index of the log when this leadership began.
     first: Index,
-    /// The last index of the log when the target was found to be in force.
+    /// The last index of the log when the core's membership was first seen to match the target.
     reached: Option<Index>,
-    /// The tick of the first attempt at a transfer.
+    /// The tick at which this leader first tried to transfer its leadership.
     transfer_since: Option<u64>,
     /// The version of the last target that has settled.
     settled: Option<u64>,

@@ -11,7 +11,7 @@ use quorate_protocol::{Entry, Index};
 pub(crate) struct Retention {
     max_entries: usize,
     max_bytes: usize,
-    /// Index and size of the applied entries within the bounds.
+    /// The index and size of each retained entry: the latest applied ones that fit into both limits.
     kept: VecDeque<(Index, usize)>,
     bytes: usize,
     /// Entries up to here may be compacted.

@@ -62,7 +62,7 @@ pub enum AuthChange {
         name: String,
         /// The random part of the token; the index of the log entry is appended to it.
         token: Secret,
-        /// The auth revision at which the password was compared.
+        /// The auth revision at which the host verified the client's password.
         revision: u64,
     },
 }
@@ -107,8 +107,8 @@ impl Auth {
     /// Returns the token that the command in log entry `index` issues.
     ///
     /// # Errors
-    /// [`Error::AuthRevisionOld`] if the password has changed since it was compared; other errors if the user
-    /// cannot be authenticated (any more).
+    /// [`Error::AuthRevisionOld`] if the password has changed since the host verified it, at auth revision
+    /// `revision`; other errors if the user cannot be authenticated (any more).
     pub(crate) fn authenticate(
         &self,
         name: &str,

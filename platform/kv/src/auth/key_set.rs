@@ -1,6 +1,7 @@
 //! Sets of keys, as the union of ranges.
 //!
-//! A user may read a range if its permissions cover it together, as in etcd: `a..c` and `c..e` cover `b..d`.
+//! As in etcd, a user may read a range that the union of its permissions covers: `a..c` and `c..e` together
+//! cover `b..d`.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

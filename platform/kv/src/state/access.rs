@@ -1,8 +1,8 @@
 //! Permissions of commands and reads (`docs/etcd/reference.md`, Users and roles).
 //!
-//! A command is checked when it is applied. A read is checked together with the state that it
-//! reads, so no change of permissions comes between the two. While authentication is off, either
-//! check costs one comparison.
+//! A command is checked when it is applied. A read is checked against the same state that it reads, so the
+//! permissions cannot change between the check and the read. While authentication is off, either check costs
+//! one comparison.
 
 use super::State;
 use crate::Error;

@@ -52,7 +52,8 @@ impl<S: Storage> State<S> {
         Ok(hash.expect("no step has as many records"))
     }
 
-    /// Begins the checksum of [`hash_kv`](Self::hash_kv).
+    /// Begins to compute [`hash_kv`](Self::hash_kv) in steps. [`continue_hash_kv`](Self::continue_hash_kv)
+    /// takes each step.
     ///
     /// # Errors
     /// The same as for `hash_kv`.
@@ -126,10 +127,10 @@ impl<S: Storage> State<S> {
         newest.is_some_and(|newest| newest.revision() == revision)
     }
 
-    /// Returns a digest of everything that commands determine: records, leases, attached keys, members, users
-    /// and roles, the membership and the two revisions. Members that applied the same log have equal digests,
-    /// whatever the progress of their compactions. For tests and the simulator, which compare it at equal
-    /// applied indexes.
+    /// Returns a digest of the state that commands determine: records, leases and their keys, the members
+    /// table, the consensus membership, users and roles, the maintenance state, the directory, and the
+    /// current and the compact revision. Members that applied the same log have equal digests, whatever the
+    /// progress of their compactions. Tests and the simulator compare digests at equal applied indexes.
     pub fn digest(&self) -> u64 {
         let mut hash = Fnv::new();
         hash.number(self.meta.revision);
