@@ -163,9 +163,9 @@ impl Context {
         Dataset::from_source(&self.0, Step::here("parallelize"), List { batches, schema: T::schema() })
     }
 
-    /// Lets [`sql`](Context::sql) read files under this name, replacing any table of that name. Their
-    /// extension decides how: `csv`, `tsv`, `json` or `parquet`, also if they are compressed, and all others
-    /// as text with the column `line`.
+    /// Lets [`sql`](Context::sql) read files under this name, replacing any table of that name. The extension
+    /// decides the format: `csv`, `tsv`, `json` or `parquet`, also for compressed files. All other files are
+    /// read as text, with the single column `line`.
     pub fn register_files(&self, name: &str, pattern: &str) -> Result<(), Error> {
         self.register_files_with(name, pattern, &Options::default())
     }
@@ -236,7 +236,7 @@ impl Context {
         self.0.counters()
     }
 
-    /// Runs a future of the [session](Context::session) to completion.
+    /// Runs a future to completion, such as one that a method of the [session](Context::session) returns.
     pub fn wait<R: Send + 'static>(
         &self,
         future: impl Future<Output = datafusion::error::Result<R>> + Send + 'static,

@@ -66,8 +66,8 @@ impl ExprPlanner for Decimals {
     }
 }
 
-/// Wraps the operand of a median in a cast to its [`median_type`]. The cast is a function, because the
-/// operand's type is not known yet.
+/// Converts the operand of a median to its [`median_type`]. This takes a function call instead of a `CAST`,
+/// because the operand's type is not known yet.
 fn median_operand(operand: Expr) -> Expr {
     Checked::MedianOperand.function().call(vec![operand])
 }

@@ -88,7 +88,7 @@ impl<T: Row, I: Iterator<Item = T>> Iterator for Batches<I> {
     }
 }
 
-/// Calls `sink` for each record of a batch whose columns begin at `from`.
+/// Calls `sink` for each record of a batch. The record's columns begin at the column with index `from`.
 pub fn decode<T: Row>(batch: &RecordBatch, mut from: usize, sink: &mut dyn FnMut(T) -> Flow) -> Flow {
     let reader = T::Reader::open(batch.columns(), &mut from)?;
     for row in 0..batch.num_rows() {

@@ -81,12 +81,13 @@ pub fn configuration(settings: &Settings) -> SessionConfig {
         .with_batch_size(batch_rows)
         .with_sort_spill_reservation_bytes(for_merging)
         .with_information_schema(true)
-        // This makes a shuffle write a file for each record batch. With more batches in one file, its readers
-        // can wait for ever: https://github.com/apache/datafusion/issues/24883
+        // The limit below makes a shuffle spill each record batch to a file of its own. With several batches
+        // in a file, the shuffle's readers can hang: https://github.com/apache/datafusion/issues/24883
         .set_usize("datafusion.execution.max_spill_file_size_bytes", 1)
 }
 
-/// Returns the memory and the folder for temporary files that tasks share.
+/// Returns the environment that tasks share: a memory pool, a folder for temporary
+/// files, and access to buckets.
 pub fn environment(settings: &Settings) -> Result<Arc<RuntimeEnv>, DataFusionError> {
     let memory = Arc::new(Memory::new(settings.memory_bytes));
     let folder = SpillFolder::new(settings.scratch.clone().unwrap_or_else(std::env::temp_dir));
@@ -102,7 +103,7 @@ pub struct Engine {
     /// The error of setting up the engine, if any. Actions report it, so code that only builds
     /// datasets need not handle it.
     failure: Option<Error>,
-    /// The program whose datasets these are.
+    /// The job to which this engine's datasets belong. It numbers their stages.
     pub job: Job,
     pub inputs: Arc<Inputs>,
     counters: Mutex<BTreeMap<String, u64>>,
@@ -164,8 +165,8 @@ impl Engine {
         }
     }
 
-    /// Runs a job on the engine's threads, and returns when all of them have ended. Can be called from
-    /// anywhere, also from asynchronous code, which then blocks.
+    /// Runs a job on the engine's runtime, and returns when all threads of that job have ended. Can be called
+    /// from anywhere, also from asynchronous code, which then blocks.
     pub fn wait<R, F>(&self, job: impl FnOnce(Arc<TaskContext>) -> F) -> Result<R, Error>
     where
         R: Send + 'static,

@@ -21,7 +21,7 @@ pub enum Error {
     Memory(String),
     /// [`Context::cancel`](crate::Context::cancel) was called.
     Cancelled,
-    /// The context cannot run anything.
+    /// The context could not run the job. For example, the engine failed to start, or the job is unknown.
     Context(String),
     /// The engine refused a query or failed.
     Engine(String),

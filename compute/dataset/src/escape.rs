@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 const ESCAPES: [(char, char); 4] = [('\\', '\\'), ('\t', 't'), ('\n', 'n'), ('\r', 'r')];
 
-/// Returns text without tabs and line breaks: `\t`, `\n`, `\r` and `\\` stand for them and for the backslash.
+/// Replaces tabs, line feeds, carriage returns and backslashes with `\t`, `\n`, `\r` and `\\`.
 pub fn escape(text: &str) -> Cow<'_, str> {
     if !text.contains(ESCAPES.map(|(plain, _)| plain)) {
         return text.into();

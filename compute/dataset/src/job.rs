@@ -1,4 +1,4 @@
-//! Jobs: programs of which other processes can run a part.
+//! Jobs: programs whose stages can run in other processes.
 //!
 //! A job is a function from parameters to a dataset. Any process that calls it with the same parameters makes
 //! the same stages, in the same order. So a stage is identified by its job and its number, and no closure

@@ -12,7 +12,8 @@ use crate::stage::{Input, Task};
 use crate::step::{Flow, Halt, Step};
 use crate::table::Table;
 
-/// A job of two functions: `map` makes pairs of each record, and `reduce` gets all values of a key.
+/// A job of two functions: `map` turns each record into key-value pairs, and `reduce`
+/// gets all values of a key.
 pub trait MapReduce: Send + Sync + 'static {
     type Input: 'static;
     type Key: Key;

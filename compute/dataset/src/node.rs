@@ -87,7 +87,8 @@ pub struct Range {
 #[derive(Clone)]
 pub struct Planner {
     pub context: Arc<TaskContext>,
-    /// Whether to run the jobs that the plan depends on. Without them it can be shown, but not run.
+    /// If true, planning runs the jobs that the plan depends on. If false, the plan
+    /// can be shown, but not run.
     pub runs_jobs: bool,
 }
 
@@ -161,7 +162,8 @@ impl Node {
         }
     }
 
-    /// Returns the lines of this node in a lineage, or `None` if it is part of the stage that reads it.
+    /// Returns the lines of text that describe this node in a lineage. Returns `None` if the node is shown as
+    /// part of the stage that reads it.
     fn describe(&self) -> Option<Vec<String>> {
         match self {
             Node::Source { .. } | Node::Shuffle { .. } | Node::Sort { .. } => None,

@@ -77,7 +77,7 @@ struct Partial {
 impl Partial {
     fn beside(folder: &Path) -> io::Result<Self> {
         filesystem::check_free(folder)?;
-        // Short enough to leave room for the output's name within the 255 bytes of a file name.
+        // Shorten the unique part, to leave room for the output's name within the 255 bytes of a file name.
         let path = filesystem::hidden_beside(folder, &format!("partial-{:.16}", filesystem::unique_name()))?;
         filesystem::create_folder(&path)?;
         Ok(Partial { path, is_kept: false })
@@ -178,7 +178,7 @@ impl<T: 'static> Dataset<T> {
         self.text_output(Step::here("save_as_text")).save(folder.as_ref())
     }
 
-    /// Returns an output of text files that are not written yet.
+    /// Returns an output that saves the records as lines of text. Nothing is written yet.
     pub fn text_output(&self, step: Step) -> FileOutput
     where
         T: Line,
@@ -286,7 +286,7 @@ fn write_parquet(
     Ok(records)
 }
 
-/// Writes a Parquet file. The columns get the names of its schema.
+/// Writes a Parquet file. The column names come from `schema`, not from the batches that are written.
 pub struct ParquetWriter {
     schema: SchemaRef,
     /// The writer, or the error of creating it, which the first call reports.

@@ -1,4 +1,5 @@
-//! What the stages of a cluster's task have done, so that the driver can check that no record was lost.
+//! Reports of what each stage has done in a task on a cluster. The driver uses them to
+//! check that no record was lost.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

@@ -1,7 +1,7 @@
 //! Sends a record to a chosen partition.
 //!
-//! The engines, and Ballista above all, divide data among tasks by hashes only. So a record gets a leading
-//! column whose number hashes to the partition it is meant for.
+//! The engines, Ballista in particular, divide data among tasks by hashes only. So a record gets an extra
+//! first column, with a number that hashes to the chosen partition.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
 //! Files for what does not fit into memory.
 //!
-//! The engine's spill files stay open until they are read. These do not: a shuffle writes one for each record
-//! batch (see [`configuration`](crate::engine::configuration)), which can be more than a process may have
-//! open.
+//! The engine's own spill files stay open until they are read. The files of this module are
+//! closed in between. A shuffle writes one file for each record batch (see
+//! [`configuration`](crate::engine::configuration)), so it could otherwise exceed the
+//! process's limit on open files.
 
 use std::fs::{File, OpenOptions, metadata};
 use std::io;

@@ -70,7 +70,8 @@ pub struct Task {
     pub out: Sender<Result<RecordBatch>>,
     pub counters: Mutex<BTreeMap<String, u64>>,
     pub side: Option<RecordBatch>,
-    /// The thread's permit, held while the task runs.
+    /// A permit of the job's [`Threads`]. The task holds it while it runs, so that
+    /// the job waits for the task.
     pub thread: Option<OwnedSemaphorePermit>,
 }
 

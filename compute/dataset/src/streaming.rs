@@ -50,8 +50,8 @@ impl Dataset<(Text, Text)> {
                 let mut current = None;
                 produce(task, inputs, &mut |(file, line)| {
                     if current.as_ref() != Some(&file) {
-                        // Lines without a file name all go to one command, which is therefore the last. Lines
-                        // with a file name may be followed by those of another file.
+                        // Lines without a file name all go to one command, so `is_last` is true for it. After
+                        // the lines of a named file, another file may follow and need another command.
                         lines.begin(streaming.variables(task, &file), file.is_empty())?;
                         current = Some(file);
                     }

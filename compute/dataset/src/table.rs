@@ -28,7 +28,7 @@ impl<K: Key, V: Row> Table<K, V> {
         self.entries.len()
     }
 
-    /// Adds a value, combined with the one that the key has.
+    /// Adds a value for a key. If the key already has a value, the two are combined.
     #[inline]
     pub fn add(&mut self, key: K, value: V, combine: impl FnOnce(V, V) -> V) {
         self.merge(key, value, |total, value| {

@@ -10,7 +10,8 @@ const NAMED_FILES: usize = 5;
 
 #[derive(Debug, Default)]
 pub struct Warnings {
-    /// Whether warnings go to standard error at once. The warnings of a cluster's job go to its client.
+    /// If true, each warning is printed to standard error at once. It is false for a job on a cluster, whose
+    /// warnings are sent to its client instead.
     is_printed: bool,
     given: Mutex<Vec<String>>,
 }

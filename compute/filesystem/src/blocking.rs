@@ -1,4 +1,4 @@
-//! Blocking waits, for one file or for many.
+//! Runs blocking calls without stalling an asynchronous runtime, and runs them on many files concurrently.
 
 use std::panic::resume_unwind;
 

@@ -10,8 +10,7 @@ use glob::{Pattern, glob_with};
 use crate::matches::{Match, Matches};
 use crate::names::{COMPLETE, exists_already, is_hidden, match_options};
 
-/// Returns the files that match a pattern. If a path with exactly that name exists, the pattern is taken
-/// literally.
+/// Returns the files that match a pattern. If the pattern itself is an existing path, it is taken literally.
 pub fn matching(pattern: &str) -> io::Result<Matches> {
     let mut found = Matches::default();
     let literal = Path::new(pattern).exists().then(|| Pattern::escape(pattern));
@@ -50,7 +49,8 @@ fn add_folder(found: &mut Matches, folder: &Path, depth: usize) -> io::Result<()
     Ok(())
 }
 
-/// Gives a file the name of the output. Unlike a rename, a link fails if another file has that name.
+/// Gives a file the name of the output, by creating a hard link. Unlike a rename, a link fails if
+/// another file has that name.
 pub fn publish_file(file: &Path, output: &Path) -> io::Result<()> {
     let identity = |path: &Path| path.symlink_metadata().map(|file| (file.dev(), file.ino()));
     if let Err(error) = fs::hard_link(file, output) {
@@ -59,7 +59,7 @@ pub fn publish_file(file: &Path, output: &Path) -> io::Result<()> {
             (Ok(file), Ok(output)) if file == output => {}
             (Err(gone), Ok(_)) if gone.kind() == ErrorKind::NotFound => {}
             (_, Ok(_)) => return Err(exists_already()),
-            // The file system has no links.
+            // The link failed although the name is free, so assume that the file system has no hard links.
             (Ok(_), Err(free)) if free.kind() == ErrorKind::NotFound => fs::rename(file, output)?,
             _ => return Err(error),
         }
@@ -94,7 +94,7 @@ fn publish_with(
     for (from, to) in names {
         let to = complete.join(to);
         match fs::rename(partial.join(from), &to) {
-            // The file has been renamed before.
+            // An earlier or concurrent attempt has renamed the file already.
             Err(error) if error.kind() == ErrorKind::NotFound && to.exists() => {}
             renamed => renamed?,
         }

@@ -118,7 +118,7 @@ pub fn write(folder: &Path, name: &str, bytes: Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates a folder and its parents. A bucket needs none.
+/// Creates a folder and its parents. Does nothing in a bucket, where folders need not be created.
 pub fn create_folder(folder: &Path) -> io::Result<()> {
     if is_in_bucket(folder) { Ok(()) } else { fs::create_dir_all(folder) }
 }
@@ -156,8 +156,8 @@ pub fn hidden_beside(output: &Path, suffix: &str) -> io::Result<PathBuf> {
     Ok(output.with_file_name(format!(".{}.{suffix}", name.to_string_lossy())))
 }
 
-/// Makes some files of the folder `partial` the new folder `output`, and removes `partial`. `names` has the
-/// present and the final name of each file. May be repeated, by any process, until it succeeds.
+/// Moves the named files from the folder `partial` into the new folder `output`, and removes `partial`.
+/// `names` has the present and the final name of each file. Any process may repeat this until it succeeds.
 ///
 /// Anything else in `partial` is deleted: it comes from failed tasks, some of which may still be writing.
 ///

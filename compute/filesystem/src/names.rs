@@ -18,8 +18,8 @@ pub fn is_hidden(name: &[u8]) -> bool {
     name.starts_with(b".") || name.starts_with(b"_")
 }
 
-/// Returns true if Hadoop, Spark or a table format has given this name to something that holds no rows of the
-/// table.
+/// Returns true for the names of the bookkeeping files and folders of Hadoop, Spark and table formats. These
+/// are not part of a table's data.
 pub fn is_bookkeeping(name: &str) -> bool {
     const NAMES: [&str; 5] = ["_metadata", "_common_metadata", "_temporary", "_spark_metadata", "_delta_log"];
     is_mark(name) || NAMES.contains(&name) || name.starts_with("_committed_") || name.starts_with("_started_")

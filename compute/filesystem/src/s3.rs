@@ -2,7 +2,7 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | `server` | the endpoint and the keys, signed requests, and what errors mean |
+//! | `server` | the endpoint and the credentials, signed requests, and what errors mean |
 //! | `request` | the threads on which requests run |
 //! | `location` | `s3://BUCKET/KEY`, and single requests about it |
 //! | `download`, `upload` | an object as a stream of bytes |

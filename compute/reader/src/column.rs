@@ -35,7 +35,8 @@ enum Builder {
     Microseconds(TimestampMicrosecondBuilder, TimestampShape),
     Nanoseconds(TimestampNanosecondBuilder, TimestampShape),
     Text(StringBuilder),
-    /// Times in JSON strings, kept as text. A time whose offset differs from this shape's does not fit.
+    /// Times in JSON strings, kept as text. A time does not fit if its zone differs from
+    /// that of the `TimestampShape`.
     QuotedTime(StringBuilder, TimestampShape),
     /// Values of a declared type, collected as text and cast by Arrow in `finish`.
     Given(StringBuilder, DataType),

@@ -1,4 +1,4 @@
-//! `CREATE EXTERNAL TABLE`: files as tables, with options and declared columns, in SQL.
+//! Implements `CREATE EXTERNAL TABLE`, which registers files as a table, with options and declared columns.
 
 use std::io::ErrorKind;
 use std::sync::Arc;

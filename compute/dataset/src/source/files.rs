@@ -1,4 +1,4 @@
-//! Files with columns as tables, and as datasets.
+//! Reads files that have columns, either as tables for queries or as datasets.
 
 use std::sync::Arc;
 
@@ -60,7 +60,8 @@ impl Source for ColumnFiles {
     }
 }
 
-/// Selects columns, cast to the types of a record and renamed to the names of its columns.
+/// Selects `columns`, casts them to a record's `types`, and names them as a record's
+/// columns: `c0`, `c1` and so on.
 pub fn typed(table: DataFrame, columns: Vec<Expr>, types: &[(DataType, bool)]) -> Result<DataFrame> {
     if columns.len() != types.len() {
         let (given, wanted) = (columns.len(), types.len());
@@ -86,7 +87,7 @@ pub fn is_empty(column: &ColumnLayout) -> bool {
 #[derive(Clone)]
 pub struct FileTable {
     pub layouts: Arc<FileLayouts>,
-    /// The layouts of the same files read as lines, if they are named `.tsv`.
+    /// For `.tsv` files, a second layout in which each line is one value.
     lines: Option<Arc<FileLayouts>>,
     /// The error that prevented reading `.tsv` files as columns, if any. They can then be read only as lines.
     pub without_columns: Option<String>,
@@ -129,7 +130,7 @@ impl FileTable {
         layout
     }
 
-    /// Returns the same files with the one column `line`, if they are named `.tsv`.
+    /// For `.tsv` files, returns a table that reads the same files as lines, in a single column named `line`.
     pub fn as_lines(&self) -> Option<Self> {
         self.lines.clone().map(Self::of)
     }

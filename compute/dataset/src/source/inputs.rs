@@ -73,7 +73,8 @@ impl Inputs {
         inputs.unwrap_or_else(|| Arc::new(Inputs::new(std::env::temp_dir(), Arc::default())))
     }
 
-    /// Infers the layout of files, from all their values if a sample was not enough before.
+    /// Infers the layout of files from a sample. If a sample of one of them has already led to a wrong type,
+    /// all values are read instead.
     pub async fn infer(&self, files: &Files, format: Format, options: &Options) -> Result<Layout> {
         let depth = if self.has_mismatch(&files.paths) { Depth::All } else { Depth::Sample };
         infer_files(files, format, options, depth).await
@@ -108,7 +109,7 @@ impl Inputs {
         tables.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Returns the names of all columns.
+    /// Returns the column names of all tables of files that are in use.
     pub fn names(&self) -> Vec<String> {
         let names = |table: &Arc<FileLayouts>| {
             table.layout().columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>()
@@ -116,7 +117,8 @@ impl Inputs {
         self.tables().iter().flat_map(names).collect()
     }
 
-    /// Infers the layout again, from all values, for each table in which a value did not fit its type.
+    /// For each table in which a value did not fit its inferred type, infers the
+    /// layout again from all values.
     pub async fn refresh(&self) -> Result<()> {
         for table in self.tables() {
             if self.has_mismatch(&table.files.paths) {

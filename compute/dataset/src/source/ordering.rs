@@ -1,5 +1,5 @@
-//! Warns where a query orders or compares a column that is text only because of some of its values: as text,
-//! 9.5 is more than 100.
+//! Warns if a query orders or compares a column of numbers that was inferred as text because of some of its
+//! values. As text, 9.5 is greater than 100.
 
 use std::sync::Arc;
 
@@ -80,7 +80,8 @@ fn compared(expression: &Expr) -> Vec<&Expr> {
     }
 }
 
-/// Returns the file columns whose values an expression of a node yields unchanged.
+/// Traces an expression of a plan node back to the files. Returns each file column whose values the
+/// expression yields unchanged.
 fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),

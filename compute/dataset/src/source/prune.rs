@@ -53,7 +53,8 @@ fn predicate(state: &dyn Session, layout: &Layout, filters: &[Expr]) -> Option<P
     (!predicate.always_true()).then_some(predicate)
 }
 
-/// The known bounds of the parts of one file.
+/// The known bounds of each column's values in each part of one file. The parts of a Parquet file are its row
+/// groups; any other file is one part.
 struct Known<'a> {
     columns: Vec<(&'a str, Option<Bounds>)>,
     parts: usize,

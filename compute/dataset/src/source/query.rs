@@ -170,7 +170,7 @@ pub fn column_name(expression: &mut Expr) -> Option<&mut Ident> {
     }
 }
 
-/// Rewrites unquoted column names to the case that they have in the files. Returns false if there are none.
+/// Rewrites unquoted column names to the case that they have in the files. Returns true if any name changed.
 fn as_in_files(statement: &mut Statement, names: &[String]) -> bool {
     let mut by_lower_case = BTreeMap::<String, Option<&String>>::new();
     for name in names {

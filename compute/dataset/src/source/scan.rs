@@ -31,8 +31,8 @@ use crate::stage::Threads;
 /// A [`Split`] as a record.
 type SplitRow = (u64, u64, Option<u64>);
 
-/// Reads the splits that its input plan yields as records. With splits as data, both DataFusion and Ballista
-/// can divide a table among tasks.
+/// Reads splits of files. Its input plan yields one record for each split to read. Because the splits are
+/// data, both DataFusion and Ballista can divide a table among tasks.
 #[derive(Debug)]
 pub struct ReadExec {
     layout: Arc<Layout>,

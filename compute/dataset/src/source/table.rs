@@ -1,4 +1,4 @@
-//! Datasets as tables of the engine, and its tables and queries as sources of datasets.
+//! Lets the engine read datasets as tables, and lets datasets read the engine's tables and queries.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -42,7 +42,7 @@ pub enum Table {
 }
 
 impl Table {
-    /// Plans the table, or what `select` makes of it.
+    /// Applies `select` to the table, and returns the physical plan of the result.
     async fn plan(&self, select: impl Fn(DataFrame) -> Result<DataFrame>) -> Result<Plan> {
         match self {
             Table::Frame(table) => select((**table).clone())?.create_physical_plan().await,
@@ -86,7 +86,8 @@ impl Source for Rows {
     }
 }
 
-/// A table of the engine with its own columns.
+/// A table of the engine as a source. Its columns stay as they are, whereas [`Rows`] converts them
+/// to the types of a record.
 pub struct Columns(pub Table);
 
 impl Source for Columns {

@@ -1,5 +1,5 @@
-//! Folders of Delta Lake, Iceberg and Hudi. They keep files with replaced and deleted rows, and only their
-//! log says which files are valid.
+//! Detects and refuses the folders of Delta Lake, Iceberg and Hudi tables. Their files still contain replaced
+//! and deleted rows, and only the table's log says which files are valid.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -136,7 +136,7 @@ struct Lines {
     to: u64,
     /// The block that was returned last, if it was longer than the buffer.
     long: Vec<u8>,
-    /// The number of bytes that were returned from the buffer.
+    /// The length of the last block, if it came from the buffer. `next` first consumes this many bytes.
     used: usize,
 }
 

@@ -19,7 +19,7 @@ use crate::s3::request::run;
 pub struct Listing {
     pub files: Vec<Location>,
     pub folders: Vec<Location>,
-    /// Names that cannot be part of a path. A folder's name ends with a slash.
+    /// The names of children that are not valid in a path. In this list, a folder's name ends with a slash.
     pub unusable: Vec<String>,
 }
 

@@ -86,7 +86,8 @@ impl Location {
         format!("/{}/{}", self.bucket, utf8_percent_encode(self.key.as_ref(), ESCAPED))
     }
 
-    /// Runs requests about this location, and explains their error.
+    /// Runs `request` with this location's client and key, and waits for it. An error is converted to an I/O
+    /// error that states its cause.
     pub fn request<T, F>(&self, request: impl FnOnce(Arc<AmazonS3>, Key) -> F) -> io::Result<T>
     where
         T: Send + 'static,

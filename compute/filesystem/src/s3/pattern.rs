@@ -18,8 +18,8 @@ use crate::s3::publish::{STARTED, SUCCESS};
 /// The wildcard for any number of folders.
 const RECURSIVE: &str = "**";
 
-/// Returns the objects that match a pattern. If something with exactly that name exists, the pattern is taken
-/// literally. `is_folder` says that the pattern ends with a slash, and so matches no file itself.
+/// Returns the objects that match a pattern. If the pattern itself names an existing object or folder, it is
+/// taken literally. `is_folder` says that the pattern ends with a slash, and so matches no file itself.
 pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
     let mut found = Matches::default();
     // List first, because the answer to a HEAD has no body that explains an error. A denied listing is
@@ -74,7 +74,7 @@ pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
     Ok(found)
 }
 
-/// Returns a printable path for a name that is not valid in a path, for a message.
+/// Joins a folder and an unusable name, with special characters escaped, so that a message can show them.
 fn shown(folder: &Location, name: &str) -> PathBuf {
     format!("{}/{}", folder.path().display(), name.escape_debug()).into()
 }
@@ -91,7 +91,8 @@ fn add_folder(found: &mut Matches, folder: &Location, listing: Listing, depth: u
     folders.iter().zip(listings).try_for_each(|(below, listing)| add_folder(found, below, listing, depth + 1))
 }
 
-/// Adds some files of a folder, unless it is an output that is still being copied.
+/// Adds those of a folder's files whose names `is_wanted` accepts. Fails if there are such files and the
+/// folder is an output that is not yet completely published.
 fn add_files(
     found: &mut Matches,
     folder: &Location,

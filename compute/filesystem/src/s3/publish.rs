@@ -33,8 +33,8 @@ pub const SUCCESS: &str = "_SUCCESS";
 /// The most objects that one rename moves.
 const RENAMED_OBJECTS: usize = 10_000;
 
-/// Larger objects are copied through this process: the server would not answer in time, and S3 copies at most
-/// 5 GiB.
+/// The largest object that the server is asked to copy. A larger one is downloaded and uploaded again,
+/// because the server would not answer the copy request in time, and S3 copies at most 5 GiB.
 const SERVER_COPY_BYTES: u64 = 1 << 30;
 
 /// The present and the final name of a file.
@@ -103,7 +103,7 @@ fn by_renaming(partial: &Location, names: &[Names], output: &Location) -> io::Re
     let renamed = concurrently(names, |(from, to)| {
         let to = complete.join(to)?;
         let (status, text) = rename(&partial.join(from)?, &to, "")?;
-        // The file may have been renamed before.
+        // An earlier or concurrent attempt may have renamed the file already.
         if status.is_success() || to.is_object()? { Ok(()) } else { Err(to.server.refusal(status, &text)) }
     })
     .and_then(|_| match rename(&complete, output, "/")? {
@@ -117,9 +117,10 @@ fn by_renaming(partial: &Location, names: &[Names], output: &Location) -> io::Re
     }
 }
 
-/// Returns true if the rename to `output` has already happened, because its answer was lost or another
-/// process was faster. Files move from `partial` to its subfolder [`COMPLETE`] and then to `output`. These
-/// are checked in the same order, so that a concurrent move cannot hide a file.
+/// Returns true if the rename to `output` has already happened. That is possible after an error, if
+/// the answer was lost or another process was faster. Files move from `partial` to its subfolder
+/// [`COMPLETE`] and then to `output`. The three folders are checked in that order, so that a
+/// concurrent move cannot hide a file.
 fn was_renamed(partial: &Location, names: &[Names], output: &Location) -> io::Result<bool> {
     let is_left = |file: &Location| names.iter().any(|(name, _)| name == file.name());
     Ok(!partial.list()?.files.iter().any(is_left) && !partial.join(COMPLETE)?.exists()? && output.exists()?)
@@ -136,7 +137,8 @@ fn by_copying(partial: &Location, names: &[Names], output: &Location) -> io::Res
     }
 }
 
-/// Reserves an output for `attempt`. Only one attempt can succeed; repeating the call for it succeeds again.
+/// Reserves an output for `attempt`. Only one attempt can get the reservation. If that attempt calls this
+/// again, the call succeeds again.
 fn reserve(output: &Location, attempt: &str) -> io::Result<()> {
     let started = output.join(STARTED)?;
     if !output.exists()? {

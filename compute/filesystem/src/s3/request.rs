@@ -1,7 +1,7 @@
 //! Runs requests for callers that block.
 //!
-//! Requests have a runtime of their own. Connections then outlive the runtime of a job, and go on while its
-//! threads compute.
+//! Requests have a runtime of their own. So connections outlive the runtime of a job, and transfers continue
+//! while the job's threads are busy computing.
 
 use std::io;
 use std::sync::LazyLock;

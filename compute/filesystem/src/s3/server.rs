@@ -1,7 +1,7 @@
 //! The S3 server that the `AWS_*` variables name.
 //!
-//! Keys come from these variables alone. `object_store` would ask the machine's metadata service if it had no
-//! keys, so it is always given some, and never reads the environment itself.
+//! Credentials come from these variables alone. `object_store` would ask the machine's metadata service if it
+//! had no credentials, so it is always given some, and never reads the environment itself.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -162,8 +162,8 @@ impl Server {
         }
     }
 
-    /// Converts an error to its cause, without the library's account of its attempts. [`ErrorKind::NotFound`]
-    /// means a missing object, never a missing bucket.
+    /// Converts an error of `object_store` to an I/O error that states the cause, without the library's text
+    /// about its retries. [`ErrorKind::NotFound`] means a missing object, never a missing bucket.
     pub fn explain(&self, error: object_store::Error) -> io::Error {
         let first: &(dyn Error + 'static) = &error;
         let mut causes = std::iter::successors(Some(first), |error| (*error).source());
