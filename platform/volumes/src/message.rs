@@ -1,7 +1,7 @@
 //! Requests between members, and their responses. Repeating a request is harmless.
 //!
-//! The tags 1, 2 and 12 of requests and 2, 3 and 9 of responses are taken by a service that uses the same
-//! connections.
+//! The tags 1, 2 and 12 of requests and 2, 3 and 9 of responses must not be used here: the S3 service sends
+//! its own messages with these tags over the same connections.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -27,8 +27,8 @@ pub enum Request {
     /// Asks which of these blocks, all of one volume, the member lacks. The answer confirms that it
     /// keeps all the others.
     Lacks(Vec<BlockId>),
-    /// Asks for which of these volumes the member has done its part of a move: it has fetched all blocks of a
-    /// volume that it is `joining`, and has none left of one that it is `leaving`.
+    /// Asks which of these volumes the member has finished moving. It has finished `joining` a volume once it
+    /// has fetched all its blocks, and `leaving` one once it has none of its blocks left.
     Moved {
         joining: Vec<u32>,
         leaving: Vec<u32>,

@@ -15,7 +15,8 @@ use crate::host::Task;
 /// Every task is linearizable and ends in bounded time. It fails with [`Error::NoSuchOwner`] only if the
 /// group has been deleted.
 pub trait Owner: Send + Sync {
-    /// Returns the group's id in the directory. It must not change once the group has answered.
+    /// Returns the group's id in the directory. The id must not change once the group has answered a
+    /// request of this handle.
     fn id(&self) -> u32;
 
     fn epoch(&mut self) -> Task<'_, Result<u32, Error>>;

@@ -1,4 +1,4 @@
-//! Damage that recovery could read around.
+//! Describes damage that does not prevent the log from being opened.
 
 use std::fmt;
 

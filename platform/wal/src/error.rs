@@ -126,8 +126,8 @@ pub enum WalError {
     /// The caller's identity cannot be stored. Nothing was changed.
     #[error("the protocol name {protocol:?} must have 1 to 64 bytes")]
     ProtocolName { protocol: String },
-    /// The caller appended operations that could not be recovered, which is a bug of the caller. Nothing was
-    /// buffered.
+    /// The caller tried to append operations that recovery would be unable to read back. This is a bug of the
+    /// caller. Nothing was buffered.
     #[error("group {group} asked to append {what}: refused, since the log could not be read back")]
     Refused { group: GroupId, what: String },
 }

@@ -107,7 +107,8 @@ impl Header {
     pub fn decode(bytes: &[u8], place: FrameAddress) -> Option<(Header, u32)> {
         let bytes: &[u8; HEADER_BYTES] = bytes.get(..HEADER_BYTES)?.try_into().ok()?;
         let u32_at = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
-        // This check is cheap, and enough for nearly all sectors of a scan; the checksum covers it as well.
+        // This cheap check rejects nearly all sectors during a search for frames, which saves computing their
+        // checksums. The checksum would reject them as well.
         if u32_at(24) != generation(place) {
             return None;
         }

@@ -1,8 +1,8 @@
 //! The state of one group's log, without its entries: enough to refuse a write that could not be read back,
 //! to free segments, and to tell what a lost frame can have changed.
 //!
-//! A group's log has one of two forms ([`Form`]). *Appended* (Raft, Zab): dense, truncated and extended at
-//! its end. *Put* (Paxos): slots, each written on its own, with holes. A log without entries may take either.
+//! An *appended log* (Raft, Zab) has no holes, and is extended or truncated at its end. A *put log* (Paxos)
+//! is written slot by slot, and may have holes. A log without entries may take either [`Form`].
 //!
 //! Invariants of a [`GroupLog`], which [`GroupLog::check`] enforces:
 //! 1. `base.index <= last`, and `held_before_damage` never decreases.
@@ -43,11 +43,11 @@ pub struct GroupLog {
     pub base: LogId,
     /// The greatest index of an entry, `base.index` if it has none.
     pub last: Index,
-    /// Appended: the greatest entry, by (round, index), that the log ever had, except those that a truncation
-    /// removed. Put: the greatest ballot and, independently, the greatest index that it ever had.
+    /// In an appended log, the greatest entry by (round, index) that it ever had, not counting truncated
+    /// ones. In a put log, the greatest ballot and, independently, the greatest index that it ever had.
     pub held: LogId,
     pub form: Form,
-    /// For a put log: `held` as of the last damage, or the last reset to before its end; otherwise zero.
+    /// The value of `held` when a put log last lost entries, to damage or to a backward reset. Else zero.
     pub held_before_damage: LogId,
     /// The sequence number of the last frame that replaced or removed entries. If a recovery removed them, it
     /// is the first frame after the recovery. In a put log, every frame that put entries counts.
@@ -55,7 +55,7 @@ pub struct GroupLog {
     /// The lowest index at which entries were replaced or removed in this segment. In a start frame's
     /// summary, it refers to the previous segment.
     pub lowest_truncated: Index,
-    /// If a recovery made the last truncation: the first frame of the last gap that it read around.
+    /// The first lost frame of the last gap, as of the last recovery that truncated this log.
     pub unchanged_since: u64,
     /// The sequence number of the last frame that reset the log.
     pub last_reset: u64,
@@ -107,7 +107,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// Returns the change that `op` makes, or `None` if it has no entries.
+    /// Returns the change that `op` makes, or `None` for an `Append` or `Put` without entries.
     pub fn of(op: &WriteOp) -> Option<Change> {
         Some(match op {
             WriteOp::Meta { promised, joined } => Change::Promise { promised: *promised, joined: *joined },

@@ -1,4 +1,4 @@
-//! The state of a group's log: changes, refusals and gaps.
+//! Tests how the state of a group's log applies changes, refuses invalid ones, and accounts for lost frames.
 
 use super::*;
 use bytes::Bytes;

@@ -52,20 +52,20 @@
 //! | bytes | field |
 //! |---|---|
 //! | 4 | the group's number |
-//! | 1 | the form of its log, in the low two bits: 0 never written, 1 appended, 2 put; 4, 8, 16: which of the last three fields follow |
+//! | 1 | the low two bits are the form of its log: 0 never written, 1 appended, 2 put. The flags 4, 8 and 16 say which of the last three fields are present |
 //! | 16 | promised [`Ballot`](quorate_protocol::Ballot) |
 //! | 24 | base [`LogId`](quorate_protocol::LogId): the entry before its first |
 //! | 8 | the greatest index of its entries |
-//! | 24 | the greatest entry it ever held: appended, by (round, index), except truncated ones; put, the greatest ballot and, independently, the greatest index |
-//! | 8, 8, 8 | replaced entries: the last frame that replaced (or put) any, the lowest index in this segment, and the first frame since which a recovery left the rest unchanged |
+//! | 24 | in an appended log, the greatest entry by (round, index) that it ever held, except truncated ones. In a put log, the greatest ballot and, independently, the greatest index |
+//! | 8, 8, 8 | the last frame that replaced (or put) entries; the lowest index that was replaced in this segment; the first lost frame of the last gap, if a recovery truncated the log |
 //! | 16 | joined ballot, unless it is zero |
-//! | 24 | put: the greatest ballot and index held when damage was last found, if any was |
+//! | 24 | in a put log, the greatest ballot and index held when damage was last found, if any was |
 //! | 8 | the last frame that reset it, if any did |
 //!
 //! The summary of a start frame covers all groups: promises and bases in earlier segments are not needed
 //! after it. Every other summary covers all groups too, as long as there are no more than 64. With more
-//! groups, a summary covers only those that the previous frame changed, and begins with that frame's sequence
-//! number instead of 0.
+//! groups, a summary covers only those that the previous frame changed, and the sequence number at its
+//! beginning is that frame's. In a summary of all groups, that number is 0.
 //!
 //! # Several groups
 //!

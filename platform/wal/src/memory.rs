@@ -307,7 +307,8 @@ impl MemoryDisk {
         state.inodes.get(&id).map(|inode| inode.bytes().to_vec())
     }
 
-    /// Returns an independent copy of the disk, in which everything is durable; without hook or capacity.
+    /// Returns an independent copy of the disk, in which everything is durable. The copy has no hook and no
+    /// limit on its capacity.
     pub fn duplicate(&self) -> MemoryDisk {
         let copy = MemoryDisk::new();
         let state = self.lock();

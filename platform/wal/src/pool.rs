@@ -188,7 +188,7 @@ impl<D: Disk> Preparer<D> {
             file.sync().map_err(|error| WalError::sync(path.clone(), error))
         })();
         if let Err(error) = made {
-            // Free the space of a full disk; if that fails too, the first error is the one to report.
+            // Remove the partial file, since the disk may be full. If that fails too, report the first error.
             let _ = self.disk.remove(NEXT);
             return Err(error);
         }

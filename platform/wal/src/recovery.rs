@@ -3,11 +3,11 @@
 //! The rule and the subtle cases are in the crate's documentation. Nothing is written until everything has
 //! been read and judged ([`Walk`], [`Replay`](crate::replay::Replay)), so a refused log stays exactly as it
 //! was. Then [`make_durable`] syncs what was read, removes unused segments, and seals the end; the seal's
-//! summary records what recovery made of the damage.
+//! summary records the state of each group as it was recovered.
 //!
-//! Only a tail that was read and is torn is overwritten, and only segments that the superblock does not know
-//! are removed. Entries that the device cannot read are given up only if other members can send them: see
-//! [`RecoveredLog::refuse_read_errors`].
+//! Recovery overwrites the tail of the log only after it has read the tail and found it torn. It removes only
+//! segments that the superblock does not know. Entries that the device cannot read are given up only if other
+//! members can send them: see [`RecoveredLog::refuse_read_errors`].
 
 use std::collections::{BTreeMap, VecDeque};
 

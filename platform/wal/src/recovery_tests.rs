@@ -1,4 +1,5 @@
-//! Frames that are valid and make no sense: written by a bug or another version, never by a disk.
+//! Tests frames with valid checksums but nonsensical content. A bug or another release could write them, but
+//! a disk fault cannot cause them.
 
 use quorate_protocol::{Index, LogId};
 

@@ -2,8 +2,9 @@
 //!
 //! Entries are ordered by index and may have gaps: where a frame was lost, and where old segments are gone
 //! because a later purge makes their entries unnecessary. Gaps are accepted while reading and judged by
-//! [`Replay::finish`]. For an appended log it returns a dense run and reports what is missing after it. For a
-//! put log it returns all entries that were read, and reports the slots that may have had newer ones.
+//! [`Replay::finish`]. For an *appended log* ([`Form::Appended`]) it returns the entries up to the first
+//! hole, and reports the rest as missing. For a *put log* ([`Form::Put`]), which is written slot by slot, it
+//! returns all entries that were read, and reports the slots that may have had newer ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,8 +16,8 @@ use crate::group_log::{Change, Form, GroupLog, join};
 
 /// Entries that a group's log had and that cannot be read.
 ///
-/// The replica still counts as having held them: [`Recovered::held`] tells it how far its log had reached,
-/// and it fetches them from its peers.
+/// The replica must not deny that it had them. [`Recovered::held`] tells it how far its log had reached, and
+/// it fetches the entries from its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missing {
     pub group: GroupId,
@@ -62,7 +63,7 @@ pub struct Gap {
     pub covered: bool,
 }
 
-/// Entries that a put log may have lost in gaps.
+/// Entries that lost frames may have written to the slots of a [`Form::Put`] log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct PossibleLoss {
     /// The greatest ballot and index of these entries; zero if there are none.
@@ -164,7 +165,7 @@ impl Replay {
         }
     }
 
-    /// Returns the greatest index that lost frames may have put.
+    /// Returns the greatest index of a slot that a lost frame may have written.
     pub fn last_possible_loss(&self) -> Index {
         self.possible_loss.held.index
     }
@@ -224,7 +225,8 @@ impl Replay {
         (self.log, recovered, missing)
     }
 
-    /// Finishes an appended log by keeping a dense run of entries.
+    /// Finishes a [`Form::Appended`] log: keeps only the entries that follow the base without a hole. If
+    /// `applied` covers all holes, the base is first moved there.
     fn finish_appended(
         &mut self,
         group: GroupId,
@@ -247,8 +249,8 @@ impl Replay {
     /// Finishes a put log: keeps all entries, and records the possible loss.
     fn finish_put(&mut self, group: GroupId, applied: LogId, sequence: u64) -> Option<Missing> {
         // If a lost frame may have overwritten slots, the entries that were read may be outdated. The replica
-        // would never correct an entry that it has applied already. So drop the entries up to `applied`,
-        // which the state machine no longer needs.
+        // never compares an applied entry with the chosen value again, so an outdated one would stay in the
+        // log. Therefore drop the entries up to `applied`, which the state machine no longer needs.
         if self.last_possible_loss() > self.log.base.index && applied.index > self.log.base.index {
             self.apply(WriteOp::Purge { id: applied }, sequence);
         }
@@ -260,8 +262,8 @@ impl Replay {
         Some(Missing { group, first: first.max(base.next()), last: held.index, stale: true })
     }
 
-    /// Returns true if all missing entries are at or before `applied`, and the entry at that index, if it was
-    /// read, has the same id.
+    /// Returns true if all missing entries are at or before `applied`, and the entry at `applied.index`, if
+    /// it was read, has the id `applied`.
     fn covers(&self, applied: LogId) -> bool {
         let last = self.log.last.0;
         let backwards = self.entries.keys().rev().zip(0..);

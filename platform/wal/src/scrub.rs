@@ -1,9 +1,9 @@
 //! Reads written frames again, to find damage while the peers still have copies of the entries.
 //!
 //! [`Wal::scrub`] checks the durable frames in turn, a few per call. It checks what recovery would check:
-//! that each frame follows the previous one in place and number, and its checksums. It changes nothing; the
-//! next start repairs the damage, see the crate's documentation. Reads are served from the page cache where
-//! possible, so a scrub mainly tests the disk under old segments.
+//! that each frame has the expected offset and sequence number, and that its checksums match. It changes
+//! nothing; the next start repairs the damage, see the crate's documentation. Reads are served from the page
+//! cache where possible, so a scrub mainly tests the disk under old segments.
 
 use crate::damage::Damage;
 use crate::disk::Disk;
@@ -69,9 +69,10 @@ impl Cursor {
 }
 
 impl<D: Disk> Wal<D> {
-    /// Checks about `bytes` bytes, in whole frames. It continues where the last call stopped, and wraps
-    /// around to the oldest segment. Returns newly found damage; a restart repairs it while the peers are up.
-    /// Reads synchronously, so call it regularly with small sizes.
+    /// Verifies about `bytes` bytes of the log, in whole frames. It continues where the last call stopped,
+    /// and wraps around to the oldest segment. Returns newly found damage. A restart repairs that damage,
+    /// provided that the peers are up to supply the lost entries. Reads synchronously, so call it
+    /// regularly with small sizes.
     pub fn scrub(&mut self, bytes: u64) -> Result<Vec<Damage>, WalError> {
         self.check_failure()?;
         let mut cursor = self.scrub_cursor();

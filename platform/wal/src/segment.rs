@@ -1,4 +1,4 @@
-//! Segments: their names, the groups that need them, and reading one.
+//! Names the segment files, tracks which groups need each segment, and reads segments.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ impl Segment {
         Segment { number, size, needs_previous: false, highest: BTreeMap::new() }
     }
 
-    /// Returns the groups with entries in this segment after their base.
+    /// Returns the groups that need this segment, because it has entries beyond the base of their log.
     pub fn needed_by(&self, groups: &GroupLogs) -> impl Iterator<Item = GroupId> {
         let base = |group| groups.get(group).map_or(0, |log| log.base.index.0);
         self.highest.iter().filter(move |(group, highest)| **highest > base(*group)).map(|(group, _)| *group)

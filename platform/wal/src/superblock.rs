@@ -1,9 +1,9 @@
 //! The identity of the log, in two copies that are rewritten in turn.
 //!
-//! A copy is one sector, so a crash leaves it old or new. If one is lost all the same, the other is at most
-//! one segment behind. A copy is first created under a temporary name and renamed once durable, so an
-//! unreadable copy is always damage. Both are unreadable only after two faults, and then the log is not
-//! opened. A copy is overwritten only while the other one is valid.
+//! A copy is one sector, so a crash leaves it old or new. If a copy is lost nevertheless, the other copy's
+//! number of the newest segment is too low by at most one. A copy is first created under a temporary name and
+//! renamed once durable, so an unreadable copy is always damage. Both are unreadable only after two faults,
+//! and then the log is not opened. A copy is overwritten only while the other one is valid.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -93,8 +93,8 @@ impl Copy {
         bytes
     }
 
-    /// Returns the copy in `bytes`, or `None` if it is invalid. `Err` contains the unknown level of a valid
-    /// copy.
+    /// Decodes one copy of the superblock. Returns `None` if it is invalid. If it is valid but has a level
+    /// that this release does not support, returns that level as the error.
     fn decode(bytes: &[u8; BYTES]) -> Result<Option<Copy>, u32> {
         let u32_at = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         let u64_at = |at: usize| u64::from(u32_at(at)) | u64::from(u32_at(at + 4)) << 32;
@@ -222,7 +222,7 @@ impl<D: Disk> Superblock<D> {
     }
 }
 
-/// Returns the damage report for the copy that is not `valid`.
+/// Returns the damage report for the lost copy of the superblock. `valid` is the other copy.
 fn lost<D: Disk>(disk: &D, valid: &Copy, exists: [bool; 2]) -> Damage {
     let slot = usize::from(valid.counter.is_multiple_of(2));
     let why = if exists[slot] { "it cannot be read or has no valid checksum" } else { "it is missing" };

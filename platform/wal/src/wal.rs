@@ -1,8 +1,8 @@
-//! The log itself, held by the host's log thread.
-//!
-//! Invariants: 1. at most one frame is written and not yet synced; 2. `durable` is the state of all groups as
-//! of the last durable frame, `pending` includes what is buffered or in flight; 3. the current segment always
-//! has space for one more seal; 4. after a failed write or sync nothing is ever written again.
+//! The log itself, held by the host's log thread. Invariants:
+//! 1. At most one frame is written and not yet synced.
+//! 2. `durable` is the groups' state as of the last durable frame. `pending` also has all later operations.
+//! 3. The current segment always has space for one more seal.
+//! 4. After a failed write or sync, nothing is ever written again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -55,7 +55,7 @@ pub struct Position {
 pub struct Metrics {
     /// Frames of operations made durable: one vectored write and one sync each.
     pub commits: u64,
-    /// Bytes written to segments, padding, start frames and seals included; zero-filling is not.
+    /// Bytes written to segments. This counts padding, start frames and seals, but not zero-filling.
     pub written_bytes: u64,
     /// The bytes of operations among the written bytes.
     pub payload_bytes: u64,
@@ -124,9 +124,9 @@ impl<D: Disk> Wal<D> {
 
     /// Opens the log, creating it if the directory has none, and returns each group's recovered state.
     ///
-    /// Damage is read around, see [`damage`](Self::damage) and [`missing`](Self::missing), or the log is
-    /// refused. `applied` gives the durable position of each group's state machine: unreadable entries up to
-    /// there are not missing, and the log then begins after it.
+    /// Damaged frames are skipped if possible (see [`damage`](Self::damage) and [`missing`](Self::missing));
+    /// otherwise opening fails. `applied` gives the durable position of each group's state machine.
+    /// Unreadable entries up to that position do not count as missing; the group's log then begins after it.
     ///
     /// [`Recovered::applied`] and [`Recovered::membership`] are left at their defaults. All that is returned
     /// is durable.
@@ -238,7 +238,7 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Makes all buffered operations durable with one frame, write and sync. Does nothing if there are none.
+    /// Writes all buffered operations as one frame, and syncs it. Does nothing if there are none.
     pub fn commit(&mut self) -> Result<(), WalError> {
         self.write()?;
         self.sync()
@@ -324,8 +324,8 @@ impl<D: Disk> Wal<D> {
         &self.damage
     }
 
-    /// Returns the entries found lost for the first time at this start. The replicas fetch them from their
-    /// peers; [`Recovered::held`] covers them at this start and every later one.
+    /// Returns the lost entries that this start has discovered, without those of earlier starts. The replicas
+    /// fetch them from their peers. [`Recovered::held`] covers them at this start and every later one.
     pub fn missing(&self) -> &[Missing] {
         &self.missing
     }

@@ -6,7 +6,7 @@
 //!    the first readable summary of a later frame. The latter means that frames are lost, since each frame is
 //!    written only after the previous one was durable; the summary makes up for them.
 //! 3. If there is no such place, [`Walk::check_end`] decides whether this is the end of the log or whether
-//!    more had been durable. Then its content is unknown, and the log is refused.
+//!    more had been durable. In the second case, the lost content is unknown, so the log is refused.
 //!
 //! Valid frames that contradict each other are not caused by a disk, and are refused as well.
 
@@ -53,8 +53,8 @@ pub fn read_frame<F: DiskFile>(
 
 enum Step {
     Over,
-    /// The frame cannot be used. `next` is the offset of the following frame and the checksum that it must
-    /// refer to, if known.
+    /// The frame cannot be used. If known, `next` has the offset of the following frame, and the checksum
+    /// that its header must have in `previous`.
     Stuck {
         why: &'static str,
         next: Option<(u64, u32)>,
@@ -141,8 +141,8 @@ impl<'a, D: Disk> Walk<'a, D> {
             (self.tip.sequence, self.tip.previous) = (header.sequence, header.previous);
         }
         self.check_header(&header)?;
-        // If this is a seal, a frame may have been written over it, and that write may have been lost. The
-        // seal tells neither that frame's length nor its checksum, so `next` is then unknown.
+        // If this is a seal, the disk may have lost the write of a frame that should have replaced it. The
+        // seal tells neither that frame's length nor its checksum, so `next` is unknown.
         let next = Some((self.tip.offset + header.span(), seen.sum)).filter(|_| header.kind != Kind::Seal);
         match seen.summary {
             Some(summary) => self.apply_summary(summary)?,
@@ -276,7 +276,7 @@ impl<'a, D: Disk> Walk<'a, D> {
                 if seen.header.previous != previous {
                     return Err(self.out_of_order(sequence));
                 }
-                // A segment with a torn start frame was never used, unless the superblock says so.
+                // A segment with a torn start frame counts as unused, unless the superblock shows it in use.
                 if number <= self.extent.newest || seen.summary.is_some() && seen.payload.is_some() {
                     self.enter_segment(
                         window,
@@ -323,7 +323,7 @@ impl<'a, D: Disk> Walk<'a, D> {
             let why = format!("frame {} follows another frame than this one", header.sequence);
             return Err(self.refuse(why));
         }
-        // The number of the first frame is unknown.
+        // If `sequence` is 0, no frame has been read yet, so the lost frames cannot be counted.
         let frames = if sequence > 0 { header.sequence - sequence } else { 0 };
         if sequence == 0 || frames > starts.len() as u64 {
             self.add_damage(lost.described_by(&to), frames);

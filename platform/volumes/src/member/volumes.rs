@@ -49,7 +49,8 @@ impl Default for Options {
     }
 }
 
-/// The volumes, as one member serves them. Its host runs the [`workers`](Self::workers) beside the requests.
+/// The volumes, as one member serves them. The host must run the
+/// [`workers`](Self::workers) in the background.
 #[derive(Clone)]
 pub struct Volumes {
     pub(super) host: Arc<dyn Host>,

@@ -1,4 +1,4 @@
-//! One member in virtual time, and an owner that is only a list of blobs.
+//! A test host that runs one member in virtual time. Its only owner is a plain list of blobs.
 
 use std::collections::BTreeMap;
 use std::future::{poll_fn, ready};

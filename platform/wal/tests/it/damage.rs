@@ -1,5 +1,5 @@
-//! Damage of acknowledged frames is reported, never ignored, and read around wherever the rest of the log
-//! contains the lost information.
+//! Damage of acknowledged frames is always reported. The log still opens if the rest of it contains
+//! the lost information.
 
 use crate::common::*;
 use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation, Options, Wal, WalError};
@@ -8,8 +8,8 @@ use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation, Options, Wal
 fn a_flipped_bit_neither_yields_wrong_data_nor_stops_the_log() {
     for sealed in [true, false] {
         let (noticed, torn) = flip_every_byte(long_log(), sealed);
-        // Flips are noticed in all bytes that frames use. Only those in the last frame, about 500, may
-        // pass for a torn write.
+        // Flips are noticed in all bytes that frames use. Only flips in the last frame, which has about 500
+        // bytes, may be mistaken for a torn write.
         assert!(noticed > 5000 && torn < 600, "{noticed} {torn}");
     }
 }
@@ -259,7 +259,8 @@ fn a_torn_or_lost_seal_is_no_damage() {
     assert_eq!(around(&disk, &models[3]), (String::new(), Completeness::Whole));
 }
 
-/// Commits frame 5 of a log with a fault of the disk, then runs `after`. Returns the durable content.
+/// Injects a disk fault into the write of frame 5, then runs `after`. Returns the disk, and the state up to
+/// that frame as it was acknowledged.
 fn with_lying_write(injection: Injection, after: impl FnOnce(&mut Wal<MemoryDisk>)) -> (MemoryDisk, Model) {
     let (disk, mut models) = small_log(3, true);
     let (mut wal, _) = open(&disk).unwrap();

@@ -41,7 +41,8 @@ pub fn promise(round: u64) -> WriteOp {
     WriteOp::Meta { promised: Ballot { round, node: NodeId(2) }, joined: Default::default() }
 }
 
-/// Returns an operation with a promise, and the leader whose history was adopted.
+/// Returns an operation that records a promise in `round`, and that the history of the leader of round
+/// `joined` was adopted.
 pub fn joins(round: u64, joined: u64) -> WriteOp {
     let ballot = |round, node| Ballot { round, node: NodeId(node) };
     WriteOp::Meta { promised: ballot(round, 2), joined: ballot(joined, 3) }
@@ -219,8 +220,9 @@ pub enum Completeness {
     Less,
 }
 
-/// Checks a recovery around damage: the same promises, the same last entry held, and a prefix of the entries.
-/// Exactly the missing entries must be reported as missing.
+/// Checks what was recovered from a damaged log. `found` must have the same promises and the same `held` as
+/// `durable`, and a prefix of its entries. Exactly the remaining entries must be reported as missing. Logs of
+/// slots are checked by [`judge_slots`].
 pub fn judge(wal: &Wal<MemoryDisk>, found: &Model, durable: &Model, at: &str) -> Completeness {
     let mut outcome = Completeness::Whole;
     assert!(found.keys().eq(durable.keys()), "{at}");
@@ -249,8 +251,8 @@ pub fn judge(wal: &Wal<MemoryDisk>, found: &Model, durable: &Model, at: &str) ->
     outcome
 }
 
-/// Checks a log of slots: every recovered entry was really put, and `held` covers the slots that
-/// are lost or outdated.
+/// Checks the recovery of a log that was written with [`WriteOp::Put`]. Every recovered entry must be the one
+/// last written to its slot, or have an older ballot. `held` must cover the slots that are lost or outdated.
 pub fn judge_slots(seen: &Recovered, state: &Recovered, at: &str) -> Completeness {
     let slot =
         |state: &Recovered, index: Index| state.entries.iter().find(|entry| entry.id.index == index).cloned();
@@ -324,7 +326,7 @@ pub fn around(disk: &MemoryDisk, durable: &Model) -> (String, Completeness) {
 }
 
 /// Flips a bit of each byte in turn, and calls [`repair`] on the log. Returns how many flips were reported,
-/// and how many passed for a torn last frame.
+/// and how many were mistaken for a torn last frame.
 pub fn flip_every_byte((disk, before, model): (MemoryDisk, Model, Model), sealed: bool) -> (usize, usize) {
     if sealed {
         open(&disk).unwrap().0.seal().unwrap();
@@ -352,8 +354,8 @@ pub fn flip_every_byte((disk, before, model): (MemoryDisk, Model, Model), sealed
     (noticed, torn)
 }
 
-/// Returns a log over several segments with two groups, a purge, a reset and replaced entries; its content
-/// before and after the last frame.
+/// Returns a log over several segments with two groups, a purge, a reset and replaced entries. Also returns
+/// its expected content before and after the last frame.
 pub fn long_log() -> (MemoryDisk, Model, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
