@@ -38,7 +38,7 @@ pub enum Message {
     Absent {
         token: Token,
     },
-    /// The sender considers the receiver its successor, and may be its predecessor.
+    /// The sender considers the receiver its successor, so the sender may be the receiver's predecessor.
     Notify {
         own: Peer,
     },

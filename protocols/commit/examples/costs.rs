@@ -12,10 +12,11 @@ use common::broken::{Broken, break_rule};
 use common::storm::{Weather, storm};
 use quorate_commit::{Paper, Protocol, Rules, Termination};
 
-/// The number of storms of each kind.
+/// The number of random fault runs (storms) for each row of the table.
 const STORMS: u64 = 500;
 
-/// Counts the storms that violate each property.
+/// Prints one row of the table: runs the storms under the rules `R`, and counts how many of them violate each
+/// property.
 fn costs<R: Rules>(name: &str, weather: Weather) {
     let mut broken: BTreeMap<String, u64> = BTreeMap::new();
     let weather = Weather { blind: true, ..weather };

@@ -53,7 +53,8 @@ pub struct Config {
     pub close_ticks: u64,
     /// How far the closed timestamp stays behind the clock, in the clock's units.
     pub close_lag: u64,
-    /// Ticks a read waits until its timestamp is closed.
+    /// The maximum number of ticks that a read waits for its timestamp to be closed. After that it is
+    /// refused.
     pub read_ticks: u64,
     /// The maximum number of transactions that this site coordinates at a time.
     pub max_coordinating: usize,
@@ -104,7 +105,8 @@ pub enum Event {
         /// The age of the transaction's first attempt.
         age: Age,
         protocol: Protocol,
-        /// The work of each site. If that is only this one, the transaction takes one record and no message.
+        /// The work of each site. If this site is the only participant, the transaction takes one record and
+        /// no message.
         works: Vec<(SiteId, Work)>,
     },
     /// Read as of a timestamp. Any replica can serve it, driving or not.
@@ -146,7 +148,7 @@ pub enum Refusal {
 pub enum Outcome {
     Committed {
         ts: Timestamp,
-        /// The first branch was taken: all comparisons held.
+        /// True if all comparisons held, so that the first branch was taken.
         first: bool,
         /// The results of reads, by site.
         answers: Vec<(SiteId, Bytes)>,

@@ -55,7 +55,7 @@ pub struct ReadId(pub u64);
 /// "elected"). The smallest ballot is the coordinator's; participants use greater ones when it is silent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ballot {
-    /// The number of the attempt; 0 is the coordinator's only.
+    /// The number of the attempt. Only the coordinator uses round 0.
     pub round: u64,
     pub site: SiteId,
 }

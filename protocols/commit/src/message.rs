@@ -51,7 +51,7 @@ pub enum Body {
     },
     /// Participant to coordinator or to another participant: request for the decision.
     Enquiry,
-    /// Coordinator to a participant that enquires: not decided yet, and in progress.
+    /// Coordinator to a participant that enquires: the transaction is still in progress, and not decided yet.
     Wait,
     /// Leader of an attempt ([`Ballot`]) to participants: pre-commit, or pre-abort.
     PreCommit {
@@ -73,8 +73,8 @@ pub enum Body {
         /// The ballot of the latest attempt in which the participant pre-committed or pre-aborted, and the
         /// decision that it accepted there.
         accepted: Option<(Ballot, Decision)>,
-        /// The participant's driver has restarted or changed since the transaction prepared, so the site may
-        /// have been down.
+        /// True if the participant's driver has restarted or changed since the transaction prepared. The site
+        /// may then have been down.
         recovered: bool,
     },
 }

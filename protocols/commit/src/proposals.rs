@@ -52,7 +52,7 @@ type Turn = (bool, u64);
 pub(crate) struct Proposals {
     all: BTreeMap<Subject, Proposal>,
     waiting: BTreeMap<Turn, Subject>,
-    /// The total number of records so far.
+    /// The number of records ever queued here. It numbers them in the order of their arrival.
     count: u64,
 }
 
@@ -119,7 +119,7 @@ impl Proposals {
         }
     }
 
-    /// Proposes refused records again after their delay.
+    /// Proposes again each record that the log has refused, once its retry delay has passed.
     pub(crate) fn again(&mut self, now: u64, effects: &mut Effects) {
         for proposal in self.all.values_mut() {
             if let Standing::Lost { tries, at } = proposal.standing

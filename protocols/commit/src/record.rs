@@ -115,7 +115,7 @@ pub enum Record {
     Resolve {
         txn: TxnId,
         decision: Decision,
-        /// The decision came from the coordinator, which therefore knows it.
+        /// True if the decision came from the coordinator, which shows that the coordinator knows it.
         known: bool,
     },
     /// In three-phase commit: the coordinator has all votes, and will not abort on its own. In parallel
@@ -134,8 +134,8 @@ pub enum Record {
         decision: Decision,
         /// The reason for an abort.
         reason: Reason,
-        /// The coordinator learned the decision from a participant. After a `Ready` record, an abort takes
-        /// effect only if this is true.
+        /// True if the coordinator learned the decision from a participant. After a `Ready` record, an abort
+        /// takes effect only if this is true.
         learnt: bool,
         /// The participants to notify.
         participants: Vec<SiteId>,
@@ -218,7 +218,7 @@ layout!(enum Record "commit record" {
 layout!(enum Decision "decision" { 0 => Abort, 1 => Commit { ts, first } });
 layout!(enum Reason "reason" { 0 => Conflict, 1 => Overloaded, 2 => Stale, 3 => Timeout, 4 => Fenced, 5 => Decided });
 
-/// Decodes a list of sites. Fails if there are more than a transaction may have participants.
+/// Decodes a list of sites. Fails if it is longer than the maximum number of participants of a transaction.
 pub(crate) fn decode_sites(input: &mut Reader) -> Result<Vec<SiteId>, Malformed> {
     let sites: Vec<SiteId> = input.list()?;
     if sites.len() > PARTICIPANTS { Err(Malformed("too many participants")) } else { Ok(sites) }

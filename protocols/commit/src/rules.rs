@@ -4,7 +4,7 @@
 //! nothing. A simulator breaks one rule at a time, to prove that its checkers notice and to measure what the
 //! mistake costs.
 
-/// The provided methods follow the sources.
+/// The rules of atomic commit. The default methods implement them as the cited literature states them.
 pub trait Rules {
     /// "A participant must record its Yes before it sends it" (Bernstein, Hadzilacos and Goodman §7.4, DT log
     /// rule 2). Otherwise a crash could make it forget that it may no longer decide alone.
@@ -46,7 +46,7 @@ pub trait Rules {
         true
     }
 
-    /// Locks are held until the transaction is decided: "two-phase", and strict (BHG §7.1).
+    /// Locks are held until the transaction is decided. This is strict two-phase locking (BHG §7.1).
     fn holds_until_decided() -> bool {
         true
     }

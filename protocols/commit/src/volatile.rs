@@ -25,7 +25,7 @@ pub(crate) struct Volatile {
     /// The locks of proposed records.
     pub(crate) intents: Locks,
     pub(crate) doubts: BTreeMap<TxnId, Doubt>,
-    /// Locks have changed since the waiting records were last checked.
+    /// True if locks have changed since the waiting records were last checked.
     pub(crate) locks_changed: bool,
 }
 
@@ -64,9 +64,10 @@ pub(crate) struct Coordination {
     pub(crate) votes: BTreeMap<SiteId, Yes>,
     pub(crate) acks: BTreeSet<SiteId>,
     pub(crate) stage: Stage,
-    /// A client waits for the outcome here.
+    /// True if a client waits for the outcome at this replica.
     pub(crate) client: bool,
-    /// The client has been told; in a parallel commit that happens before the decision is durable.
+    /// True if the client has been told the outcome. In a parallel commit that happens before the decision is
+    /// durable.
     pub(crate) told: bool,
     pub(crate) at: u64,
     pub(crate) tries: u64,
@@ -97,7 +98,8 @@ pub(crate) struct Doubt {
     pub(crate) at: u64,
     /// The number of enquiries and attempts.
     pub(crate) asked: u64,
-    /// This replica has been the driver since the transaction prepared, so the site has not failed meanwhile.
+    /// True if this replica has been the driver since the transaction prepared, which shows that the site has
+    /// not failed meanwhile.
     pub(crate) steady: bool,
     pub(crate) attempt: Option<Attempt>,
 }

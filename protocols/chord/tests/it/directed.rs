@@ -1,4 +1,4 @@
-//! Single nodes with explicit messages; and encodings.
+//! Tests that feed a single node explicit messages, and tests of the encoding of messages.
 
 use crate::common::variants::{PredecessorOwns, WalksTheRing};
 use crate::common::world::World;

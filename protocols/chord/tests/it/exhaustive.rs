@@ -28,7 +28,7 @@ struct Scenario {
     successors: usize,
     /// The maximum number of failures or departures.
     losses: u8,
-    /// Nodes leave gracefully instead of failing.
+    /// If true, nodes leave gracefully instead of failing.
     graceful: bool,
     /// The maximum number of nodes with a pending query.
     exchanges: usize,
@@ -389,7 +389,7 @@ impl<R: Rules + Clone + Debug> System for Rings<R> {
     }
 }
 
-/// More states than any of these searches has.
+/// The limit on the number of states in a search. No search in this file reaches it.
 const STATES: usize = 3_000_000;
 
 fn run<R: Rules + Clone + Debug>(scenario: Scenario) -> SearchReport {
@@ -411,7 +411,7 @@ fn found<R: Rules + Clone + Debug>(scenario: Scenario, what: &str) {
     assert!(story.what.contains(what), "{story}");
 }
 
-/// r = 2: three principals are needed.
+/// A ring of three with successor lists of length 2, so three principals are needed.
 const THREE: Scenario = Scenario {
     members: &[10, 30, 50],
     joiners: &[35, 40],
@@ -421,10 +421,10 @@ const THREE: Scenario = Scenario {
     exchanges: 1,
 };
 
-/// One member more than needed, so that one can leave.
+/// A ring with one member more than the three principals that are needed, so that one can fail or leave.
 const FOUR: Scenario = Scenario { members: &[10, 20, 30, 50], joiners: &[40], losses: 1, ..THREE };
 
-/// r = 1: two principals are needed, and no node has a spare successor.
+/// A ring with successor lists of length 1, so two principals are needed and no node has a spare successor.
 const SINGLE: Scenario = Scenario { successors: 1, losses: 2, ..THREE };
 
 #[test]

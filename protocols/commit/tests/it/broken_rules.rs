@@ -1,6 +1,7 @@
 //! Tests of the checks: each broken rule of `rules.rs` must be detected by the storms within a thousand
-//! seeds, or by the script for its scenario. The observer ignores the core's own invariants and the durable
-//! state, and sees only the consequences. The same storms pass with the correct rules (`storms.rs`).
+//! seeds, or by the script for its scenario. In these storms the observer checks neither the core's own
+//! invariants nor durability, so a bug must show in decisions, reads or data. The same storms pass with the
+//! correct rules (`storms.rs`).
 
 use std::path::Path;
 
@@ -10,7 +11,7 @@ use crate::common::storm::{Weather, storm};
 use crate::common::world::World;
 use quorate_commit::{Age, Outcome, Paper, Protocol, Rules, SiteId, Termination, TxnId};
 
-/// The number of storms in which a bug must be detected.
+/// Every bug must be detected within this many storms.
 const SEEDS: u64 = 1_000;
 
 const TWO: Protocol = Protocol::TwoPhase;

@@ -1,4 +1,5 @@
-//! Single sites: refusals, limits, and transactions in doubt.
+//! Tests of single sites: which requests they refuse, which limits they enforce, and how they list
+//! transactions in doubt.
 
 use crate::common::store::{Store, work};
 use crate::common::world::World;

@@ -1,4 +1,5 @@
-//! Helpers shared by the tests: members, and their conversion for the checks of Zave's invariant.
+//! Helpers shared by the tests. They create peers, and pass the nodes' views to `quorate-checker`, which
+//! checks Zave's invariant.
 
 pub mod variants;
 pub mod world;
@@ -12,7 +13,7 @@ pub fn peer(id: u64) -> Peer {
     Peer { id: Id(id), node: NodeId(id) }
 }
 
-/// Converts a view into the input of the check.
+/// Converts a node's view into the form that the ring checker, [`chord_ring`], takes as input.
 pub fn node(view: &View) -> Node {
     Node {
         id: view.own.id.0,
@@ -27,7 +28,8 @@ pub fn nodes(views: &[View]) -> Vec<Node> {
     views.iter().map(node).collect()
 }
 
-/// Checks a ring, and returns the violation, if any. `principals` is the required number: r + 1.
+/// Checks a ring, and returns the violation, if any. The ring must have at least `principals` members that no
+/// successor list skips. Zave's invariant requires r + 1 of them, where r is the length of a successor list.
 pub fn wrong(views: &[View], principals: usize) -> Option<String> {
     chord_ring::check(&nodes(views), principals).err().map(|violation| violation.detail)
 }

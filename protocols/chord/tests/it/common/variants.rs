@@ -1,4 +1,4 @@
-//! The rules, broken one by one.
+//! Variants of Chord's rules. Each variant breaks one rule.
 
 use quorate_chord::Rules;
 

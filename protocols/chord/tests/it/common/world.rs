@@ -1,4 +1,5 @@
-//! A small simulator: delays in ticks, losses, duplicates, failures; all from a seed.
+//! A small simulator. It delays messages by some ticks, loses and duplicates them, and lets nodes fail. A
+//! seed determines all random choices.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +42,8 @@ impl<R: Rules> World<R> {
         }
     }
 
-    /// Returns fast settings for short tests: stabilise every 30 ticks, a finger every 10.
+    /// Returns fast settings for short tests: a node stabilises about every 30 ticks, and fixes a finger
+    /// about every 10.
     pub fn config(own: Peer, successors: usize) -> Config {
         Config { timeout_ticks: 8, ..Config::new(own, successors) }
     }

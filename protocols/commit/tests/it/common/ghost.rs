@@ -19,7 +19,8 @@ pub struct StartedTxn {
 
 #[derive(Default)]
 pub struct Ghost {
-    /// The observer checks only the consequences of a bug: not the core's own invariants, nor durability.
+    /// If true, the core's own invariants are not checked, and messages and outcomes may report state that is
+    /// not durable. A bug must then show in decisions, reads or data.
     pub blind: bool,
     pub begun: BTreeMap<TxnId, StartedTxn>,
     /// The sites that sent a Yes.
@@ -79,7 +80,8 @@ impl Ghost {
         }
     }
 
-    /// Checks that a message refers to durable state.
+    /// Checks that a Yes vote, or a coordinator's decision in two-phase commit, is backed by a record in the
+    /// sender's log. Also remembers each Yes.
     pub fn sends(&mut self, id: SiteId, message: &Message, log: &[Record]) -> Result<(), String> {
         let txn = message.txn;
         let find = |found: &dyn Fn(&Record) -> bool| log.iter().any(found);

@@ -3,7 +3,8 @@
 //!
 //! Sites and replicas are numbers; replicas start with 0. A transaction is `coordinator.number`, followed by
 //! `e` and the epoch if that is not 0. `deliver`, `dup` and `drop` select from the messages in flight at that
-//! time, oldest first: `from=1`, `to=2`, `kind=Vote`, `txn=1.1`, `n=1` (a maximum). `dup` delivers and keeps.
+//! time, oldest first: `from=1`, `to=2`, `kind=Vote`, `txn=1.1`, `n=1` (at most this many messages). `dup`
+//! delivers a message and keeps a copy of it in flight.
 
 use std::error::Error;
 
@@ -57,14 +58,14 @@ pub enum Verb {
         #[arg(key)]
         r: Option<usize>,
     },
-    /// A replica fails, or all of a site's.
+    /// Crash the replica `r`, or all replicas of the site if none is named.
     Crash {
         site: u64,
         #[arg(key)]
         r: Option<usize>,
     },
-    /// Start a replica, or all stopped ones, and apply the log. If the site has no driver, the first one
-    /// drives.
+    /// Start the replica `r`, or all stopped replicas if none is named, and apply the log. If the site has no
+    /// driver, replica `r` (by default 0) becomes the driver.
     Restart {
         site: u64,
         #[arg(key)]
@@ -93,7 +94,7 @@ pub enum Verb {
     Tick {
         #[arg(key)]
         n: Option<usize>,
-        /// Deliver all messages between ticks.
+        /// If true, deliver all messages and apply all proposals after each tick, until none are left.
         #[arg(key)]
         quiet: Option<bool>,
     },
@@ -275,7 +276,8 @@ impl<R: Rules> Script<R> {
         }
     }
 
-    /// Executes a command about hosts; returns `None` for any other command.
+    /// Executes a command that acts on a site's log or replicas. Passes any other command on to
+    /// [`Self::surroundings`].
     fn host(&mut self, verb: &Verb) -> Option<Result<(), String>> {
         let world = self.world.as_mut()?;
         Some(match verb {

@@ -16,13 +16,13 @@ pub struct Weather {
     pub replicas: usize,
     pub protocol: Protocol,
     pub partitions: bool,
-    /// Replicas fail, and drivers change.
+    /// If true, replicas fail and drivers change.
     pub failures: bool,
-    /// Messages are lost, repeated and reordered.
+    /// If true, messages are lost, repeated and reordered.
     pub losses: bool,
-    /// All messages in flight arrive before the next tick.
+    /// If true, all messages in flight arrive before the next tick.
     pub prompt: bool,
-    /// The observer checks only the consequences of a bug.
+    /// If true, the observer checks neither the core's own invariants nor durability; see `Ghost::blind`.
     pub blind: bool,
     pub steps: usize,
 }

@@ -32,7 +32,7 @@ pub struct Replica<R> {
 /// A site: its log and its replicas.
 pub struct SiteHost<R> {
     pub log: Vec<Record>,
-    /// Proposed records that are not durable yet, with their replicas.
+    /// Proposed records that are not durable yet, each with the index of the replica that proposed it.
     pub proposed: Vec<(usize, Record)>,
     pub replicas: Vec<Option<Replica<R>>>,
     pub config: Config,
@@ -151,7 +151,8 @@ impl<R: Rules> World<R> {
         self.places.keys().copied().collect()
     }
 
-    /// Returns the driver of a site, if one is up: the last replica that drives.
+    /// Returns the index of a site's driver, if one is up. If several replicas drive, returns the highest
+    /// index.
     pub fn driver(&self, id: SiteId) -> Option<usize> {
         let drives =
             |replica: &Option<Replica<R>>| replica.as_ref().is_some_and(|replica| replica.site.drives());
@@ -263,7 +264,7 @@ impl<R: Rules> World<R> {
         place.proposed.retain(|(by, _)| *by != at);
     }
 
-    /// Starts a replica, and applies the log. It does not drive.
+    /// Starts a replica, and lets it apply the log. The replica does not become the driver.
     pub fn restart(&mut self, id: SiteId, at: usize) -> Result<(), String> {
         let place = self.places.get_mut(&id).expect("the site is there");
         let site = Site::new(place.config, Store::default());
