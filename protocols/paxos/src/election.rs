@@ -1,10 +1,10 @@
 //! Elections: waiting for a leader, asking whether a ballot would be promised, promising it.
 //!
-//! A follower that has not heard a leader for its timeout first asks whether it would be promised a ballot,
-//! without beginning it (PreVote); it begins the ballot only when enough acceptors grant that. An acceptor
-//! that heard its leader within the shortest timeout refuses PreVotes and prepares, unless they come from
-//! that leader. Competing proposers are safe, but each new ballot interrupts the proposals in progress. (This
-//! is the election of a distinguished proposer, which "Paxos Made Simple" §2.4 leaves open.)
+//! A follower that has not heard a leader for its timeout first asks the acceptors whether they would promise
+//! its next ballot (PreVote). It begins that ballot only when enough of them say yes. An acceptor that heard
+//! its leader within the shortest timeout refuses PreVotes and prepares, unless they come from that leader.
+//! Competing proposers are safe, but each new ballot interrupts the proposals in progress. (This is the
+//! election of a distinguished proposer, which "Paxos Made Simple" §2.4 leaves open.)
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -68,7 +68,7 @@ impl<R: Rules> Paxos<R> {
         self.members.has_voter_since(self.node.commit, self.node.id())
     }
 
-    /// Returns the ballot to begin next; `None` if there are no more.
+    /// Returns the ballot to begin next; `None` if its round number would overflow.
     fn next_ballot(&self) -> Option<Ballot> {
         let round = R::next_round(self.promised, self.seen)?;
         Some(Ballot { round, node: self.node.id() })
@@ -125,7 +125,8 @@ impl<R: Rules> Paxos<R> {
         R::has_election_quorum(self.members.current(), |node| nodes.contains(&node))
     }
 
-    /// Begins a ballot: promises it to itself, then asks the others; `transfer` if the leader requested it.
+    /// Begins a ballot: this node promises the ballot itself, and then asks the other voters for their
+    /// promises. `transfer` is true if the leader requested the campaign.
     pub(crate) fn campaign(&mut self, transfer: bool, out: Out) {
         let Some(ballot) = self.next_ballot() else { return };
         self.enter(ballot, None, out);

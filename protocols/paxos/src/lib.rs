@@ -13,10 +13,10 @@
 //!
 //! # What is added to the papers
 //!
-//! * **PreVote**: a node begins a ballot only if a quorum says that it would promise it. So a node that
-//!   cannot win does not disturb a leader.
-//! * **CheckQuorum**: a leader that hears too few acceptors to choose anything within an election timeout
-//!   steps down.
+//! * **PreVote**: a node begins a ballot only if a quorum of acceptors would promise that ballot. So a node
+//!   that cannot win does not disturb a leader.
+//! * **CheckQuorum**: a leader steps down if, within an election timeout, it has not heard from enough
+//!   acceptors to choose a value.
 //! * **Reads by quorum round**, also through followers; **leases**; **parallel fsync**; forwarding; learners;
 //!   joint membership; leadership transfer; priority. To a host all of these are as in `protocols/raft`, and
 //!   a leader's bookkeeping is the same: [`quorate_protocol::leadership`].
@@ -28,7 +28,7 @@
 //! # Invariants
 //!
 //! 1. The promised ballot never decreases; no slot is accepted under a lesser ballot than was promised.
-//! 2. Under one ballot a slot is proposed one value, and by the ballot's node.
+//! 2. Under one ballot, at most one value is proposed for a slot, and only the ballot's node proposes it.
 //! 3. Slots up to `commit` are held and hold the chosen values. The ballot of each is at least the ballot
 //!    under which it, and every earlier slot, was first chosen. So any proposal for such a slot under the
 //!    ballot of the last applied or compacted slot, or a greater one, has the chosen value.

@@ -28,7 +28,8 @@ pub enum Body {
     /// Phase 1a, for all slots from a given slot on.
     Prepare {
         from: Index,
-        /// The leader itself requested the campaign, so acceptors that hear it do not refuse.
+        /// True if the leader itself requested the campaign. Acceptors then do not refuse the candidate just
+        /// because they still hear from that leader.
         transfer: bool,
     },
     /// Phase 1b.

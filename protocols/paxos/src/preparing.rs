@@ -50,7 +50,7 @@ pub(crate) struct Preparing {
 /// An acceptor that was asked for a promise.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Asked {
-    /// The first slot of the next part of its report.
+    /// The first slot of the next part of the acceptor's report.
     next: Index,
     /// The acceptor has promised, and its whole report has arrived.
     promised: bool,
@@ -258,8 +258,9 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Becomes leader if an election quorum has promised, in the latest membership among its own slots and
-    /// the reported values. The node's own promise counts once it is on disk, like any other.
+    /// Becomes leader if an election quorum has promised. The quorum is that of the latest membership found
+    /// in this node's slots or in the reported values. The node's own promise counts once it is on disk, like
+    /// any other.
     pub(crate) fn lead_if_elected(&mut self, out: Out) {
         let RoleState::Preparing(preparing) = &self.state else { return };
         if !self.node.is_meta_durable() {
@@ -274,8 +275,9 @@ impl<R: Rules> Paxos<R> {
         self.ask_for_promises(membership.other_voters(own), out);
     }
 
-    /// Becomes leader after phase 1: proposes the values found, under its own ballot, and a no-op after them.
-    /// Once that no-op is chosen, the leader knows every value that was chosen before.
+    /// Becomes leader after phase 1. Under its own ballot, the node proposes the values that phase 1 found
+    /// after the commit index, and then a no-op. Once that no-op is chosen, the leader knows every value that
+    /// was chosen before.
     fn lead(&mut self, membership: &Membership, out: Out) {
         let RoleState::Preparing(preparing) = core::mem::replace(&mut self.state, RoleState::Follower) else {
             return;

@@ -63,13 +63,14 @@ impl Slots {
         self.get(index).map(|entry| entry.id.ballot)
     }
 
-    /// Returns true if `index` is after the base and at most [`WINDOW`] after the run, so that it can be
-    /// filled.
+    /// Returns true if the slot at `index` can be filled. It must be after the base, and at most [`WINDOW`]
+    /// slots beyond the last slot that follows the base without a hole.
     pub fn within(&self, index: Index) -> bool {
         index > self.base.index && index.0 - self.base.index.0 <= self.run.entries().len() as u64 + WINDOW
     }
 
-    /// Fills a slot, whatever it held. Returns false if it is purged or beyond the window.
+    /// Stores the entry in its slot, replacing any entry there. Returns false, and stores nothing, if the
+    /// slot is purged or beyond the window.
     pub fn put(&mut self, entry: Entry) -> bool {
         let index = entry.id.index;
         if !self.within(index) {

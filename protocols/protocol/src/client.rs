@@ -38,8 +38,8 @@ impl ClientMessage {
     /// How many tags these messages take in a protocol's own numbering.
     pub const TAGS: u8 = 4;
 
-    /// Returns the message's tag, from 0 to [`TAGS`](Self::TAGS) - 1. A protocol adds the first of the tags
-    /// that it reserves.
+    /// Returns the message's tag, from 0 to [`TAGS`](Self::TAGS) - 1. On the wire, this number is offset by
+    /// the first tag that the protocol reserves for these messages.
     pub fn tag(&self) -> u8 {
         match self {
             ClientMessage::Forward { .. } => 0,

@@ -115,7 +115,7 @@ pub enum Event<M> {
         /// The whole snapshot was delivered.
         ok: bool,
     },
-    /// The state machine's checkpoint covers the log up to here, which may be dropped.
+    /// The state machine's checkpoint covers the entries up to this index, so the core may drop them.
     Compact(Index),
     /// Requests this membership, which must not be joint. A leader begins the change if no other change is
     /// under way and it has committed an entry of its own. Other replicas ignore the request. There is no

@@ -76,7 +76,7 @@ struct Stream {
     pending: VecDeque<(Vec<Bytes>, u32)>,
     /// Ticks since the last retransmission or acknowledgement.
     waited: u32,
-    /// As of the last tick, this leadership is the sender's current one.
+    /// True if, as of the last tick, the stream goes to the leader and round that the sender now follows.
     is_present: bool,
     /// The leader takes no more messages of this stream.
     is_over: bool,
@@ -220,7 +220,8 @@ impl Forwards {
     }
 }
 
-/// Hashes the unacknowledged messages. Ids and the clock are left out, because they only count past events.
+/// Hashes the unacknowledged messages. Stream ids, message numbers and the clock are left out: they are mere
+/// counters, which would make otherwise equal states look different.
 impl Hash for Forwards {
     fn hash<H: Hasher>(&self, state: &mut H) {
         for stream in &self.streams {
@@ -289,7 +290,8 @@ impl TakenForwards {
         (true, answer)
     }
 
-    /// Returns the acknowledgements that are due once in a heartbeat interval.
+    /// Returns an acknowledgement for each stream that awaits one. The leader calls this once per heartbeat
+    /// interval.
     pub fn acknowledge(&mut self) -> Vec<(NodeId, ClientMessage)> {
         let round = self.round;
         let due = self.streams.iter_mut().filter(|(_, taken)| !taken.is_acknowledged);

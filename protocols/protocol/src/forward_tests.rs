@@ -1,4 +1,5 @@
-//! A sender and a leader, and what can happen to their messages.
+//! Tests the forwarding of proposals from one sender to one leader, when messages are lost, the leadership
+//! ends, or the leader restarts.
 
 use alloc::vec;
 

@@ -85,7 +85,7 @@ impl<X> Leadership<X> {
     }
 }
 
-/// Proposals, and how far they are durable.
+/// Admitting proposals, and tracking how far each replica's log is durable.
 impl<X> Leadership<X> {
     /// Returns the proposals if they may be appended. They are dropped while the leadership is being
     /// transferred, or if too much is not yet committed.

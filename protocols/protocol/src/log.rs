@@ -27,8 +27,9 @@ pub struct Log {
     /// The last entry that the log held before the disk lost entries. Zero if nothing is lost, or once the
     /// log is restored that far.
     ///
-    /// The field does not track the end of an intact log. If it did, entries truncated at a leader's request
-    /// would look like lost ones.
+    /// Only recovery sets the field; it does not follow the end of the log as entries are appended. If it
+    /// did, it would lie beyond the end after a leader had the log truncated, and the truncated entries would
+    /// look lost.
     lost: LogId,
     violation: Option<Violation>,
 }
@@ -157,8 +158,8 @@ impl Log {
         self.members.truncate_from(index);
     }
 
-    /// Drops the entries up to and including `index`, which becomes the base. Returns the write that makes it
-    /// durable, if anything changed.
+    /// Drops the entries up to and including `index`, which becomes the base. Returns the write that drops
+    /// them on disk too, or `None` if the log holds no entry at `index`.
     pub fn compact(&mut self, index: Index) -> Option<Vec<WriteOp>> {
         let id = self.get(index)?.id;
         self.run.purge((index - self.base.index) as usize);

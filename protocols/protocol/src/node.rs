@@ -115,7 +115,7 @@ impl Node {
     }
 }
 
-/// Writes.
+/// Requesting writes from the host, and tracking which of them are durable.
 impl Node {
     /// Requests a write from the host, and returns its number.
     pub fn write<M>(&mut self, ops: Vec<WriteOp>, out: &mut Effects<M>) -> Seq {
@@ -305,7 +305,7 @@ fn send<S, M: From<(S, ClientMessage)>>(to: NodeId, message: (S, ClientMessage))
     Effect::Send { to, message: message.into(), after: Seq(0) }
 }
 
-/// Reads at a node that does not lead.
+/// Linearizable reads: asking the leader for a read index, and answering as the leader.
 impl Node {
     /// Asks the leader for the index of a read; the read fails if no leader is known.
     pub fn ask_read_index<S, M: From<(S, ClientMessage)>>(

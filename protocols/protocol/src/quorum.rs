@@ -38,8 +38,8 @@ impl Voters {
         self.has_at_least(self.quorum(), holds)
     }
 
-    /// Returns how many voters must accept a value: `write`, but at most all of them, or a majority if it is
-    /// 0.
+    /// Returns how many voters must accept a value. If `write` is 0, that is a majority. Otherwise it is
+    /// `write`, capped at the number of voters.
     pub fn write_quorum(&self, write: u32) -> usize {
         match write {
             0 => self.quorum(),

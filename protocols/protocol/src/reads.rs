@@ -139,7 +139,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the effects of an operation: the reads that failed (`None`), and those that may be served.
+    /// Runs `act`, and returns the id of each read that it ends, with the read index, or with `None` if the
+    /// read failed.
     fn effects(act: impl FnOnce(&mut Effects<()>)) -> Vec<(u64, Option<u64>)> {
         let mut out = Effects::new();
         act(&mut out);

@@ -1,6 +1,6 @@
-//! Tests of the checks: each rule of `rules.rs` broken on its own, and two bugs in the host, must be caught
-//! by random runs within a thousand seeds, or by a script. The same scripts and seeds pass under the papers'
-//! rules (`scripts.rs`, `random.rs`).
+//! Tests that the checks catch bugs. One bug is planted at a time: a broken rule of `rules.rs`, or one of two
+//! bugs in the host. Random runs must catch the bug within a thousand seeds, or a script must catch it. The
+//! same scripts and seeds pass under the papers' rules (`scripts.rs`, `random.rs`).
 
 use crate::common::Adapter;
 use quorate_golden::broken::assert_chaos_fails;
@@ -20,7 +20,8 @@ broken_rules! {
         ReportsNothing => false,
     }
     fn outranks(other: &Entry, known: &Entry) -> bool {
-        /// "The largest value accepted", as some textbooks have it.
+        /// A leader proposes "the largest value accepted", as some textbooks put it, instead of the value
+        /// with the greatest ballot.
         LargestValue => other.data > known.data,
     }
     fn closes_gaps() -> bool {
@@ -72,7 +73,7 @@ broken_rules! {
         LeadsTwice => false,
     }
     fn honors_lease_after_restart() -> bool {
-        /// A restarted acceptor ignores its promises.
+        /// A restarted acceptor ignores a lease that it may have granted before the restart.
         OwesNothing => false,
     }
 }
@@ -142,7 +143,8 @@ fn told_of_unmatched_commit(bug: Bug) -> Index {
     hear(2, Body::Heartbeat { commit: Index(1), round: 0 })
 }
 
-/// The test builds the message itself, because a correct leader sends no commit index beyond the match index.
+/// The test builds the heartbeat itself, because a correct leader never sends a follower a commit index
+/// beyond that follower's match index.
 #[test]
 fn applying_what_was_accepted_under_another_ballot_is_caught() {
     assert_eq!(told_of_unmatched_commit(Bug::None), Index(0));

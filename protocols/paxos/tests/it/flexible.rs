@@ -127,9 +127,9 @@ fn a_removed_node_does_not_campaign_in_place_of_others() {
     assert_eq!(cluster.leaders(), [NodeId(2)]);
 }
 
-/// Node 1 has not heard of its removal, and node 2, the only one that knows of it, refuses its ballots. The
-/// others lack compacted slots and keep asking node 1 to campaign, so its rounds keep rising. Node 2 must
-/// eventually get ahead with a greater round.
+/// Node 1 has been removed, but only node 2 knows that. The link from node 1 to node 2 is cut, so node 2
+/// never promises node 1's ballots. Nodes 3 to 5 lack compacted slots and keep asking node 1 to campaign, so
+/// node 1's rounds keep rising. Node 2 must eventually get ahead with a greater round.
 #[test]
 fn a_removed_node_that_is_turned_away_does_not_prevent_elections() {
     let mut cluster = five(1);

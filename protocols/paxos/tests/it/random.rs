@@ -1,15 +1,15 @@
 //! Random runs with faults: every property is checked after every step, and the cluster must recover.
 //!
-//! `PAXOS_SEED=n` runs one seed and shows the end of its transcript if it fails; `PAXOS_SEEDS=n` runs as
-//! many.
+//! `PAXOS_SEED=n` runs only seed n, and shows the end of its transcript if it fails. `PAXOS_SEEDS=n` runs n
+//! seeds.
 //!
 //! Bugs found this way so far:
 //!
 //! * An acceptor promised, restarted with a damaged disk, and continued its report: half of it was from
 //!   before the damage, half from after. A damaged acceptor must not continue a report.
-//! * A restarted node held all entries without knowing them to be chosen; another, whose promise it needed,
-//!   had compacted those slots, and could not lead itself. No node ever led (seed 2475). That is why an
-//!   acceptor answers `Compacted`, with the ballot.
+//! * A restarted node held all entries without knowing them to be chosen. It needed the promise of another
+//!   node, which had compacted those slots and was itself unable to lead. No node ever led (seed 2475). That
+//!   is why an acceptor answers `Compacted`, with the ballot of its last compacted slot.
 //! * An acceptance of later slots was mistaken for the answer to a probe for an earlier gap, and everything
 //!   was sent again.
 

@@ -1,4 +1,5 @@
-//! Paxos's part of the shared script vocabulary.
+//! Adapts Paxos to the test scripts that all cores share: how its messages are named and printed, and what
+//! each message claims about its sender's state.
 
 use std::marker::PhantomData;
 
@@ -17,7 +18,7 @@ fn show_id(id: LogId) -> String {
     format!("{}:{}", id.index, show_ballot(id.ballot))
 }
 
-/// Formats entries: by index alone if they have the message's `own` ballot, otherwise with their ballots.
+/// Formats entries. If `own` is true, they have the ballot of their message, so their ballots are not shown.
 fn show_entries(entries: &[Entry], own: bool) -> String {
     let name = |entry: &Entry| if own { entry.id.index.to_string() } else { show_id(entry.id) };
     let shown: Vec<String> =
