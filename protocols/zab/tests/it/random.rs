@@ -1,6 +1,6 @@
 //! Random runs with faults: every property is checked after every step, and the cluster must recover.
 //!
-//! `ZAB_SEED=n` runs one seed and shows the end of its transcript if it fails; `ZAB_SEEDS=n` runs as many.
+//! `ZAB_SEED=n` runs one seed and shows the end of its transcript if it fails; `ZAB_SEEDS=n` runs n seeds.
 
 use crate::common::Adapter;
 

@@ -46,7 +46,8 @@ macro_rules! errors {
 errors! {
     // Keys, values and transactions.
     EmptyKey: InvalidArgument, "etcdserver: key is not provided";
-    /// `ignore_value` or `ignore_lease` on a missing key; an operation of a transaction without content.
+    /// A put has `ignore_value` or `ignore_lease` but its key does not exist, or a
+    /// transaction contains an empty operation.
     KeyNotFound: InvalidArgument, "etcdserver: key not found";
     /// `ignore_value` together with a value.
     ValueProvided: InvalidArgument, "etcdserver: value is provided";
@@ -66,7 +67,8 @@ errors! {
     FutureRevision: OutOfRange, "etcdserver: mvcc: required revision is a future revision";
     /// The quota is used up (NOSPACE).
     NoSpace: ResourceExhausted, "etcdserver: mvcc: database space exceeded";
-    /// The queue of proposals is full: nothing was done, try again later. `Unknown` on etcd's wire.
+    /// The queue of proposals is full: nothing was done, try again later. etcd, too, sends
+    /// this error with the code `Unknown`.
     TooManyRequests: Unknown, "etcdserver: too many requests";
 
     // Leases and watches.
@@ -83,7 +85,7 @@ errors! {
     MemberExists: FailedPrecondition, "etcdserver: member ID already exist";
     /// A peer URL is in use by another member.
     PeerUrlExists: FailedPrecondition, "etcdserver: Peer URLs already exists";
-    /// The change would leave no quorum of started members. `Unknown` on etcd's wire.
+    /// The change would leave no quorum of started members. etcd, too, sends this with the code `Unknown`.
     NotEnoughStarted: Unknown, "etcdserver: re-configuration failed due to not enough started members";
     /// The peer URLs given are malformed, or there is none.
     BadMemberUrls: InvalidArgument, "etcdserver: given member URLs are invalid";
@@ -127,7 +129,8 @@ errors! {
     AuthRevisionOld: InvalidArgument, "etcdserver: revision of auth store is old";
     /// The token is unknown, expired or forged.
     InvalidAuthToken: Unauthenticated, "etcdserver: invalid auth token";
-    /// A password was given for a user that has none. `Unknown` on etcd's wire, like the next two errors.
+    /// A password was given for a user that has none. etcd, too, sends this error and the
+    /// next two with the code `Unknown`.
     PasswordForNoPasswordUser: Unknown,
         "auth: authentication failed, password was given for no password user";
     PasswordTooLong: Unknown, "bcrypt: password length exceeds 72 bytes";

@@ -209,7 +209,7 @@ impl Declared {
 }
 
 impl Message {
-    /// Returns the field with this name, in either style.
+    /// Returns the field with this name, spelled as in the proto file or in lowerCamelCase.
     pub fn named(&self, name: &str) -> Option<&Field> {
         self.fields.iter().find(|field| field.name == name || field.json_name == name)
     }

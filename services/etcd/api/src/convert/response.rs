@@ -68,7 +68,7 @@ impl From<&Member> for pb::Member {
     }
 }
 
-/// Returns the member list of all responses of the Cluster service.
+/// Converts members to the list that the Cluster service's responses contain.
 pub fn members<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<pb::Member> {
     members.into_iter().map(Into::into).collect()
 }

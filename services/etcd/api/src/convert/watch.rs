@@ -18,7 +18,8 @@ pub const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchSt
 /// The `cancel_reason` if the range's end is not after its key.
 pub const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 
-/// The watch id of responses without a watcher: refused creates, and manual progress.
+/// The watch id in responses that belong to no watcher: the refusal to create a watcher,
+/// and the answer to a progress request.
 pub const NO_WATCHER: i64 = -1;
 
 /// The kinds of events to leave out.

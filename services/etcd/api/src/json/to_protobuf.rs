@@ -127,11 +127,12 @@ impl<'de> Visitor<'de> for List<'_> {
     }
 }
 
-/// Writes one value with its key.
+/// Writes one value, preceded by its protobuf key (field number and wire type).
 struct Value<'a> {
     field: &'static Field,
     out: &'a mut Vec<u8>,
-    /// In a list, `null` is an empty value; elsewhere it counts as absent.
+    /// True if the value is an element of a list. Then `null` is an empty
+    /// value; otherwise it counts as absent.
     is_in_list: bool,
 }
 

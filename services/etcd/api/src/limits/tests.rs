@@ -1,4 +1,4 @@
-//! The limits' arithmetic, and the refusals of calls to a service.
+//! Tests how the size limits are computed, and with which errors a service refuses calls.
 
 use std::convert::Infallible;
 use std::sync::Arc;

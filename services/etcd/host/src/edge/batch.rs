@@ -49,7 +49,7 @@ use crate::metrics::rpcs::Rpc;
 use quorate_node::replica::conditions::{Deadline, Waited};
 use quorate_node::replica::waiters::{Arrival, Inbox};
 
-/// Bytes of a gRPC message's prefix: compressed or not, and the length.
+/// The size of a gRPC message's prefix: one byte for the compression flag, and four for the length.
 pub const PREFIX_BYTES: usize = 5;
 
 /// The maximum number of reads in progress.
@@ -58,7 +58,7 @@ const MAX_READS: usize = 20_000;
 /// The maximum number of reads under one hold of the state's lock.
 const SLICE: usize = 64;
 
-/// Keys that a read may return without a task of its own.
+/// The maximum number of keys in a range that is read within the batch. A larger read gets its own task.
 const MAX_INLINE_KEYS: u64 = 64;
 
 /// How often a delayed read checks whether its client has caught up with reading earlier answers.

@@ -12,9 +12,9 @@
 //!
 //! | what | bound |
 //! |---|---|
-//! | calls cancelled before they were taken | those that fit into one turn of reading |
-//! | request bytes not yet consumed | the windows |
-//! | small DATA frames not yet consumed | [`SMALL_FRAMES_BUDGET`], beyond what fits into a stream's window |
+//! | calls cancelled before they were taken | [`MAX_CANCELLED`] |
+//! | request bytes not yet consumed | the flow control windows |
+//! | small DATA frames not yet consumed | [`SMALL_FRAMES_BUDGET`], more than fits into a stream's window |
 //! | headers of a request | [`MAX_HEADERS_BYTES`] |
 //! | answers that the client does not read | see [`reply`](super::reply) |
 

@@ -102,7 +102,7 @@ struct Counted {
     body: Body,
     rpc: Arc<Rpc>,
     prefixes: Prefixes,
-    /// The end of the call; set only for a response.
+    /// Records the call's outcome when the body is dropped. `None` in the body of a request.
     ending: Option<Ending>,
 }
 

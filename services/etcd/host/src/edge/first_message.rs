@@ -18,8 +18,8 @@ use http_body::Frame;
 use super::batch::PREFIX_BYTES;
 use crate::keyspace::KeyspaceReplica;
 
-/// Ends the body of a call with one request after its first message. This is a middleware for the services'
-/// routes.
+/// If a call's method takes a single request, ends the call's body after the first message. This is a
+/// middleware for the services' routes.
 pub async fn end_after(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
     let rpc = group.shared.metrics.rpcs.get(request.uri().path());
     let has_one_request = rpc.is_some_and(|rpc| !rpc.method.client_streaming);

@@ -1,7 +1,8 @@
 //! Passes a request from an HTTP/2 stream to the services, and their response back.
 //!
-//! Both bodies are streams of their own: data that the service has not read stays within the stream's window,
-//! and the service is asked for more only while the client reads.
+//! Both bodies are passed on piece by piece, with flow control. Request data that the service
+//! has not read is limited by the stream's window. The service is asked for more of its response
+//! only while the client keeps reading.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -29,7 +30,7 @@ struct Incoming {
 }
 
 impl Incoming {
-    /// Returns the data that has arrived, joined as long as it is small.
+    /// Returns the data that has arrived. Small chunks are joined until they reach [`JOINED_BYTES`].
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
         if !self.first.is_empty() {
             return Poll::Ready(Some(Ok(std::mem::take(&mut self.first))));

@@ -34,10 +34,10 @@ const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of the first line and the headers of a request. A token can take some kilobytes.
 const MAX_HEAD_BYTES: usize = 64 << 10;
 
-/// The size of the buffer between the socket and the library.
+/// The size of the buffer between the socket and the HTTP library.
 const BUFFER_BYTES: usize = 16 << 10;
 
-/// How long the library may leave the buffer unread.
+/// How long the HTTP library may leave the buffer full before the connection is closed.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long the server may go on answering after the client has closed its side of the connection.

@@ -46,7 +46,8 @@ pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Bytes of a frame's header: length (3), type, flags, stream (4).
 const FRAME_HEADER: usize = 9;
 
-/// The largest frame that the library accepts. It refuses a larger one by its header.
+/// The size of the largest frame that the HTTP/2 library accepts. The library refuses a larger frame as
+/// soon as it has read the frame's header.
 const MAX_FRAME: usize = 16 << 10;
 
 /// Frame types and flags (RFC 9113 section 6).
@@ -56,10 +57,11 @@ const END_STREAM: u8 = 0x1;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 
-/// The maximum number of DATA frames with only padding that are passed on. The library accepts 100.
+/// The maximum number of padding-only DATA frames that are passed on per connection.
+/// The HTTP/2 library accepts 100 of them.
 const MAX_PADDING: usize = 64;
 
-/// Bytes read from a socket before others have their turn.
+/// The number of bytes that are read from a socket before its task yields to the thread's other connections.
 pub const TURN_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Default)]
@@ -193,7 +195,7 @@ pub struct Lenient<S> {
     /// Filtered bytes. Those from the offset `taken` on have yet to be passed on.
     ready: Vec<u8>,
     taken: usize,
-    /// Bytes read in this turn.
+    /// The number of bytes read since a read last returned `Pending`. At [`TURN_BYTES`], the task yields.
     turn: usize,
 }
 

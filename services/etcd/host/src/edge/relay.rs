@@ -42,7 +42,8 @@ const ASKED_HOST: HeaderName = HeaderName::from_static("quorate-asked-host");
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
-/// The handlers of requests for a [`RemoteKeyspace`], which is in their extensions.
+/// The handlers that relay requests to other members. Each request has its
+/// [`RemoteKeyspace`] in its extensions.
 pub struct Relays {
     /// The handler for HTTP/2.
     pub calls: App,

@@ -1,4 +1,4 @@
-//! Answers on HTTP/2 streams, and how much of them a client has not read.
+//! Sends answers on HTTP/2 streams, and counts the bytes that each client has not read yet.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -25,7 +25,7 @@ pub trait Reply: Send + 'static {
 /// answers unread.
 const MAX_UNREAD_BYTES: usize = 64 << 20;
 
-/// Bytes that have been answered on a connection and not yet written to its socket.
+/// Counts the bytes of a connection's answers that have not yet been written to its socket.
 #[derive(Clone, Debug, Default)]
 pub struct Unread(Arc<AtomicUsize>);
 

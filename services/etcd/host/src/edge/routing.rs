@@ -2,7 +2,7 @@
 //!
 //! | a client selects the keyspace by | |
 //! |---|---|
-//! | the port that it connects to | it may belong to a keyspace; then nothing else counts |
+//! | the port that it connects to | if a keyspace owns the port; header and host name are then ignored |
 //! | the header `quorate-keyspace: NAME` | for gRPC and plain HTTP |
 //! | the host name that it asks for: `NAME.DOMAIN` | with `--keyspace-domain DOMAIN` |
 //!

@@ -2,9 +2,9 @@
 //!
 //! [`Service`] keeps its group private. A handler gets it only as a [`Caller`], from [`Service::admit`] or
 //! [`Service::admit_stream`], so that no call can skip the checks. They are etcd's, in its order
-//! (`server/etcdserver/api/v3rpc/interceptor.go`): a learner serves almost nothing; `hasleader: true` in the
-//! metadata refuses a member without a leader; a write must fit into the log; the caller must have the rights
-//! that [`needs`](super::needs) lists. The client's deadline is read here, too.
+//! (`server/etcdserver/api/v3rpc/interceptor.go`): a learner serves almost nothing; a member without a leader
+//! refuses calls with `hasleader: true` in their metadata; a write must fit into the log; the caller must
+//! have the rights that [`needs`](super::needs) lists. The client's deadline is read here, too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -284,7 +284,8 @@ impl<'s> Caller<'s> {
     /// Checks that the call may act on the whole cluster.
     ///
     /// # Errors
-    /// The call is addressed to a keyspace, whose users have no rights over the cluster.
+    /// The call is addressed to a keyspace other than the default one. The users of such a keyspace
+    /// have no rights over the cluster.
     pub fn check_cluster(&self) -> Result<(), ApiError> {
         match self.group.default_keyspace() {
             None => Ok(()),

@@ -1,4 +1,4 @@
-//! Auth: users, roles, and tokens for passwords.
+//! The Auth service: manages users and roles, and issues tokens in exchange for passwords.
 //!
 //! Changes are commands; the state machine checks them and the caller's right to make them. Queries are
 //! answered from the state, once that is confirmed to be current.

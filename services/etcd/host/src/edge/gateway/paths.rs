@@ -82,7 +82,7 @@ const PATHS: &[(&str, &str, &str)] = &[
     ("files/scrub", "quorate.v1.Files", "FilesScrub"),
 ];
 
-/// Returns the methods of this schema by path, without the prefix.
+/// Returns the methods of this schema by path. The paths do not include a prefix such as `/v3/`.
 pub fn methods(schema: &'static Schema) -> HashMap<&'static str, &'static Method> {
     let find = |service: &str, name: &str| {
         schema.methods().iter().find(|method| method.service == service && method.name == name)

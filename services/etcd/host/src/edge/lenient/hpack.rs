@@ -8,7 +8,7 @@
 //! | `1.......` | an indexed field | |
 //! | `01......` | a literal that enters the table | name unless indexed, value |
 //! | `001.....` | a new size of the table | |
-//! | `000.....` | a literal that does not, or never may | name unless indexed, value |
+//! | `000.....` | a literal that does not enter the table, or must never do so | name unless indexed, value |
 //!
 //! The remaining bits of the first byte begin an integer. A string consists of a bit that marks Huffman
 //! coding, a length, and the bytes. The authority can be found without the dynamic table and without Huffman
@@ -140,7 +140,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Reads a string: a length whose first bit marks Huffman coding, then the bytes (section 5.2). Returns
-    /// both.
+    /// the string as it is encoded, including the length.
     fn string(&mut self) -> Option<&'a [u8]> {
         let from = self.at;
         let length = self.integer(7)?;

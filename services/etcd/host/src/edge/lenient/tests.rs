@@ -7,8 +7,8 @@ use tokio::io::AsyncWriteExt;
 
 use super::*;
 
-/// etcdctl 3.4.23, `--endpoints http://127.0.0.1:47999 endpoint status`: the preface, its settings, the
-/// acknowledgement of ours, its request's headers and data.
+/// What etcdctl 3.4.23 sent for `--endpoints http://127.0.0.1:47999 endpoint status`: the preface, its
+/// settings, its acknowledgement of the server's settings, and the headers and data of its request.
 const RECORDED: [&str; 5] = [
     "505249202a20485454502f322e300d0a0d0a534d0d0a0d0a",
     "000000040000000000",

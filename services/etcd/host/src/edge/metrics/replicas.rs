@@ -15,7 +15,7 @@ use quorate_node::metrics::family::{Family, Value};
 /// The maximum number of keyspaces with their own series.
 const LISTED: usize = 20;
 
-/// The label of the keyspaces that are added up. No keyspace has this name.
+/// The label of the series that sums up all keyspaces without their own series. No keyspace has this name.
 const OTHERS: &str = "(others)";
 
 /// Returns the metrics by keyspace. The default keyspace is not among them.
