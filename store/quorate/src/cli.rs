@@ -181,7 +181,7 @@ fn run(Cli { options, output, command }: Cli) -> u8 {
     }
 }
 
-/// Runs `quorate serve`. Arguments that are not UTF-8 are rejected as unknown flags.
+/// Runs `quorate serve`. Bytes of an argument that are not valid UTF-8 are replaced with U+FFFD.
 fn serve(words: impl Iterator<Item = OsString>) -> u8 {
     let words: Vec<String> = words.map(|word| word.to_string_lossy().into_owned()).collect();
     crate::serve::main(&words)

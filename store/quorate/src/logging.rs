@@ -41,7 +41,7 @@ pub(crate) fn start(level: LogLevel, format: LogFormat, targets: &[LogTarget]) -
         LogLevel::Warn => LevelFilter::WARN,
         LogLevel::Error => LevelFilter::ERROR,
     };
-    // The names of all crates of this workspace begin with this.
+    // The target `quorate` is a prefix, so it matches all crates of this workspace.
     let filter = Targets::new().with_default(level.min(LevelFilter::WARN)).with_target("quorate", level);
     // `s3s` reports every refused request as an error, with parts of its body.
     let filter = filter.with_target("s3s", LevelFilter::OFF);
@@ -76,7 +76,8 @@ fn open(target: &LogTarget) -> Result<Queue, String> {
             let refuse = |error| format!("cannot log to {} (--log-outputs): {error}", path.display());
             match rotation {
                 Some(rotation) => Queue::start(Rotating::open(path, rotation.clone()).map_err(refuse)?),
-                // Append mode makes each line one write, and lets other programs truncate the file.
+                // In append mode, each line goes to the current end of the file, so other programs may
+                // truncate it.
                 None => Queue::start(File::options().create(true).append(true).open(path).map_err(refuse)?),
             }
         }

@@ -1,7 +1,7 @@
 //! A thread or a task that panics ends the process.
 //!
 //! Otherwise a member would keep running without the part that has failed, and answer as if it were healthy.
-//! It ends as after a failure of its disk: at once, and without writing anything more.
+//! After a panic, the process ends as it does after a disk failure: at once, and without writing more data.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::{panic, process, thread};

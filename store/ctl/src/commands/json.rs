@@ -60,7 +60,8 @@ pub(super) fn with<const N: usize>(at: Option<&pb::ResponseHeader>, fields: [(&s
     Value::Object(answer)
 }
 
-/// Builds an answer about a lease. etcdctl writes the header's fields beside the others, and leaves none out.
+/// Builds an answer about a lease. As in etcdctl, the header's fields are at the top level, next to `fields`,
+/// and all of `fields` are written even if they are empty.
 pub(super) fn lease<const N: usize>(at: Option<&pb::ResponseHeader>, fields: [(&str, Value); N]) -> Value {
     let mut answer = match header(at) {
         Value::Object(fields) => fields,

@@ -17,7 +17,7 @@ const BLOB_BYTES: usize = 64 << 10;
 /// The interval between progress reports on a terminal.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A load of a snapshot that is in progress.
+/// An ongoing transfer of a snapshot into a keyspace.
 pub(super) struct Load {
     connection: Connection,
     responses: Responses<pb::KeyspaceLoadResponse>,

@@ -62,8 +62,8 @@ impl Output {
         }
     }
 
-    /// Prints rows as a table, unless something else was asked for. `simple` converts one row to etcdctl's
-    /// line.
+    /// Prints rows as a table, unless `--write-out` selects another format. `simple` converts one row to the
+    /// line that etcdctl prints for it.
     pub(super) fn show_rows(
         self,
         answer: &impl Printable,

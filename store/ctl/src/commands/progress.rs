@@ -4,7 +4,7 @@
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-/// The minimum interval between two lines that do not overwrite each other.
+/// The minimum interval between two lines of progress if standard error is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]

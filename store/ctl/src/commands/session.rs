@@ -1,5 +1,5 @@
-//! Locks and elections, made of leases and keys as etcd's clients do it, so that all of them exclude each
-//! other.
+//! Locks and elections, built from leases and keys in the same way as in etcd's clients. So a lock that this
+//! program holds also excludes those clients, and the other way round.
 //!
 //! Source: the package `concurrency` of etcd's Go client. A candidate for NAME puts the key
 //! `NAME/<lease, hexadecimal>` with its lease. The candidate with the smallest create revision has the lock;

@@ -1,10 +1,9 @@
 //! `quorate snapshot`: copies of the store in a file.
 //!
-//! `save` receives a database file that is followed by its SHA-256. It is written beside its destination and
-//! gets its name only after the checksum was verified and the file is on the disk, so a file with that name
-//! is complete.
+//! `save` receives a database file that is followed by its SHA-256, and writes it to `<file>.part`. It
+//! renames that to `<file>` only after the checksum is verified and the data is on the disk.
 //!
-//! An existing file of that name is therefore replaced only by a complete snapshot. Only
+//! So `<file>` is never incomplete, and an existing `<file>` is replaced only by a complete snapshot. Only
 //! `<file>.part` is ever deleted.
 
 use std::fs::File;
@@ -78,7 +77,7 @@ impl Snapshot {
 }
 
 /// Warns if the cluster has buckets, which a snapshot does not contain. Prints nothing if the server cannot
-/// list them, such as etcd or a member without a majority.
+/// list its buckets, for example because it is an etcd or cannot reach a majority.
 async fn warn_of_buckets(connection: &Connection) {
     let listed = tokio::time::timeout(BUCKETS_TIMEOUT, connection.call(&BucketListRequest {})).await;
     if matches!(listed, Ok(Ok(answer)) if !answer.buckets.is_empty()) {

@@ -68,7 +68,8 @@ impl Watch {
         Keys { key, range_end, prefix: self.prefix, from_key: self.from_key }
     }
 
-    /// Prints events. A notification of `progress` sends a progress request to the server.
+    /// Watches the keys and prints their events. Whenever `progress` is notified, the server is asked for its
+    /// progress.
     async fn follow(&self, context: &Context, progress: Arc<Notify>) -> Result<(), ClientError> {
         let keys = self.keys();
         let (key, range_end) = keys.interval();
@@ -113,7 +114,8 @@ fn text(response: &WatchResponse, output: Output) -> Vec<u8> {
     out
 }
 
-/// Runs a command for an event. The variables are quoted, as those of etcdctl are.
+/// Runs a command for an event, which is passed in environment variables. As in etcdctl, the event's type,
+/// key and value are quoted strings.
 fn execute(
     program: &OsString,
     arguments: &[OsString],

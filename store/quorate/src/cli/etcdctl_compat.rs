@@ -12,7 +12,8 @@ use std::ffi::{OsStr, OsString};
 use clap::{ArgAction, Command};
 use quorate_client::truth;
 
-/// Returns a command that accepts these forms, and the command line as clap expects it.
+/// Adapts clap's `command` and the command line to the forms in this module's table. Returns both, ready for
+/// parsing.
 pub(super) fn apply(command: Command, line: Vec<OsString>) -> (Command, Vec<OsString>) {
     let mut flags = Flags::default();
     flags.collect(&command);

@@ -57,8 +57,8 @@ pub(super) fn run(words: &[OsString], variables: Variables, cluster: &mut Cluste
     }
 }
 
-/// Sends a command SIGTERM, and kills it if it does not exit in time. Returns its exit code. After Ctrl-C, it
-/// has also received SIGINT from the terminal.
+/// Sends a command SIGTERM, and kills it if it does not exit in time. Returns its exit code. If the user
+/// pressed Ctrl-C, the command gets two signals, because the terminal has already sent it SIGINT.
 fn stop(child: &mut Child) -> u8 {
     let _ = kill_process(Pid::from_child(child), Signal::TERM);
     let begun = Instant::now();

@@ -34,10 +34,11 @@ impl Home {
         }
     }
 
-    /// Returns the numbers of the members whose data is here; none for a new cluster.
+    /// Returns the indexes of the members whose data is here. The list is empty for a new cluster.
     ///
     /// # Errors
-    /// `asked`, the number of members on the command line, is not that of the cluster.
+    /// `asked`, the value of `--nodes`, differs from the size of the existing cluster, including removed
+    /// members.
     pub(super) fn nodes(&self, asked: Option<u16>) -> Result<Vec<u16>, String> {
         let is_there = |at: &u16| self.path().join(name(*at)).join("wal").exists();
         let found: Vec<u16> = (0..super::MAX_NODES).filter(is_there).collect();

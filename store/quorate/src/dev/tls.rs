@@ -53,7 +53,7 @@ impl Certificates {
         Ok(made)
     }
 
-    /// Lets a member serve clients and peers with these certificates only.
+    /// Configures a member to use these certificates, and changes its client, S3 and peer URLs to `https`.
     pub(super) fn secure(&self, config: &mut Config) {
         let tls = Tls {
             cert_file: Some(self.member.cert_file.clone()),

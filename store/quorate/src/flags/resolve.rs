@@ -124,8 +124,8 @@ impl Values {
         })
     }
 
-    /// Returns the settings for changing, comparing and replacing members, on top of those of
-    /// [`http`](Self::http).
+    /// Returns the configuration of [`http`](Self::http), extended by the settings for corruption checks,
+    /// membership changes, elections, read leases, snapshot transfers and recovery.
     fn membership(&self) -> Result<Config, FlagError> {
         Ok(Config {
             corrupt_check_time: self.duration("corrupt-check-time")?,

@@ -299,7 +299,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "false",
         "peers' certificates need not fit the address that they dial from",
     ),
-    // TLS for both.
+    // TLS settings that apply to both clients and peers.
     honoured("self-signed-cert-validity", Number, "1", "years that certificates of --auto-tls are valid"),
     honoured(
         "cipher-suites",

@@ -344,7 +344,7 @@ fn members_that_differ_are_looked_for() {
     assert_eq!(flags("--feature-gates=InitialCorruptCheck=true"), (0, true));
 }
 
-/// kubeadm's flags without its certificates, as it writes them.
+/// The flags that kubeadm writes for etcd are accepted. Those for certificates are left out here.
 #[test]
 fn kubeadms_flags_without_tls() {
     let line = "--advertise-client-urls=http://10.0.0.2:2379 --data-dir=/var/lib/etcd \

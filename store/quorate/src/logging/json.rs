@@ -37,7 +37,7 @@ where
     }
 }
 
-/// Returns the source file with its folder, and the line.
+/// Returns the place in the source code that logged the event, as `folder/file.rs:line`.
 fn caller(metadata: &Metadata<'_>) -> String {
     let file = metadata.file().unwrap_or_default();
     let short = file.rmatch_indices('/').nth(1).map_or(file, |(at, _)| &file[at + 1..]);

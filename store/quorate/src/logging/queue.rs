@@ -139,8 +139,8 @@ mod tests {
             queue.push(line.to_string().into_bytes());
         }
         let dropped = queue.counts.dropped.load(Ordering::SeqCst);
-        // 100 lines exceed the capacity. Only 99 are dropped if the writer thread has already taken a
-        // line from the queue.
+        // The test pushes 100 lines more than the queue holds. Only 99 are dropped if the writer thread has
+        // already taken a line from the queue.
         assert!((99..=100).contains(&dropped), "{dropped}");
         queue.flush();
         assert!(begun.elapsed() >= STALL_TIMEOUT);

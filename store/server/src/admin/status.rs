@@ -22,8 +22,8 @@ pub type ProgressStream = ReceiverStream<Result<pb::FilesProgress, Status>>;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a status request waits for a linearizable read. After that it shows this member's possibly
-/// stale directory.
+/// How long a status request waits for a linearizable read. If the read times out, the status is based on
+/// this member's own copy of the directory, which may be stale.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 const REPORT_TIMEOUT_MS: u64 = 2_000;

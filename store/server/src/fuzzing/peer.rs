@@ -42,7 +42,7 @@ pub fn run(data: &[u8]) {
     assert!(answered < 1 << 16, "{answered} bytes for {}", sent.len());
 }
 
-/// Returns the packets, with checksums.
+/// Encodes the packets of a fuzzer's input as frames with valid checksums, and returns the bytes to send.
 fn frames(mut rest: &[u8]) -> Vec<u8> {
     use Kind::{FileTunnel, Hello, Message, Ping, Pong, Request, Response, SnapshotChunk, Tunnel};
     let kinds = [Hello, Message, SnapshotChunk, Request, Response, Ping, Pong, Tunnel, FileTunnel];

@@ -119,7 +119,8 @@ impl Change {
         Some(compare(deleted, equal, CompareTarget::Version, TargetUnion::Version(0)))
     }
 
-    /// Returns the guard that holds until this revision is applied.
+    /// Returns a comparison that is true before this revision is applied and false right after it. It keeps
+    /// the revision from being applied twice.
     fn pending(&self) -> Option<pb::Compare> {
         if let Some(key) = self.put_key() {
             let operand = TargetUnion::ModRevision(self.revision);
@@ -137,7 +138,7 @@ impl Change {
         pb::TxnRequest { compare, success: nested(operations), failure: Vec::new() }
     }
 
-    /// Returns the keys and leases that this revision puts.
+    /// Returns each key that this revision puts, with the id of its lease (0 for none).
     pub(super) fn puts(&self) -> impl Iterator<Item = (&Bytes, i64)> {
         self.operations.iter().filter_map(|operation| match operation {
             Operation::Put { key, lease, .. } => Some((key, *lease)),
@@ -241,8 +242,8 @@ mod tests {
         }
     }
 
-    /// Checks every history of four revisions over two keys. In each state, only the next guarded transaction
-    /// can have an effect, whichever ones arrive.
+    /// Checks every history of four revisions over two keys. In each state of the target, only the
+    /// transaction of the next revision passes its guards, so one that arrives out of order has no effect.
     #[test]
     fn only_the_next_revision_can_be_applied() {
         let steps = [

@@ -73,7 +73,8 @@ impl Copier {
         self.last
     }
 
-    /// Writes the next revision, as soon as there is room for it. After an error, [`Copier::end`] says why.
+    /// Queues the next revision for the writer, and waits while the queue is full. If the writer has stopped,
+    /// this fails, and [`Copier::end`] says why.
     pub(super) async fn copy(&mut self, change: Change) -> Result<(), ClientError> {
         if change.revision != self.last + 1 {
             return Err(ClientError::Input(format!(
@@ -196,8 +197,8 @@ impl Writer {
         answers
     }
 
-    /// Executes the only operation of a change directly, without guards. All earlier changes have been
-    /// applied.
+    /// Executes the only operation of a change directly, without guards. Call it only once the target has
+    /// applied all earlier changes.
     async fn plain(&self, change: &Change) -> Result<Option<i64>, Status> {
         let header = match change.operations.first().map(Operation::request) {
             Some(pb::request_op::Request::RequestPut(put)) => self.connection.call(&put).await?.header,
@@ -227,7 +228,7 @@ impl Writer {
     }
 
     /// Replaces deletions of neighbouring keys by range deletions, where the target has no other keys between
-    /// them. The target has all earlier changes.
+    /// them. Call it only once the target has applied all earlier changes.
     async fn condensed(&self, operations: Vec<Operation>) -> Result<Vec<Operation>, ClientError> {
         let follows = |one: &Operation, next: &Operation| matches!((one, next), (Operation::Delete { key, .. }, Operation::Delete { key: next, .. }) if key < next);
         let mut condensed = Vec::new();

@@ -13,8 +13,8 @@ pub(super) const EMPTY: i64 = 1;
 /// The number of keys that are compared at a time.
 const PAGE: i64 = 5000;
 
-/// Waits until the target answers. An etcd target may be started after this command, so that its leases are
-/// renewed before they can expire.
+/// Waits until the target answers. This lets the operator start this command before an etcd target. The
+/// command then renews the target's leases as soon as it is up, before they can expire.
 pub(super) async fn wait_for(target: &Client) -> Result<(), ClientError> {
     let mut was_said = false;
     loop {
@@ -30,7 +30,8 @@ pub(super) async fn wait_for(target: &Client) -> Result<(), ClientError> {
     }
 }
 
-/// Fills a Quorate target that has never been written, straight from the source.
+/// Streams a snapshot of the source into the target, which must be a Quorate keyspace that has never been
+/// written.
 pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientError> {
     say("the target is empty: loading a snapshot of the source");
     let connection = source.connect().await?;

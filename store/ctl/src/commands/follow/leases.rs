@@ -1,9 +1,9 @@
 //! Mirrors the source's leases at the target, with the same ids and times to live.
 //!
-//! The target must not let a lease expire that a client renews at the source, so this module renews every
-//! lease that the source has. When a lease ends at the source, its keys are deleted in a revision, which is
-//! copied like any other; the lease is then empty at the target, and is revoked without a change. After the
-//! move each lease has its full time, as after a change of leader.
+//! The target must not let a lease expire that a client renews at the source. So this module renews each
+//! lease at the target whenever a third of its time to live has passed, until the clients have moved there.
+//! When a lease ends at the source, its keys are deleted in a revision, which is copied like any other. The
+//! lease then has no keys at the target, so revoking it there creates no revision.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const RENEW_INTERVAL: Duration = Duration::from_millis(250);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time to live, in seconds, for a lease that ended at the source before this command could look it up.
-/// It must last at the target until the deletion of its keys is copied, too.
+/// The lease must stay alive at the target until the deletion of its keys has been copied.
 const UNKNOWN_TTL: i64 = 600;
 
 pub(super) struct Leases {
@@ -88,7 +88,7 @@ impl Leases {
         Ok(Arc::new(leases))
     }
 
-    /// Makes sure that the target has a lease.
+    /// Grants the lease `id` at the target, unless the target already has it.
     pub(super) async fn ensure(&self, id: i64) -> Result<(), ClientError> {
         let mut known = self.known.lock().await;
         if known.contains_key(&id) {
@@ -156,7 +156,8 @@ impl Leases {
         Ok(())
     }
 
-    /// Keeps aligning and renewing the leases until that fails.
+    /// Periodically renews the target's leases, and [aligns](Self::align) them with those of the source. Runs
+    /// until an error occurs that is not transient, and returns that error.
     pub(super) async fn keep(self: Arc<Self>, applied: watch::Receiver<i64>) -> ClientError {
         let mut listed = Instant::now();
         loop {

@@ -3,8 +3,9 @@
 //!
 //! The alarm `CORRUPT` closes a cluster, in etcd and in Quorate alike: puts, deletions, transactions,
 //! compactions and leases are refused, and so is the revocation of expired leases, while everything can still
-//! be read. (`NOSPACE` lets deletions through.) The alarm is an entry of the log, so etcd carries nothing out
-//! after it. It names a member that does not exist, by which this command recognises it.
+//! be read. (`NOSPACE` lets deletions through.) The alarm is an entry of the log, and etcd refuses the writes
+//! that follow it there. This command raises the alarm with the id of a member that does not exist, and
+//! recognises its own alarm by that id.
 //!
 //! A member of Quorate refuses writes once it has applied the alarm, but a write that it accepted just before
 //! can follow the alarm in the log. So the last revision is final only once all members have the alarm and
@@ -19,10 +20,11 @@ use quorate_client::{Client, ClientError};
 use super::copy::Copier;
 use super::{Changes, Following, Move, endpoints, next, revision, say};
 
-/// The member that the alarm names: "moved", as a number.
+/// The member id that the alarm carries. No member has this id: it is the word "moved" in ASCII.
 const MOVED: u64 = 0x6d_6f76_6564;
 
-/// The longest time for which writes may be refused. After that the source is opened again.
+/// The longest time for which a move may close the source to writes. If the move takes longer, it is
+/// abandoned, and the source accepts writes again.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The longest wait for the members to confirm the alarm, since a member that hangs never does.
@@ -36,13 +38,14 @@ async fn alarm(client: &Client, action: AlarmAction) -> Result<pb::AlarmResponse
     client.write(&pb::AlarmRequest { action: action as i32, member_id: MOVED, alarm }).await
 }
 
-/// Returns true if this command has closed a cluster.
+/// Returns true if the cluster has the alarm with which a move closes it to writes.
 pub(super) async fn is_closed(client: &Client) -> Result<bool, ClientError> {
     let alarms = alarm(client, AlarmAction::Get).await?.alarms;
     Ok(alarms.iter().any(|alarm| alarm.member_id == MOVED))
 }
 
-/// Opens a cluster that was closed by this command. Returns false if it was not.
+/// Disarms the alarm of a move, so that the cluster accepts writes again. Returns false if the cluster had no
+/// such alarm.
 pub(super) async fn open(client: &Client) -> Result<bool, ClientError> {
     let is_closed = is_closed(client).await?;
     if is_closed {
@@ -51,8 +54,8 @@ pub(super) async fn open(client: &Client) -> Result<bool, ClientError> {
     Ok(is_closed)
 }
 
-/// Opens the source after a move that was not completed. Returns a message that says what the result means
-/// for its clients.
+/// Lets the source accept writes again after a move that was not completed. Returns a message for the
+/// operator that says whether this succeeded, and what to do if it did not.
 pub(super) async fn reopen(source: &Client) -> String {
     match open(source).await {
         Ok(_) => "the clients are still at the source, which takes writes again; nothing was lost".to_owned(),
@@ -115,7 +118,8 @@ async fn check_users(following: &Following) -> Result<(), ClientError> {
     )))
 }
 
-/// Moves the clients. Returns once they can write to the target.
+/// Closes the source to writes, and copies its remaining changes. Returns once clients can write to the
+/// target.
 pub(super) async fn switch(
     following: &Following,
     copier: &mut Copier,
