@@ -21,7 +21,7 @@ impl<W: Write> Pages<W> {
         Pages { out, next: first, buffer: Vec::new() }
     }
 
-    /// Returns the number of the next page.
+    /// Returns the number that the next written page will get.
     pub fn next(&self) -> u64 {
         self.next
     }
@@ -65,14 +65,14 @@ impl<W: Write> Pages<W> {
 #[derive(Default)]
 struct Node {
     elements: Vec<Element>,
-    /// Keys and values, in order.
+    /// The bytes of the elements, in order: each key is followed by its value.
     data: Vec<u8>,
 }
 
 struct Element {
     key_len: u32,
     value_len: u32,
-    /// The flags of a leaf's element, or the child page.
+    /// In a leaf, the element's flags. In a branch, the number of the child page.
     tag: u64,
 }
 
@@ -119,7 +119,7 @@ impl Tree {
         self.push_at(pages, 0, key, value, 0)
     }
 
-    /// Adds a bucket: another tree, by its root.
+    /// Adds a bucket, which is a nested tree. `root` is the number of that tree's root page.
     pub fn push_bucket<W: Write>(&mut self, pages: &mut Pages<W>, name: &str, root: u64) -> io::Result<()> {
         let value = [root.to_le_bytes(), [0; 8]].concat();
         self.push_at(pages, 0, name.as_bytes(), &value, BUCKET.into())

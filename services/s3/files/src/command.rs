@@ -38,8 +38,8 @@ pub struct NewObject {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delete {
     pub key: String,
-    /// The version to delete. `None` deletes the object, for which a bucket with versioning adds a delete
-    /// marker.
+    /// The version to delete. `None` deletes the object itself; a bucket with versioning
+    /// then adds a delete marker.
     pub version: Option<VersionId>,
     /// The condition. It applies to `version` if one is named.
     pub condition: Condition,
@@ -53,8 +53,8 @@ pub enum Operation {
         condition: Condition,
     },
     Delete(Delete),
-    /// A put and a delete that copy no data. The condition `source` applies to `from`, and `condition` to
-    /// `to`.
+    /// Renames an object: deletes `from` and puts its content at `to`, without copying any blob. The
+    /// condition `source` applies to `from`, and `condition` to `to`.
     Rename {
         from: String,
         to: String,
@@ -167,8 +167,8 @@ pub enum Command {
         upload: u64,
         now_ms: u64,
     },
-    /// Builds the index of null versions, a section at a time. Yields [`Outcome::Unfinished`] until the index
-    /// is complete. Needs level 6.
+    /// Adds the next section of the noncurrent versions to the index of null versions. Yields
+    /// [`Outcome::Unfinished`] until the index is complete. Needs level 6.
     IndexNullVersions,
 }
 
@@ -235,7 +235,8 @@ pub struct Changed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Done,
-    /// One result for each operation. A completion and a change of tags have one result.
+    /// One result for each operation of a `Change`. The commands `Complete` and
+    /// `SetTags` each have one result.
     Changed(Vec<Changed>),
     /// One result for each key, with the error if the key was not deleted.
     Deleted(Vec<(Changed, Option<Error>)>),

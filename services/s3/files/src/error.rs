@@ -43,7 +43,8 @@ pub enum Error {
     NotHere,
     /// A record cannot be decoded.
     Damaged,
-    /// A member is to be removed, and the replicas that stay have not confirmed its blocks.
+    /// A member cannot be removed, because the members that stay have not confirmed that they
+    /// have copies of its blocks.
     Unconfirmed,
     /// A response does not belong to the kind of its request.
     UnexpectedResponse,

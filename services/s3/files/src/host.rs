@@ -42,7 +42,7 @@ pub trait BucketHost: Send + Sync {
 }
 
 /// A [`BucketHost`] and a [`quorate_volumes::Host`] in one, for a member whose only owners of blobs are
-/// buckets. The methods are described there.
+/// buckets. The methods are described in those two traits.
 pub trait Host: Send + Sync {
     fn member(&self) -> u64;
 
@@ -74,8 +74,8 @@ pub trait Host: Send + Sync {
 
     fn execute(&self, bucket: u32, command: Command) -> Task<'_, Result<Outcome, Error>>;
 
-    /// The default ignores the given time and calls `execute`, so records get a time that was not checked
-    /// against the other members' clocks.
+    /// See [`BucketHost::execute_at`]. The default implementation ignores the given time and calls `execute`,
+    /// so records get a time that was not checked against the other members' clocks.
     fn execute_at(&self, bucket: u32, command: Command, _time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
         self.execute(bucket, command)
     }

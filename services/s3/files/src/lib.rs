@@ -8,9 +8,9 @@
 //! | sweep | a command that raises a bucket's epoch, and compacts its history |
 //!
 //! [`bucket`] is the replicated state machine. [`ObjectStore`] is everything that a member does around it.
-//! That is written as futures which reach replicas and network only through a [`BucketHost`] and the host of
-//! the volumes: the server polls them with threads, the simulator in an order that its seed decides. A
-//! [`Host`] is both hosts in one.
+//! This work is written as futures, which reach replicas and the network only through a [`BucketHost`] and
+//! the host of the volumes. The server polls the futures on threads; the simulator polls them in an order
+//! that its seed decides. A [`Host`] is both hosts in one.
 //!
 //! The invariants of blobs and blocks are those of [`quorate_volumes`].
 #![no_std]

@@ -8,8 +8,8 @@
 //! | `content` | uploads and downloads the bytes of objects |
 //! | `owner` | tells the volumes which blobs a bucket has |
 //! | `expiry` | applies lifecycle rules |
-//! | `indexing` | has buckets build their index of null versions |
-//! | `background` | runs those two, and sweeps the buckets that this member leads |
+//! | `indexing` | makes buckets build their index of null versions |
+//! | `background` | runs `expiry` and `indexing`, and sweeps the buckets that this member leads |
 //! | `admin` | what an operator asks of all members |
 
 mod admin;

@@ -13,8 +13,8 @@ use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 
 use crate::bucket::BucketReplica;
 
-/// A [`Request`] to the replica of a bucket. The other variants are requests to the volumes, which share the
-/// tunnels.
+/// A [`Request`] that concerns buckets: `Query`, `Execute` or `Dates`. The other variants of `Request` are
+/// for the volumes, which use the same tunnels.
 pub struct BucketRequest(pub Request);
 
 impl Encode for BucketRequest {

@@ -2,7 +2,8 @@
 //!
 //! The first rule that applies decides:
 //! 1. The root key may do everything.
-//! 2. Keys with `admin`, and no others, read, write and delete the policy, so that nobody is locked out.
+//! 2. Keys with `admin`, and no others, may read, write and delete the policy, whatever it says. So a policy
+//!    that locks everybody out can still be replaced.
 //! 3. What the bucket's policy denies is denied.
 //! 4. What a grant or the policy allows is allowed.
 //!
@@ -214,8 +215,9 @@ impl Rights<'_> {
     }
 
     /// Checks the permission for a delete that names no version. Unless versioning is enabled, such a delete
-    /// removes the null version permanently, which the policy may deny. In that case, returns the operation
-    /// by which the command checks that versioning is still enabled.
+    /// removes the null version permanently. If the policy denies that, the delete is allowed only while
+    /// versioning is enabled. This method then returns the operation by which the command checks that
+    /// versioning is still enabled.
     pub async fn check_delete(&self, on: Resource<'_>) -> S3Result<Option<Operation>> {
         self.check(Action::DeleteObject, on)?;
         let Err(denial) = self.check_not_denied(Action::DeleteObjectVersion, on) else { return Ok(None) };

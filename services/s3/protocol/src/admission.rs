@@ -91,7 +91,8 @@ fn slow_down(error: Exhausted) -> S3Error {
     s3_error!(SlowDown, "{error}")
 }
 
-/// Admits a request, unless it is admitted already. `operation` is its name, if `s3s` routes it.
+/// Admits a request, unless it is admitted already. `operation` is the name of its S3 operation if `s3s`
+/// routes the request, and empty otherwise.
 pub async fn admit(
     gate: &Gate,
     caller: Caller<'_>,

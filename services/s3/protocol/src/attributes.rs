@@ -9,8 +9,8 @@ use crate::text::{header, parse_query};
 
 pub const METADATA_PREFIX: &str = "x-amz-meta-";
 
-/// The headers that are stored besides the metadata. `response-NAME` in a query overrides one for that
-/// answer.
+/// The headers that are stored besides the metadata. A read can override one of them in its answer, with the
+/// URL parameter `response-NAME`.
 pub const STANDARD_HEADERS: [&str; 6] = [
     "cache-control",
     "content-disposition",

@@ -237,7 +237,8 @@ impl Verifier {
     }
 }
 
-/// Returns the MD5 of the parts' MD5s, followed by their number, or `None` if an ETag is not an MD5.
+/// Returns the ETag of a multipart object: the MD5 of the parts' MD5s, with the suffix `-N` for N parts.
+/// Returns `None` if a part's ETag is not hexadecimal.
 pub fn etag_of_parts(parts: &[(u32, String)]) -> Option<String> {
     let sums = parts.iter().map(|(_, etag)| from_hex(etag)).collect::<Option<Vec<_>>>()?;
     Some(format!("{}-{}", hex(&Md5::checksum(&sums.concat())), parts.len()))

@@ -1,4 +1,5 @@
-//! Cross-origin resource sharing: what a bucket's rules tell a browser. They give no rights.
+//! Cross-origin resource sharing (CORS). A bucket's CORS rules only decide what a browser is told; they
+//! grant no access to the bucket.
 
 use http::HeaderMap;
 use s3s::dto::{CORSConfiguration, CORSRule};

@@ -5,7 +5,7 @@
 //!
 //! | module | does |
 //! |---|---|
-//! | `service` | the entry; answers for `cors` |
+//! | `service` | receives every request; answers CORS preflights and adds CORS headers, using `cors` |
 //! | `request` | before any signature is verified: refuses what is not supported, and bounds the body |
 //! | `admission` | once the signature is verified: bounds what the request holds in memory |
 //! | `access` | decides with `keys` and `policy` what the caller may do |

@@ -5,10 +5,10 @@
 //! | `buckets` | creating, listing and deleting buckets; versioning, policy, CORS |
 //! | `lifecycle` | rules for expiry |
 //! | `read`, `download`, `write`, `copy`, `delete` | objects |
-//! | `tags`, `acl` | those of buckets and of objects |
+//! | `tags`, `acl` | tags and ACLs of buckets and of objects |
 //! | `listing` | objects, versions and uploads |
 //! | `multipart` | uploads in parts |
-//! | `rename`, `transaction` | what S3's ordinary buckets cannot do |
+//! | `rename`, `transaction` | renames and transactions, which S3's ordinary buckets lack |
 //! | `checked` | a delete or a rename with the checks that its permission relies on |
 //! | `documents`, `answer` | XML in requests, and in answers |
 //! | `source`, `keep_alive` | the source of a copy or a rename; the answer to a long copy |
@@ -91,7 +91,7 @@ impl S3Route for Operations {
         extensions.get::<(Kind, Target)>().is_some()
     }
 
-    /// Each operation checks its own rights.
+    /// Only admits the request. Each operation checks the caller's rights itself.
     async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
         unguarded(pin!(admit(&self.gate, request.credentials.as_ref(), "", &mut request.extensions))).await
     }

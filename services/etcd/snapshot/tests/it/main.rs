@@ -22,7 +22,8 @@ fn store(directory: &TempDir, name: &str) -> Store {
     Store::open(&directory.path().join(name), &Options::default()).expect("a store")
 }
 
-/// Returns records with ascending revisions; a length of `None` is a deletion.
+/// Returns a record for each item of `values`, with ascending revisions. An item is the length of the value
+/// to put, or `None` for a deletion.
 fn records(values: &[Option<usize>]) -> Records {
     let record = |(at, length): (usize, &Option<usize>)| {
         let revision = Revision { main: 2 + at as i64 / 3, sub: at as i64 % 3 };
@@ -73,7 +74,8 @@ fn all(store: &Store) -> (Records, Vec<(i64, i64)>) {
     (records, store.leases())
 }
 
-/// Returns this many users, with their roles, and an alarm of each kind.
+/// Returns an auth state with `users` users, as many roles, and the user root. Also returns a maintenance
+/// state with alarms of both kinds.
 fn declared(users: usize, is_enabled: bool) -> (Arc<Auth>, Option<Arc<Maintenance>>) {
     let range = |at: usize| KeyRange { key: format!("{at:04}").into(), end: "\0".into() };
     let kinds = [PermissionKind::Read, PermissionKind::Write, PermissionKind::ReadWrite];

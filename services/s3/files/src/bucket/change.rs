@@ -105,8 +105,8 @@ pub struct Change<'a> {
     writes: BTreeMap<Vec<u8>, Option<Bytes>>,
     /// For each blob, the change in the number of records that refer to it.
     references: BTreeMap<Blob, i64>,
-    /// A cache, by object name: the sequence of the object's noncurrent null version, or `None` if it has
-    /// none. It covers the objects for which this command has looked up or written that sequence.
+    /// A cache, by object name: the sequence number of the object's noncurrent null version, or `None` if it
+    /// has none. It covers the objects for which this command has looked up or written that number.
     pub nulls: BTreeMap<Vec<u8>, Option<u64>>,
     stored_settings: Settings,
     pub settings: Settings,
@@ -185,7 +185,8 @@ impl<'a> Change<'a> {
         self.writes.insert(key, None);
     }
 
-    /// Counts a record that starts (1) or stops (-1) referring to these blobs.
+    /// Changes the reference counts of these blobs. `by` is 1 when a record starts referring to
+    /// them, and -1 when it stops.
     pub fn refer(&mut self, blobs: &[Blob], by: i64) {
         for blob in blobs.iter().filter(|blob| blob.size > 0) {
             *self.references.entry(*blob).or_default() += by;
@@ -195,8 +196,8 @@ impl<'a> Change<'a> {
     /// Checks that a blob may still be committed.
     ///
     /// # Errors
-    /// The blob's epoch is too old (it is *fenced*) and the bucket does not list it, so members may have
-    /// removed its blocks.
+    /// Fails if the blob's epoch is too old (the blob is *fenced*), no record names the blob, and no upload
+    /// has reserved it. Members may then have removed its blocks.
     pub fn check_fence(&self, id: BlobId) -> Result<(), Error> {
         match id.is_fenced(self.settings.epoch) && !self.before.is_listed(id) {
             true => Err(Error::UploadExpired),

@@ -51,7 +51,7 @@ impl View<'_> {
         Ok(self.get(keys::LIFECYCLE)?.unwrap_or_default())
     }
 
-    /// Returns the candidate with its key in the store, if it is due.
+    /// If the candidate is due, returns the store key of its record, and the record.
     fn due(
         &self,
         rules: &[Rule],

@@ -74,7 +74,8 @@ impl View<'_> {
         Some(keys::name_in(&key))
     }
 
-    /// Returns the key of a version in the store.
+    /// Returns the store key under which this version of `name` is kept, or `None` if
+    /// there is no such version.
     pub fn find(&self, name: &[u8], version: VersionId) -> Result<Option<Vec<u8>>, Error> {
         let has_it = |key: &[u8]| -> Result<bool, Error> {
             Ok(self.get::<Summary>(key)?.is_some_and(|it| it.version() == version))

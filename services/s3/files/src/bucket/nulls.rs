@@ -20,7 +20,7 @@ const SECTION: usize = 1000;
 
 /// The range of noncurrent versions that the index covers so far.
 enum Indexed {
-    /// The versions before this key of the store.
+    /// The index covers the versions whose store key is less than this one.
     Before(Bytes),
     All,
 }
@@ -67,7 +67,8 @@ impl Change<'_> {
         Ok(found)
     }
 
-    /// Stores any version other than the latest object.
+    /// Stores a noncurrent version or a delete marker. A marker is stored among the noncurrent versions even
+    /// if it is the latest version.
     pub fn put_noncurrent(&mut self, name: &[u8], version: &Object) -> Result<(), Error> {
         let Summary { sequence, is_null, .. } = version.summary;
         self.put(keys::noncurrent(name, sequence), version);

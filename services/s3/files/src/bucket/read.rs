@@ -12,7 +12,7 @@ use crate::limits::MAX_PAGE;
 use crate::object::{Info, Object, Part, VersionId};
 use crate::query::{Answer, Query};
 
-/// A page of blobs ends once they have this many blocks.
+/// A page of blobs ends once its blobs have at least this many blocks in total.
 const PAGE_BLOCKS: u32 = 4096;
 
 /// Answers a query from a bucket's state.

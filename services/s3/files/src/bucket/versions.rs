@@ -110,7 +110,7 @@ impl Change<'_> {
         }
     }
 
-    /// Adds the latest version of a key; `None` deletes the object.
+    /// Writes `new` as the latest version of the key `name`. If `new` is `None`, deletes the object instead.
     pub fn write(
         &mut self,
         name: &[u8],

@@ -1,4 +1,5 @@
-//! Operator commands for all members. All but the sweep are passed to the volumes.
+//! Operator commands that report on or act on the members of the cluster. The sweep is implemented here; the
+//! others are passed on to the volumes.
 
 use alloc::vec::Vec;
 

@@ -11,12 +11,13 @@ use super::store::ObjectStore;
 use crate::command::Command;
 use crate::error::Error;
 
-/// The number of leadership checks per interval of a bucket's periodic work.
+/// How many times per interval `run_as_leader` checks which buckets this member leads, and whether
+/// their periodic work is due.
 const CHECKS_PER_INTERVAL: u64 = 10;
 
 impl ObjectStore {
-    /// Returns the background tasks of the buckets with their names. None of them ends. The volumes have
-    /// their own.
+    /// Returns the background tasks for buckets, each with its name. None of them ends. The tasks of the
+    /// volumes are not included.
     pub fn workers(&self) -> Vec<(&'static str, Task<'static, ()>)> {
         let sweep = |mut bucket: Bucket| async move { bucket.execute(Command::Sweep).await.map(drop) };
         let expire = |mut bucket: Bucket| async move { bucket.expire().await };

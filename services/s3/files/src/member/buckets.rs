@@ -275,7 +275,7 @@ impl Bucket {
     ) -> Result<Response, Error> {
         let (store, own) = (&self.store, self.store.host().member());
         let mut replicas: Vec<u64> = self.entry().ok_or(Error::NoSuchBucket)?.serving().collect();
-        // This member first; the others in an order that differs between members.
+        // Try this member first, and suspected members last. Otherwise the order differs between members.
         replicas.sort_by_cached_key(|member| {
             (*member != own && store.volumes.is_suspected(*member), member ^ own)
         });

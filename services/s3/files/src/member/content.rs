@@ -72,7 +72,8 @@ impl Writer {
         self.finish_part().await.map(|(bucket, blob)| (bucket, Content::Blob(blob)))
     }
 
-    /// Like [`finish`](Self::finish), for a part, which is a blob however small it is.
+    /// Like [`finish`](Self::finish), but for a part of a multipart upload. A part is always stored as a
+    /// blob, however small it is.
     pub async fn finish_part(self) -> Result<(Bucket, Blob), Error> {
         let (mut bucket, blob, hints) = self.blob.finish().await?;
         bucket.hints = hints;

@@ -34,7 +34,8 @@ struct Successor {
     key: String,
     sequence: u64,
     modified_ms: u64,
-    /// The number of its key's noncurrent versions that do not expire, up to and including this one.
+    /// The number of noncurrent versions of `key` that do not expire, counted from the newest up to
+    /// and including the successor.
     noncurrent: u32,
 }
 

@@ -1,4 +1,5 @@
-//! A bucket as the owner of blobs: each question of the volumes is one query or command.
+//! Implements [`Owner`] for a bucket. Each request that the volumes make to the owner of their blobs
+//! becomes one query or command.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

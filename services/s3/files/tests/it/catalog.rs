@@ -55,9 +55,9 @@ fn a_closed_bucket_leaves_its_place_to_the_next() {
     }
 }
 
-/// A deletion must not be acknowledged while the bucket is still in the directory. A listing could
-/// still show the bucket, because it takes the names from the directory and the creation times from
-/// replicas that may lag.
+/// A deletion must not be acknowledged while the bucket is still in the directory, because a listing
+/// could still show the bucket. A listing takes the names from the directory, and the creation times
+/// from replicas that may lag.
 #[test]
 fn a_deletion_is_not_reported_before_the_directory_has_it() {
     let (cluster, _) = cluster();

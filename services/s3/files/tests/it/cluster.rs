@@ -1,5 +1,5 @@
-//! Members that share their buckets' states, each with a clock of its own. Whatever can complete immediately
-//! does so.
+//! A test cluster. Its members share a single copy of each bucket's state, but each member has its own clock.
+//! An operation that need not wait completes immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, poll_fn, ready};
@@ -31,9 +31,9 @@ pub struct World {
     pub overtaking: Vec<Command>,
     /// The number of requests between members.
     pub calls: usize,
-    /// The number of linearizable queries, which wake a group.
+    /// The number of queries that buckets have received. Each is linearizable, so it would wake a real group.
     pub queries: usize,
-    /// Changes of the directory fail.
+    /// If true, every change of the directory fails.
     pub is_directory_stuck: bool,
     pub log: Vec<String>,
     directory: BTreeMap<String, DirectoryEntry>,

@@ -65,8 +65,9 @@ fn delete(key: &str, version: Option<VersionId>) -> Delete {
     Delete { key: key.into(), version, condition: Condition::Always }
 }
 
-/// Returns a history that uses only commands of release 0.3. Each key gets `versions` versions. The oldest
-/// version of the key `null` is a null version; the key `none` has no null version.
+/// Returns a history that uses only commands of release 0.3. It writes `versions` numbered versions of
+/// each of two keys, named `null` and `none`. The key `null` also has a null version, which is its
+/// oldest; the key `none` has none.
 fn history(versions: usize) -> Vec<Command> {
     let rule =
         Rule { is_enabled: true, noncurrent_days: Some(1), keeps_noncurrent: 1 << 20, ..Rule::default() };

@@ -70,8 +70,9 @@ impl Cluster {
     }
 }
 
-/// Writes `history` with versioning enabled, and sweeps two days later. Runs twice: undisturbed, and with the
-/// commands from `between` applied between the expiry's listing and its command. Returns the versions that
+/// Writes `history` with versioning enabled, and applies the lifecycle rule two days later. This is done
+/// twice. The first run is undisturbed. In the second, the commands from `between` are applied after the
+/// expired versions have been listed, but before the command that deletes them. Returns the versions that
 /// survive each run, as positions from the newest.
 fn race(rule: Rule, history: &[Command], between: fn(&[VersionId]) -> Vec<Command>) -> [Vec<usize>; 2] {
     [false, true].map(|is_overtaken| {

@@ -1,4 +1,4 @@
-//! Scripts for one member, for rules that the simulator's seeds do not reach.
+//! Tests one member against a scripted host, to check rules that the simulator's seeds do not reach.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, ready};

@@ -162,7 +162,7 @@ fn operation(random: &mut Random, model: &Model) -> Operation {
             must_be_new: random.percent(30),
         },
         7 => Operation::Check { key, condition },
-        // Some blobs are named several times, as by copies.
+        // There are few blobs, so several objects may share one, as they do after a copy.
         _ => put(&key, blob(random.below(60), 0), condition),
     }
 }

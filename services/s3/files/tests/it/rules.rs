@@ -1,4 +1,4 @@
-//! Epochs, multipart uploads, closing, and limits.
+//! Tests a bucket's rules for epochs, multipart uploads and limits, and when a bucket can be closed.
 
 use quorate_files::{
     Answer, Attributes, Command, Completion, Condition, Delete, Error, List, MAX_OPERATIONS, MAX_RENAMED,

@@ -60,7 +60,7 @@ pub struct World {
     pub machines: BTreeMap<u64, Machine>,
     /// Buckets without a majority.
     pub silent: BTreeSet<u32>,
-    /// The number of linearizable queries, which wake a group.
+    /// The number of queries that buckets have received. Each is linearizable, so it would wake a real group.
     pub queries: u64,
     /// If set, `Command::Close` removes the bucket from the directory and fails with `OutcomeUnknown`. This
     /// simulates another member that removes the closed bucket before the replica has answered.

@@ -1,12 +1,12 @@
 //! CopyObject and UploadPartCopy.
 //!
 //! A copy within a bucket shares the blobs of its source, and is one command whatever its size. Blobs belong
-//! to their bucket, so any other copy reads and writes the bytes. So does a copy that must hash the bytes:
-//! one into a part, or one with another checksum algorithm.
+//! to their bucket, so a copy to another bucket reads the bytes and stores them again. The same holds for a
+//! copy that must hash the bytes: one into a part, or one with another checksum algorithm.
 //!
-//! A copy replaces its destination only after all bytes of the source have been stored. A copy of an object
-//! to itself must also know that the object is still the one that was read, with the same tags: the command
-//! checks that.
+//! A copy replaces its destination only after all bytes of the source have been stored. If an
+//! object is copied to itself, the command also checks that the object is still the one that was
+//! read, with the same tags.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl Location {
     }
 }
 
-/// A copy of an object that has passed its checks.
+/// A CopyObject request that has passed its checks, and is ready to be executed.
 struct Plan {
     source: Found,
     bucket: Bucket,
@@ -74,7 +74,8 @@ struct Plan {
     /// depends on the tags that it has read: they determine both the tags that it writes and the
     /// rights that it needs.
     tags_check: Option<Operation>,
-    /// The verifier, if the copy reads and writes the bytes.
+    /// Hashes the bytes while they are copied. It is `None` if the copy shares the content of its source, so
+    /// that no bytes are transferred.
     verifier: Option<Verifier>,
 }
 

@@ -1,4 +1,4 @@
-//! DeleteObject and DeleteObjects: one command each.
+//! DeleteObject and DeleteObjects. A request normally becomes one command.
 //!
 //! The command deletes the keys that the client has named, and evaluates their conditions. Some permissions
 //! depend on the state: a caller may be allowed to delete a version only while it is noncurrent, or an object
@@ -18,15 +18,16 @@ use crate::conditions::{if_match, of_write_headers};
 use crate::error::{OrS3, from_files};
 use crate::text::{parse_version, version_text};
 
-/// The maximum number of concurrent commands for deletes that each need a command of their own. Concurrent
-/// commands share their writes to the log.
+/// A *guarded* delete needs a command of its own, which checks the state that its permission depends on. A
+/// request runs at most this many such commands at once. Concurrent commands share their writes to the log.
 const GUARDED_WINDOW: usize = 64;
 
 fn action(delete: &Delete) -> Action {
     Action::DeleteObject.of_version(delete.version.is_some())
 }
 
-/// Checks the permission for a delete. Returns what the command must check for the permission to hold.
+/// Checks that the caller may perform a delete. If the permission depends on the bucket's state, returns an
+/// operation that checks that state. The delete's command must include this operation.
 async fn permit(rights: &Rights<'_>, delete: &Delete) -> S3Result<Option<Operation>> {
     if delete.version.is_none() {
         return rights.check_delete(Resource::Object(&delete.key)).await;

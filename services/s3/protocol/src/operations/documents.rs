@@ -1,5 +1,5 @@
-//! Operations with XML in their request. The signature covers the body as it was sent, so it is read here,
-//! after `s3s` has verified it.
+//! Operations whose request has an XML body. The signature covers the body as it was sent, so this module
+//! parses the body only after `s3s` has verified the signature.
 
 use s3s::dto::{AccessControlPolicy, Tagging};
 use s3s::{Body, S3Response, S3Result};

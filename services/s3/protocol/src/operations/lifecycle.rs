@@ -1,5 +1,5 @@
-//! Lifecycle rules, between S3's form and the bucket's. There is one storage class, so there are no
-//! transitions.
+//! Converts lifecycle rules between S3's form and the form that a bucket stores. There is only one storage
+//! class, so transitions between classes are not supported.
 
 use quorate_files::{Command, Rule};
 use s3s::dto::*;

@@ -52,7 +52,7 @@ pub fn checksum_of_upload(attributes: &Attributes) -> (Option<ChecksumAlgorithm>
     attributes.checksum.clone().map(|it| (it.algorithm.into(), it.value.into())).unzip()
 }
 
-/// Identifies the upload and the position that a part belongs to.
+/// Identifies a part by its upload and its part number.
 pub struct PartOf {
     key: String,
     upload_id: String,

@@ -25,7 +25,7 @@ pub struct Found {
     pub object: Object,
     /// The version id for the answer. The null version is named only if it was requested.
     pub version_id: Option<String>,
-    /// The refusal, if the object has tags that the caller may not read.
+    /// If the object has tags that the caller may not read, the error with which reading them is refused.
     pub tags_refusal: Option<S3Error>,
 }
 
