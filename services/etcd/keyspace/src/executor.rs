@@ -59,7 +59,7 @@ pub enum Output {
     Executed(Executed, Option<Arc<Auth>>),
     /// The changes of a transaction across keyspaces, and their revision.
     Events(i64, Vec<Event>),
-    /// The store was loaded from a snapshot at this revision, which produces no events.
+    /// The store was loaded from a snapshot, and is now at this revision. A load produces no events.
     Loaded(i64),
     /// This replica leads, and has leases that may expire.
     LeasesTakenOver,

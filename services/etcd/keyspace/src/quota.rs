@@ -26,9 +26,9 @@ pub struct Quota {
     pub limit: Option<u64>,
     /// The size of the store as applied.
     pub in_use: u64,
-    /// Some member has raised `NOSPACE`.
+    /// True if some member has raised `NOSPACE`.
     is_full: bool,
-    /// Some member has raised `CORRUPT`.
+    /// True if some member has raised `CORRUPT`.
     is_corrupt: bool,
     /// The size of the largest request that was refused since the alarm was last cleared.
     refused: u64,

@@ -8,7 +8,7 @@
 //! | version | between the request's number and the command |
 //! |---|---|
 //! | 1 | nothing: the client is anonymous |
-//! | 2 | the [`Principal`]: 1 is a member, 2 a user with its auth revision and name |
+//! | 2 | the [`Principal`]: tag 1 for a member, or tag 2 for a user with its auth revision and name |
 //! | 3 | not a request, but a [record of atomic commit](quorate_group::commits) |
 //!
 //! Invariants:

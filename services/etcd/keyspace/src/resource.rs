@@ -1,4 +1,4 @@
-//! The store as the resource of atomic commit.
+//! Implements [`Resource`] for the store, so that atomic commit can run transactions on it.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -25,7 +25,7 @@ use quorate_protocol::{NodeId, layout};
 /// The length of an epoch. Decisions are retained by epoch.
 const EPOCH_US: u64 = 10_000_000;
 
-/// Epochs for which a decision is remembered.
+/// The number of epochs for which a decision is remembered.
 const KEPT_EPOCHS: u64 = 6;
 
 /// How long a client waits for the results of its transaction after the commit is known. The wait is bounded
@@ -60,8 +60,8 @@ pub struct Begin {
     pub works: Vec<(SiteId, Work)>,
     /// The member that waits for the outcome.
     pub client: NodeId,
-    /// The client needs only to know whether the transaction committed and which branch it took, not the
-    /// results of its operations.
+    /// True if the client needs only to know whether the transaction committed and which branch it took,
+    /// not the results of its operations.
     pub is_outcome_enough: bool,
 }
 
@@ -69,7 +69,7 @@ pub struct Begin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TxnResult {
     Committed {
-        /// All comparisons held.
+        /// True if all comparisons held, so that the first branch (`success`) was taken.
         first: bool,
         /// The results of each keyspace, if they are known.
         results: Vec<(SiteId, Bytes)>,

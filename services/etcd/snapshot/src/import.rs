@@ -18,7 +18,7 @@ use crate::access;
 use crate::database::{Database, damaged, open};
 use crate::export::{COMPACTION_FINISHED, COMPACTION_SCHEDULED, Lease};
 
-/// Bytes of records that are written to the state's file together.
+/// Imported records are written to the state's file whenever this many bytes are pending.
 const BATCH_BYTES: u64 = 8 << 20;
 
 /// How the revisions of the new state follow from the snapshot's.

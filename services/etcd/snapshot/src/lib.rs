@@ -11,7 +11,7 @@
 //! | [`tree`] | writes B+trees as a stream |
 //! | [`database`] | reads them |
 //! | [`export`], [`import`] | etcd's buckets, and the state that they stand for |
-//! | [`load`] | the same as commands, for a running store |
+//! | [`load`] | converts etcd's buckets to commands, for a running store |
 //! | [`access`] | the buckets of users and roles |
 //!
 //! Writing needs memory for a few pages only, and no file: pages are streamed in the order of their numbers.

@@ -2,8 +2,8 @@
 //!
 //! A change goes through the log like any command and is answered once it is in force (see
 //! [`members`](crate::keyspace::members)). The cluster's health is checked first, in etcd's order: this
-//! module checks that enough members are connected, and the members table that enough have started. Before a
-//! member is removed, the volumes make sure that they can do without that member's blocks.
+//! module checks that enough members are connected, and then the members table checks that enough have
+//! started. Before a member is removed, the volumes make sure that they can do without its blocks.
 //!
 //! The members of a keyspace are those of the cluster, and only the default keyspace changes them.
 
@@ -90,7 +90,7 @@ async fn remove(
 
 impl Caller<'_> {
     /// # Errors
-    /// The call is addressed to a keyspace.
+    /// The call is addressed to a keyspace other than the default one.
     fn check_change(&self, id: u64) -> Result<(), ApiError> {
         match self.check_cluster() {
             // As in etcd, report first that the member does not exist.

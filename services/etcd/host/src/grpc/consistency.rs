@@ -4,10 +4,13 @@
 //! | level | the answer contains | in a partition without a majority |
 //! |---|---|---|
 //! | `linearizable` | everything that was acknowledged before the read began | no answer |
-//! | `lease` | the same, provided that clocks run as `--read-lease-drift-percent` says; without it, this is `linearizable` | no answer |
+//! | `lease` | the same, provided that clocks run as `--read-lease-drift-percent` says | no answer |
 //! | `bounded=MS` | everything that was acknowledged more than MS milliseconds ago | answers for up to MS milliseconds |
-//! | `session=REVISION` | everything up to this revision: what the client has written or seen | answers, if the member has it |
+//! | `session=REVISION` | everything up to this revision | answers, if the member has reached the revision |
 //! | `any` | everything up to some moment | answers |
+//!
+//! Without `--read-lease-drift-percent`, the level `lease` is served as `linearizable`. With `session`, a
+//! client names the revision of what it has written or seen.
 //!
 //! `quorate-lag-ms` says how long ago the member last knew that its state was current.
 

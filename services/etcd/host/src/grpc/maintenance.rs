@@ -1,4 +1,4 @@
-//! Maintenance: the state of a member, alarms, snapshots, and whether members agree.
+//! The Maintenance service: a member's status, alarms, snapshots, and hashes to compare the members' data.
 
 use std::sync::atomic::Ordering;
 

@@ -101,9 +101,9 @@ pub struct QueuePosition {
     pub revision: i64,
     /// The key's value, if the key already existed.
     pub found_value: Option<Bytes>,
-    /// No other waiter was ahead in the queue.
+    /// True if no other waiter was ahead in the queue.
     pub is_first: bool,
-    /// Delete the key when this is dropped.
+    /// True if the key is to be deleted when this position is dropped.
     ends_with_call: bool,
 }
 

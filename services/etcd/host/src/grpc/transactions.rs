@@ -1,5 +1,5 @@
 //! Transactions across keyspaces, for clients. What happens between the keyspaces is in
-//! [`group::transactions`](crate::keyspace::transactions).
+//! [`keyspace::transactions`](crate::keyspace::transactions).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,7 +29,7 @@ const MAX_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 struct Part {
     name: String,
     site: SiteId,
-    /// This member leads the keyspace.
+    /// True if this member leads the keyspace.
     is_led: bool,
     work: Work,
 }

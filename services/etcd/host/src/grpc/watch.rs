@@ -1,4 +1,4 @@
-//! Watch: one stream, many watchers.
+//! The Watch service. A client can create many watchers on one stream.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -35,7 +35,7 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The responses of one stream. Its watchers end when this is dropped.
 pub struct Responses {
-    /// The first response, if the headers have waited for it.
+    /// The first response, if the handler has already awaited it before sending the response headers.
     first: Option<Result<pb::WatchResponse, Status>>,
     stream: WatchStream,
     unread: Arc<AtomicU64>,
@@ -105,7 +105,7 @@ fn is_create(request: &pb::WatchRequest) -> bool {
 /// The client that has opened a stream.
 struct Client {
     credentials: StreamCredentials,
-    /// The client wants the stream to end when there is no leader.
+    /// True if the client wants the stream to end when there is no leader.
     requires_leader: bool,
 }
 

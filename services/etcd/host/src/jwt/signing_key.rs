@@ -227,7 +227,7 @@ const SEQUENCE: u8 = 0x30;
 const CURVE: u8 = 0xa0;
 const PUBLIC: u8 = 0xa1;
 
-/// Returns the bytes of a bit string without unused bits.
+/// Returns the bytes of a bit string, or `None` if it has unused bits.
 fn bit_string(content: &[u8]) -> Option<&[u8]> {
     content.strip_prefix(&[0])
 }

@@ -1,5 +1,5 @@
-//! Changes of the members table, which is replicated like any data. A request is answered once its membership
-//! is in force.
+//! Changes the members table, which is replicated like any data. A request is answered once the resulting
+//! membership is in force. If it adds a member, it is enough that the change has begun.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ impl KeyspaceReplica {
     /// Changes the members, and waits until the change is in force. Returns all members.
     ///
     /// # Errors
-    /// The table refuses the change, or it was not carried out (or may not have been).
+    /// The members table refuses the change, the change was not carried out, or its outcome is unknown.
     pub async fn change_members(&self, change: MemberChange) -> Result<Vec<Member>, ApiError> {
         let added = matches!(change, MemberChange::Add { .. });
         let command = Command::Member(change);

@@ -100,7 +100,7 @@ impl KeyspaceReplica {
         })
     }
 
-    /// Converts the end of a wait for a proposal into the client's result.
+    /// Converts the result of waiting for a proposal into the result for the client.
     ///
     /// # Errors
     /// The command was not carried out, or may not have been.

@@ -1,5 +1,5 @@
-//! A keyspace as the host of its machine: outputs become answers, events for watchers, and messages to other
-//! keyspaces.
+//! Implements [`KindHost`] for a keyspace: turns the outputs of its machine into answers, events for
+//! watchers, and messages to other keyspaces.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,5 +1,5 @@
-//! Wrappers for the waiting methods of a keyspace's [`Replica`](quorate_node::replica::Replica), which return
-//! etcd's errors. Each is documented at the replica's method of the same name.
+//! Wraps the waiting methods of a keyspace's [`Replica`](quorate_node::replica::Replica), and converts their
+//! errors to etcd's. Each wrapper is documented at the replica's method of the same name.
 
 use std::time::Duration;
 

@@ -18,10 +18,11 @@ use super::KeyspaceReplica;
 use super::inputs::WatchInput;
 use quorate_node::mailbox::Receiver;
 
-/// Messages that a stream may have outstanding; beyond that its watchers are served from history.
+/// The maximum number of outstanding messages per stream. Beyond it, the stream's watchers
+/// fall behind and are served from history.
 const STREAM_CAPACITY: usize = 1024;
 
-/// Records read from history under one hold of the state's read lock.
+/// The approximate number of records that are read from history before the state's read lock is released.
 const CATCH_UP_RECORDS: usize = 4096;
 
 pub struct Watches {

@@ -11,7 +11,7 @@ use tonic::Code;
 /// One more than the highest gRPC status code.
 const CODES: usize = 17;
 
-/// Upper bounds in seconds, as in Go's middleware.
+/// The upper bounds, in seconds, of the histogram buckets for call durations, as in Go's middleware.
 const HANDLING_BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
 /// The counters of each RPC, by the path of a request, such as `/etcdserverpb.KV/Range`.

@@ -36,7 +36,7 @@ impl FairSemaphore {
         FairSemaphore { queue: Arc::new(Mutex::new(queue)) }
     }
 
-    /// Waits for a turn. Returns `None` if too many others wait for this user.
+    /// Waits for a turn. Returns `None` if too many callers with the same user name are already waiting.
     pub async fn wait(&self, user: &str) -> Option<Turn> {
         let turn = {
             let mut queue = self.queue.lock();

@@ -11,7 +11,7 @@ use super::fair_semaphore::FairSemaphore;
 /// The maximum length of a password. bcrypt ignores further bytes.
 const MAX_BYTES: usize = 72;
 
-/// The costs that bcrypt knows. Each step takes twice the time.
+/// The costs that bcrypt supports. Raising the cost by one doubles the time that a hash takes.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 
 const DEFAULT_COST: u32 = 10;
