@@ -1,4 +1,4 @@
-//! The leader's bookkeeping that all protocols share, without any of them.
+//! Tests the leader's bookkeeping that all protocols share, on its own, without a consensus core.
 
 use bytes::Bytes;
 use quorate_protocol::lease::VoterLease;

@@ -76,7 +76,7 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Begins a term and asks for votes; `transfer` if the leader requested it.
+    /// Begins a term and asks for votes. `transfer` is true if the leader requested the campaign.
     pub(crate) fn campaign(&mut self, transfer: bool, out: Out) {
         let Some(term) = self.term.next() else { return };
         self.enter(term, None, out);

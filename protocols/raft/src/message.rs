@@ -39,8 +39,8 @@ pub enum Body {
     Vote {
         /// The candidate's last entry.
         last: LogId,
-        /// The leader itself requested the campaign (dissertation §3.10), so voters that hear it do not
-        /// refuse.
+        /// True if the leader itself requested the campaign (dissertation §3.10). Voters then do not refuse
+        /// the candidate just because they still hear from that leader.
         transfer: bool,
     },
     VoteReply {

@@ -165,7 +165,7 @@ impl<R: Rules> Raft<R> {
         leader.peer_ids().into_iter().for_each(|peer| self.replicate(peer, out));
     }
 
-    /// Sends a peer the messages that it may be sent now.
+    /// Sends messages to a peer until nothing more is due, or flow control allows no more.
     pub(crate) fn replicate(&mut self, to: NodeId, out: Out) {
         while self.send_append(to, out) {}
     }

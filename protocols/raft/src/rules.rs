@@ -105,8 +105,8 @@ pub trait Rules {
     }
 
     /// Returns whether a node restarts its election timer when it enters a candidate's later term but refuses
-    /// its vote. In the paper it does not: the timer runs "without receiving AppendEntries RPC from current
-    /// leader or granting vote to candidate" (figure 2).
+    /// its vote. By default it does, which differs from the paper: there the timer runs "without receiving
+    /// AppendEntries RPC from current leader or granting vote to candidate" (figure 2).
     ///
     /// Safety does not depend on this rule. With PreVote the case is rare, because a candidate that a quorum
     /// would refuse does not begin a term.
@@ -115,8 +115,9 @@ pub trait Rules {
     }
 
     /// Returns the ticks that a node waits for a leader: "election timeouts are chosen randomly from a fixed
-    /// interval" (§5.2). Safety does not depend on it; the papers' figures use several intervals, and an
-    /// exhaustive search excludes randomness.
+    /// interval" (§5.2). Safety does not depend on it. It is a rule so that it can be overridden: the
+    /// experiments that reproduce the papers' figures use several intervals, and an exhaustive search needs a
+    /// timeout without randomness.
     fn timeout(election_ticks: u32, random: &mut Random) -> u32 {
         random.between(u64::from(election_ticks), 2 * u64::from(election_ticks)) as u32
     }

@@ -1,4 +1,4 @@
-//! A directory with bounded loads.
+//! Assigns a known set of keys to the nodes of a ring, with a bound on each node's load.
 //!
 //! Source: Mirrokni, Thorup and Zadimoghaddam, "Consistent Hashing with Bounded Loads" (SODA 2018).
 //!
@@ -11,7 +11,7 @@
 //! In the paper, the placement depends on the order in which keys arrive, so that equal sets may be placed
 //! differently. Here a full node keeps the keys that come first in a fixed order. A displaced key continues
 //! on its walk, and may displace another. This is Gale and Shapley's deferred acceptance, whose result does
-//! not depend on the order of arrival. So a directory is a function of its nodes and keys: any member can
+//! not depend on the order of arrival. So the placement is a function of the nodes and keys: any member can
 //! compute it, and an auditor can check it.
 //!
 //! # Invariants
@@ -23,7 +23,7 @@
 //! # Caveats
 //!
 //! Each change computes the placement again: O(keys · log keys), some milliseconds for ten thousand keys.
-//! This suits directories of groups, not a load balancer's connections (for those:
+//! This suits the placement of groups, not that of a load balancer's connections (for those:
 //! [`Ring::first_with_room`]).
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -70,7 +70,7 @@ pub struct Bounded {
 }
 
 impl Bounded {
-    /// Creates an empty directory on this ring.
+    /// Creates a placement on this ring, without any keys yet.
     pub fn new(ring: Ring, factor: Factor) -> Self {
         Bounded { ring, factor, owners: BTreeMap::new() }
     }
@@ -79,7 +79,7 @@ impl Bounded {
         &self.ring
     }
 
-    /// Returns the owner of a key; `None` if the key is not in the directory, or there are no nodes.
+    /// Returns the owner of a key; `None` if the key has not been inserted, or there are no nodes.
     pub fn owner(&self, key: Key) -> Option<NodeId> {
         self.owners.get(&key).copied().flatten()
     }
@@ -100,7 +100,8 @@ impl Bounded {
         self.owners.values().filter(|owner| **owner == Some(node)).count()
     }
 
-    /// Adds keys, and returns all moves, including the new keys. Keys that are already present are ignored.
+    /// Adds keys, and returns all moves. Placing a new key counts as a move. Keys that are already present
+    /// are ignored.
     pub fn insert(&mut self, keys: impl IntoIterator<Item = Key>) -> Vec<Move> {
         let mut next = self.owners.clone();
         keys.into_iter().for_each(|key| {

@@ -9,9 +9,9 @@
 //! | [`Jump`] | Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (2014) | O(log nodes) | no | none if the last one leaves; otherwise the last one's |
 //! | [`Maglev`] | Eisenbud and others, "Maglev: A Fast and Reliable Software Network Load Balancer" (NSDI 2016) | one table access | yes | a few |
 //!
-//! In addition, [`Bounded`]: consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, SODA
-//! 2018), for directories in which no node may have much more than its share; and the same for the replicas
-//! of many groups ([`rebalance`], [`equalize`], [`leaders`]).
+//! In addition, [`Bounded`] implements consistent hashing with bounded loads (Mirrokni, Thorup,
+//! Zadimoghaddam, SODA 2018): it places a known set of keys so that no node has much more than its share.
+//! [`rebalance`], [`equalize`] and [`leaders`] do the same for the replicas of many groups.
 //!
 //! | module | content |
 //! |---|---|
@@ -24,7 +24,7 @@
 //! # Invariants
 //!
 //! 1. The result is a function of the key and the *set* of nodes; their order matters only to [`Jump`], whose
-//!    nodes are numbered. A bounded directory, too, does not depend on its history.
+//!    nodes are numbered. The result of [`Bounded`] does not depend on the order of earlier changes either.
 //! 2. Only integers and IEEE 754's basic operations are used, whose results the standard defines to the last
 //!    bit. So every platform returns the same, in this version and later ones. Golden vectors in the tests
 //!    verify it.

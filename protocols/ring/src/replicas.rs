@@ -89,9 +89,9 @@ impl Balance<'_> {
         replicas.iter().filter(|other| zone(other) == own).count()
     }
 
-    /// Chooses the node for a group's next replica. Prefers the zone with the fewest replicas of this group.
-    /// Among those nodes it prefers one with room, or else the least overloaded one. Ties go to the first
-    /// node on the ring after the group's key.
+    /// Chooses the node for a group's next replica. Prefers the nodes whose zone has the fewest replicas of
+    /// this group. Among those it prefers a node with room, or else the least overloaded one. Ties go to the
+    /// first node on the ring after the group's key.
     fn choose(&self, key: Key, replicas: &[NodeId]) -> Option<NodeId> {
         let others = self.ring.walk(key).map(|node| node.id).filter(|node| !replicas.contains(node));
         others.min_by_key(|node| {

@@ -47,7 +47,7 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Creates an empty ring with this many tokens for a node of weight 1, at least one.
+    /// Creates an empty ring on which a node of weight 1 gets `virtual_nodes` tokens. 0 is treated as 1.
     pub fn new(virtual_nodes: u32) -> Self {
         let virtual_nodes = virtual_nodes.max(1);
         let mut ring =

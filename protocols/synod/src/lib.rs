@@ -22,9 +22,9 @@
 //! # Invariants
 //!
 //! 1. Only a proposed value is chosen, and at most one is (PMS §2.1).
-//! 2. Under one ballot one value is proposed, at most (P2 depends on it).
-//! 3. Once a value is chosen under a ballot, every greater ballot proposes the same (P2b).
-//! 4. An acceptor's promised ballot never decreases, and it accepts nothing below (P1a).
+//! 2. At most one value is proposed under each ballot (P2 depends on it).
+//! 3. Once a value is chosen under a ballot, every greater ballot proposes the same value (P2b).
+//! 4. An acceptor's promised ballot never decreases, and it accepts no proposal of a lesser ballot (P1a).
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -67,7 +67,7 @@ impl<V: Clone + Ord, R: Rules> Proposer<V, R> {
         Ballot { round: self.round, node: self.node }
     }
 
-    /// Begins a ballot greater than any seen. `None` if there are no more.
+    /// Begins a ballot greater than any seen. Returns `None` if the round number would overflow.
     pub fn begin(&mut self) -> Option<AfterSave<V>> {
         self.round = self.seen.checked_add(1)?;
         self.seen = self.round;

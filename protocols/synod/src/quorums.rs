@@ -1,7 +1,8 @@
 //! Quorums.
 //!
-//! A write quorum chooses a value, an election quorum begins a ballot. Safety needs only that every write
-//! quorum intersects every election quorum ("Flexible Paxos", 2016); majorities are one way to achieve that.
+//! The acceptances of a write quorum choose a value. The promises of an election quorum complete phase 1.
+//! Safety needs only that every write quorum intersects every election quorum ("Flexible Paxos", 2016);
+//! majorities are one way to achieve that.
 
 use quorate_protocol::{Membership, NodeId};
 

@@ -1,11 +1,12 @@
-//! Exhaustive search of small worlds: messages lost, repeated, reordered; proposers that start over; crashes
-//! between any two steps. The search itself is tested, too: it finds each rule broken on its own, and two
-//! bugs of a host.
+//! Searches small worlds exhaustively. Messages may be lost, repeated or reordered, proposers may start over,
+//! and nodes may crash between any two steps. The search itself is tested, too: it must find a violation when
+//! any one rule is broken, and when either of two bugs is planted in the host.
 //!
 //! A message once sent may be delivered at any later time, any number of times, or never: the network is the
 //! set of all messages ever sent. There are two kinds of worlds. In the *prompt* one an acceptor's state is
 //! saved as soon as it changes, so that a crash loses nothing; in the *slow* one it is saved some time later,
-//! its answer waits for that, and a crash loses both. (It takes no other message meanwhile.)
+//! its answer waits for that, and a crash loses both. (Until its state is saved, the acceptor takes no other
+//! message.)
 //!
 //! Left out, because they add nothing: refusals, because a proposer may abandon a ballot at any time; the
 //! crash of a proposer that remembers its round, which is the same as abandoning its ballot; promises that no
@@ -29,7 +30,7 @@ enum Mistake {
     ForgetsPromise,
     /// A proposer that restarts does not know its last round.
     ForgetsRound,
-    /// Any two acceptors suffice to begin a ballot.
+    /// The promises of any two acceptors suffice to complete phase 1.
     ElectsWithTwo,
 }
 

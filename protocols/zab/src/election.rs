@@ -28,7 +28,8 @@ pub(crate) struct Looking {
     pub vote: Option<Vote>,
     /// The other nodes' votes in this round.
     pub votes: BTreeMap<NodeId, NodeId>,
-    /// The leader requested this election for a leadership transfer. Its messages are ignored meanwhile.
+    /// True if the leader requested this election for a leadership transfer. That leader's messages are
+    /// ignored during the election.
     pub transfer: bool,
     /// Ticks since the vote was last sent.
     pub sent: u32,
@@ -80,7 +81,7 @@ impl<R: Rules> Zab<R> {
         self.may_campaign().then(|| Vote { node: self.node.id(), history: self.history() })
     }
 
-    /// Begins a round of elections; `transfer` if the leader requested it.
+    /// Begins an election round. `transfer` is true if the leader requested the election.
     pub(crate) fn look(&mut self, transfer: bool, out: Out) {
         self.leave(out);
         let Some(vote) = self.own_vote() else { return };

@@ -48,10 +48,11 @@ pub enum Body {
         round: u64,
         vote: Vote,
         state: State,
-        /// The leader itself requested the election, so voters that hear it do not refuse.
+        /// True if the leader itself requested the election. Voters then do not refuse the candidate just
+        /// because they still hear from that leader.
         transfer: bool,
     },
-    /// CEPOCH: the epoch that a follower has accepted, and its leader.
+    /// CEPOCH: the epoch that a follower has accepted, and the leader of that epoch.
     FollowerInfo {
         accepted: Ballot,
     },

@@ -11,9 +11,9 @@ use crate::message::History;
 /// The provided methods are the paper's rules; overriding one makes a known-bad variant.
 pub trait Rules {
     /// Returns whether a node with the history `leader` may lead a node with the history `own`. The leader's
-    /// history is chosen such that "either f'.a < f.a, or f'.a = f.a and f'.zxid <= f.zxid" for every other
-    /// in its quorum (§V-A, phase 1). The rule is checked when voting, where an error would be harmless, and
-    /// on ACK-E, where safety depends on it.
+    /// history is that of a node f such that "either f'.a < f.a, or f'.a = f.a and f'.zxid <= f.zxid" for
+    /// every other node f' in the quorum, where `a` is currentEpoch (§V-A, phase 1). The rule is checked when
+    /// voting, where an error would be harmless, and on ACK-E, where safety depends on it.
     fn may_lead(leader: History, own: History) -> bool {
         leader.rank() >= own.rank()
     }
@@ -25,8 +25,8 @@ pub trait Rules {
     }
 
     /// A follower takes entries only after an entry that it has: its history is synchronised from the last
-    /// entry that it shares with the leader. An entry of its own that the leader does not have, an orphan, is
-    /// truncated, wherever in the range it lies (ZOOKEEPER-1154).
+    /// entry that it shares with the leader. The follower truncates any entry that the leader does not have
+    /// (an orphan), even if that entry does not lie beyond the end of the leader's log (ZOOKEEPER-1154).
     fn may_extend(known: Option<Ballot>, prev: Ballot) -> bool {
         known == Some(prev)
     }
@@ -50,9 +50,10 @@ pub trait Rules {
         acknowledged
     }
 
-    /// Returns the index at which to take a proposal whose first entry has index `told`, when the log's next
-    /// one is `next`: `None` if entries are missing before it. A channel is "prefix-preserving": if m'
-    /// follows m and m' is delivered, so was m (§III; ZOOKEEPER-4925, a hole that was passed on).
+    /// Returns the index at which to store a proposal whose first entry has index `told`. `next` is the index
+    /// after the end of the log. Returns `None` if entries are missing before `told`. A channel is
+    /// "prefix-preserving": if m' follows m and m' is delivered, so was m (§III). Ignoring the gap would
+    /// leave a hole in the history, which later leaders would pass on (ZOOKEEPER-4925).
     fn place(next: Index, told: Index) -> Option<Index> {
         (told <= next).then_some(told)
     }
@@ -78,7 +79,7 @@ pub trait Rules {
     }
 
     /// A leader serves reads once an entry of its own epoch is committed. (It already knows what is committed
-    /// when its epoch is established; it waits for the entry to behave like Raft and Paxos.)
+    /// when its epoch is established. It waits for that entry only so that Zab behaves like Raft and Paxos.)
     fn may_read(committed: u64, current: u64) -> bool {
         committed == current
     }

@@ -1,6 +1,6 @@
 //! Leadership transfer, which the papers leave out. The mechanism is shared with the other protocols:
 //! [`quorate_protocol::transfer`]. The target's notification carries `transfer`, so that voters do not refuse
-//! because a leader is heard, and the leader itself steps down for it.
+//! it just because they still hear from the leader. The leader steps down when it receives that notification.
 
 use quorate_protocol::NodeId;
 

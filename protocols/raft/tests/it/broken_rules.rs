@@ -1,8 +1,9 @@
-//! Tests of the checks: each rule of `rules.rs` broken on its own, and two bugs in the host, must be caught
-//! by random runs within a thousand seeds and, where a script has the scenario, by that script. The same
-//! scripts and seeds pass under the paper's rules (`scripts.rs`, `random.rs`). One rule is tested in
-//! `directed.rs` instead: that a follower commits only up to its match index. Breaking it has no effect in
-//! these runs, because leaders never send a commit index beyond the match index.
+//! Tests that the checks catch bugs. One bug is planted at a time: a broken rule of `rules.rs`, or one of two
+//! bugs in the host. Random runs must catch the bug within a thousand seeds. Where a script has the scenario,
+//! that script must catch it too. The same scripts and seeds pass under the paper's rules (`scripts.rs`,
+//! `random.rs`). One rule is tested in `directed.rs` instead: that a follower commits only up to its match
+//! index. Breaking it has no effect in these runs, because leaders never send a commit index beyond the match
+//! index.
 
 use crate::common::Adapter;
 use quorate_golden::broken::{assert_chaos_fails, assert_script_fails, read_script};
@@ -57,7 +58,7 @@ broken_rules! {
         LeadsTwice => false,
     }
     fn honors_lease_after_restart() -> bool {
-        /// A restarted voter ignores its promises.
+        /// A restarted voter ignores a lease that it may have granted before the restart.
         OwesNothing => false,
     }
 }

@@ -1,6 +1,7 @@
 //! Random runs with faults: every property is checked after every step, and the cluster must recover.
 //!
-//! `RAFT_SEED=n` runs one seed and shows the end of its transcript if it fails; `RAFT_SEEDS=n` runs as many.
+//! `RAFT_SEED=n` runs only seed n, and shows the end of its transcript if it fails. `RAFT_SEEDS=n` runs n
+//! seeds.
 //!
 //! Bugs found this way so far:
 //!

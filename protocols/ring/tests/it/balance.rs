@@ -14,14 +14,17 @@ use quorate_ring::{Jump, Maglev, Node, Placement, Rendezvous, Ring};
 const NODES: u64 = 100;
 const KEYS: u64 = 1_000_000;
 
-/// The number of draws. Each set of nodes has different ids, and so different hashes.
+/// The number of draws, that is, of repeated measurements. Each uses nodes with different ids, and so with
+/// different hashes.
 const DRAWS: u64 = 8;
 
 fn draw(number: u64) -> Vec<Node> {
     nodes((1..=NODES).map(|n| number * 1_000 + n))
 }
 
-/// Compares `draws` draws with the reference (deviation, maximum) and with theory (deviation).
+/// Measures the loads for `draws` sets of nodes, and compares them with the expected values. `reference` has
+/// the standard deviation of the loads and, optionally, their maximum. `theory` is the standard deviation
+/// that theory predicts. All are relative to the mean load.
 fn compare<P: Placement>(
     make: impl Fn(&[Node]) -> P,
     reference: (f64, Option<f64>),

@@ -1,5 +1,5 @@
-//! Bounded loads: never exceeded, independent of history, and each key as near the start of its walk as
-//! possible.
+//! Tests placement with bounded loads: no bound is exceeded, the result is independent of history, and each
+//! key is as near the start of its walk as possible.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use quorate_protocol::NodeId;
 use quorate_ring::{Bounded, Factor, Key, Move, Node, Placement, Ring};
 
-/// Checks every invariant of a directory.
+/// Checks every invariant of a `Bounded` placement.
 fn check(directory: &Bounded) {
     let ring = directory.ring();
     let loads: BTreeMap<NodeId, usize> =
@@ -86,7 +86,7 @@ fn first_with_room_uses_current_loads() {
     assert_eq!(ring.first_with_room(key, |_| false), None);
 }
 
-/// An operation on a directory.
+/// An operation on a `Bounded` placement.
 #[derive(Clone, Debug)]
 enum Change {
     Insert(Vec<u8>),

@@ -50,7 +50,7 @@ impl BuildHasher for AsIs {
     }
 }
 
-/// A virtual node whose hash is our token.
+/// A virtual node for the crate `hashring`. It hashes to the position that this crate's `token` gives it.
 #[derive(Clone, Copy, Debug)]
 struct Virtual(NodeId, u32);
 
@@ -71,7 +71,7 @@ fn the_ring_agrees_with_another_implementation() {
     }
 }
 
-/// Gives the other implementation this crate's scores for its nodes.
+/// Makes the crate `rendezvous_hash` score its nodes with the same hash function as this crate.
 struct OurScores;
 
 impl rendezvous_hash::NodeHasher<u64> for OurScores {
@@ -121,7 +121,7 @@ fn the_table_is_the_papers() {
     assert_eq!(fill(7, &[(3, 4, 1), (3, 1, 1)]), [0, 0, 0, 0, 1, 1, 1]);
 }
 
-/// Hashes as the other implementation does: a seed and the value, with the standard library's hasher.
+/// Hashes a seed and a value with the standard library's hasher, as the crate `maglev` does.
 fn seeded(seed: u32, value: &impl Hash) -> u64 {
     let mut hasher = std::collections::hash_map::DefaultHasher::new();
     hasher.write_u32(seed);

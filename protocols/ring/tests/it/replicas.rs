@@ -1,4 +1,5 @@
-//! Replicas of groups: bounded loads, different zones, and few moves.
+//! Tests the placement of the replicas of groups: loads stay within their bounds, a group's replicas are in
+//! different zones, and few replicas move.
 
 use std::collections::{BTreeMap, BTreeSet};
 

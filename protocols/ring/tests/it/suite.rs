@@ -1,4 +1,4 @@
-//! One suite over all methods.
+//! Runs the same tests on all placement methods: the ring, rendezvous, jump and Maglev.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ fn error(p: f64) -> f64 {
     4.0 * (p * (1.0 - p) / KEYS as f64).sqrt()
 }
 
-/// Returns the owners of the first keys.
+/// Returns the owner of each of the `KEYS` test keys.
 fn owners(placement: &impl Placement) -> Vec<NodeId> {
     keys(KEYS).map(|key| placement.owner(key).unwrap()).collect()
 }

@@ -1,6 +1,7 @@
-//! Tests of the checks: each rule of `rules.rs` broken on its own, and two bugs in the host, must be caught
-//! by random runs within a thousand seeds, or by a script where random runs hardly ever produce the scenario.
-//! The same scripts and seeds pass under the paper's rules (`scripts.rs`, `random.rs`).
+//! Tests that the checks catch bugs. One bug is planted at a time: a broken rule of `rules.rs`, or one of two
+//! bugs in the host. Random runs must catch the bug within a thousand seeds. Where they hardly ever produce
+//! the scenario, a script must catch it instead. The same scripts and seeds pass under the paper's rules
+//! (`scripts.rs`, `random.rs`).
 
 use crate::common::Adapter;
 use quorate_golden::broken::assert_chaos_fails;

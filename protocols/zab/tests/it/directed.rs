@@ -19,8 +19,8 @@ fn entry(index: u64, round: u64) -> Entry {
     Entry { id: id(index, round), kind: EntryKind::Command, data: Bytes::from_static(b"x") }
 }
 
-/// Creates node 3 of three with a log of entries of these epochs, which it has joined. It has accepted the
-/// epoch `accepted` from node 1.
+/// Creates node 3 of three with one log entry for each of `epochs`. Its currentEpoch is the last of them. It
+/// has accepted the epoch `accepted` from node 1.
 fn follower<R: Rules>(epochs: &[u64], accepted: u64) -> Zab<R> {
     let entries: Vec<Entry> = (1..).zip(epochs).map(|(index, epoch)| entry(index, *epoch)).collect();
     let joined = ballot(epochs.last().copied().unwrap_or(0));
@@ -128,8 +128,8 @@ fn a_gap_has_a_heartbeat_interval_after_each_message_in_its_turn() {
     assert_eq!(waits_for(&mut zab, 9), (9, vec![]));
     let (_, said) = waits_for(&mut zab, 1);
     assert!(matches!(said[..], [Body::AckEpoch { end, heard: 5, .. }] if end == id(2, 2)), "{said:?}");
-    // The leader answers with a new session, and a heartbeat of it overtakes its `Sync`. The follower waits a
-    // heartbeat interval for that missing message, too.
+    // The leader answers with a new session, but a heartbeat of that session arrives before the session's
+    // `Sync`. The follower again waits a heartbeat interval for the missing message.
     let ping =
         Body::Ping { session: 6, sent: Index(3), led: true, established: true, commit: Index(0), round: 0 };
     assert_eq!(waits_for(&mut zab, 9), (9, vec![]));

@@ -1,4 +1,5 @@
-//! Zab's part of the shared script vocabulary.
+//! Adapts Zab to the test scripts that all cores share: how its messages are named and printed, and what each
+//! message claims about its sender's state.
 
 use std::marker::PhantomData;
 
