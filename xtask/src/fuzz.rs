@@ -10,10 +10,10 @@ use std::process::Command;
 use crate::cargo;
 use crate::tree::root;
 
-/// Each file here is a target, apart from the tests.
+/// The folder of the fuzz targets. Each Rust file in it is one target, except `tests.rs`.
 const TARGETS: &str = "store/server/src/fuzzing";
 
-/// The target in `fuzz/src/options.rs`.
+/// The name of the only fuzz target outside [`TARGETS`]. Its code is in `fuzz/src/options.rs`.
 const OPTIONS: &str = "options";
 
 const INSTRUMENTATION: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
@@ -58,8 +58,8 @@ fn fuzz(target: &str, seconds: u32) -> Result<(), String> {
     let corpus_path = root().join(&corpus);
     fs::create_dir_all(&corpus_path).map_err(|error| format!("cannot create {corpus}: {error}"))?;
     let mut command = cargo::command(&["run", "--quiet", "--locked", "--manifest-path", "fuzz/Cargo.toml"]);
-    // Name the target explicitly: Cargo then does not apply `RUSTFLAGS` to build scripts and procedural
-    // macros, which must not be instrumented.
+    // Pass `--target` although it is this machine's own: Cargo then does not apply `RUSTFLAGS` to build
+    // scripts and procedural macros, which must not be instrumented.
     command.args(["--target", &host()?, "--target-dir", OUTPUT, "--", &corpus]);
     command.args(Some(&found).filter(|found| Path::new(&root().join(found)).exists()));
     command.arg(format!("-max_total_time={seconds}")).arg(format!("-artifact_prefix={OUTPUT}/{target}-"));

@@ -1,8 +1,8 @@
-//! `cargo xtask lab`: the laboratory as a web page, in a folder that any web server can serve, and a server
-//! for this machine.
+//! `cargo xtask lab`: builds the laboratory as a web page, in a folder that any web server can serve, and
+//! serves it on this machine.
 //!
-//! The page is hand-written (`web/lab`); the module in it is the simulator (`proof/web`), with the cores that
-//! serve in production.
+//! The page is hand-written (`web/lab`). Its WebAssembly module is the simulator (`proof/web`), which runs
+//! the same consensus cores as the server.
 
 mod serve;
 

@@ -5,10 +5,10 @@
 //! | `verify` | reads | the rules of this project that no compiler knows: [`verify`] |
 //! | `test` | builds | all tests, of this workspace and of `compute/`: [`test`] |
 //! | `fix` | writes | formats, generates, lowers the ratchet: [`fix`] |
-//! | `codegen` | writes, or reads with `--check` | the Rust of etcd's protobuf files: [`codegen`] |
-//! | `flags` | writes | `docs/operate/flags.md`, which a test of `store/quorate` compares |
-//! | `fuzz` | writes below `target/` | decoders under a fuzzer: [`fuzz`] |
-//! | `lab` | writes below `target/` | the laboratory as a web page, and serves it: [`lab`] |
+//! | `codegen` | writes, or reads with `--check` | Rust code generated from etcd's protobuf files: [`codegen`] |
+//! | `flags` | writes | `docs/operate/flags.md`; a test of `store/quorate` fails if it is outdated |
+//! | `fuzz` | writes below `target/` | runs a fuzzer on the decoders: [`fuzz`] |
+//! | `lab` | writes below `target/` | builds the laboratory as a web page, and serves it: [`lab`] |
 //! | `package` | writes below `target/` | an archive and a Debian package: [`package`] |
 //!
 //! Rule: a command that checks never writes, and one that writes says what it wrote. Each command is a
@@ -32,7 +32,7 @@ use std::process::ExitCode;
 
 const USAGE: &str = "usage: cargo xtask verify | test | fix | codegen [--check] | flags | fuzz [TARGET…] [--seconds N] | lab [--build | --port N] | package [--profile NAME]";
 
-/// The commands, for the check that documents name no others.
+/// The names of all commands. `verify` reports a document that mentions any other `cargo xtask` command.
 const COMMANDS: [&str; 8] = ["verify", "test", "fix", "codegen", "flags", "fuzz", "lab", "package"];
 
 fn main() -> ExitCode {

@@ -43,7 +43,7 @@ impl Source {
         let mut at = 0;
         while at < bytes.len() {
             let Some((kind, end)) = opaque(bytes, at) else {
-                // A word is skipped whole, so that the `r` of `for"` is not taken for a raw string's.
+                // Skip a whole word, so that the `r"` in `for"` is not read as the start of a raw string.
                 at += if is_word(bytes[at]) { word(bytes, at) } else { 1 };
                 continue;
             };

@@ -2,7 +2,7 @@
 //!
 //! | rule | module |
 //! |---|---|
-//! | crates depend on each other in one direction; pure crates are pure; one file per host names the protocols | [`dependencies`] |
+//! | crates depend on each other in one direction; pure crates are pure; only listed files use the crates of Raft, Paxos and Zab | [`dependencies`] |
 //! | the platform knows no service, and no service knows another | [`layers`] |
 //! | crates stay small | [`crate_size`] |
 //! | files and folders inside a crate import each other in layers, not in circles | [`imports`] |

@@ -1,4 +1,4 @@
-//! Generates the Rust of etcd's protobuf files: `cargo xtask codegen`.
+//! Generates Rust code from etcd's protobuf files: `cargo xtask codegen`.
 //!
 //! The generated code is committed, so that building the workspace needs no generator: `services/etcd/api`
 //! has no build script. `protox` parses the `.proto` files in Rust (no `protoc`), `prost` writes the
@@ -6,8 +6,9 @@
 //! which shares the buffer a message arrived in instead of copying keys and values out of it. The files'
 //! descriptors are written beside them, for the JSON gateway and for gRPC reflection.
 //!
-//! `--check` generates into a temporary directory and compares. It fails if a `.proto` was edited without its
-//! Rust, if the Rust was edited by hand, or if the generator was upgraded without a new run.
+//! `--check` generates into a temporary directory, and compares the result with the committed code. It fails
+//! if that code was edited by hand, or was not generated again after a `.proto` file or the generator
+//! changed.
 //!
 //! The package is outside the workspace, so that `cargo test` does not compile the generators.
 #![forbid(unsafe_code)]
@@ -111,7 +112,7 @@ fn generate() -> Result<BTreeMap<String, Vec<u8>>, String> {
     Ok(files)
 }
 
-/// Returns the files of the work tree: name to content.
+/// Reads the generated files that are in the work tree now. Returns their contents by name.
 fn committed() -> Result<BTreeMap<String, Vec<u8>>, String> {
     let mut files = read(&generated_dir(), "rs")?;
     files.extend(read(&generated_dir(), "bin")?);

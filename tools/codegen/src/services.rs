@@ -16,7 +16,7 @@ impl ServiceGenerator for Collector {
     }
 }
 
-/// Returns the module of a service.
+/// Generates the source code of the Rust module for a gRPC service.
 pub fn module(service: &Service) -> Result<String, String> {
     let (name, full_name) = (&service.name, format!("{}.{}", service.package, service.proto_name));
     let [mut comments, mut requests, mut handlers, mut table] = [const { String::new() }; 4];

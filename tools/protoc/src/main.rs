@@ -1,8 +1,9 @@
 //! A stand-in for `protoc`, for machines that have Rust and nothing else.
 //!
 //! Some dependencies (the `etcd-client` crate, which tests use) run `protoc` in their build scripts, through
-//! `prost-build`. There it only has to parse `.proto` files and write a descriptor set, which `protox` does
-//! in Rust. So this takes the arguments that `prost-build` passes, and refuses every other rather than guess:
+//! `prost-build`. For them, `protoc` only has to parse `.proto` files and write a descriptor set, which
+//! `protox` does in Rust. So this program accepts the arguments that `prost-build` passes, and refuses
+//! unknown ones instead of guessing what they mean:
 //!
 //! ```text
 //! protoc --include_imports --include_source_info -o FILE -I DIR ... FILE.proto ...

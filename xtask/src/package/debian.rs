@@ -1,5 +1,5 @@
-//! The Debian package: the tree in `/usr`, the scripts and settings of `packaging/debian`, and what the
-//! binary depends on.
+//! Builds the Debian package. It has the files for `/usr` and the scripts and settings of `packaging/debian`,
+//! and it depends on the packages of the shared libraries that the binary needs.
 
 use std::fs;
 use std::path::Path;
@@ -49,7 +49,8 @@ pub fn build(output: &Path, tree: &Path) -> Result<(), String> {
     fs::remove_dir_all(staged).map_err(|error| format!("cannot remove the tree: {error}"))
 }
 
-/// Adapts the staged tree to Debian's policy, whose paths differ from those in `/usr/local`.
+/// Adapts the staged files to Debian's policy: adds the default settings, the copyright file and the
+/// changelog, moves zsh's completions to Debian's folder for them, and removes our licence texts.
 fn follow_policy(staged: &Path) -> Result<(), String> {
     copy(&root().join("packaging/debian/default"), &staged.join("etc/default/quorate"), false)?;
     let shared = staged.join("usr/share");
@@ -64,7 +65,8 @@ fn follow_policy(staged: &Path) -> Result<(), String> {
     moved.map_err(|error| format!("cannot arrange the tree: {error}"))
 }
 
-/// Returns the field `Depends` of a binary, from the output of `objdump -p`.
+/// Returns the value of the package's `Depends` field for the shared libraries that the binary needs.
+/// `objdump` is the output of `objdump -p` for the binary.
 fn dependencies(objdump: &str) -> Result<String, String> {
     let mut packages = Vec::new();
     for library in objdump.lines().filter_map(|line| line.trim().strip_prefix("NEEDED")).map(str::trim) {

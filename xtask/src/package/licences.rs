@@ -1,4 +1,5 @@
-//! The licences of all libraries that the binary contains, as their terms demand.
+//! Collects the licence texts of all libraries in the binary, because these licences require that the
+//! packages include them.
 //!
 //! The libraries are those that `cargo tree` lists, without build-time dependencies. Their licence texts come
 //! from the sources that Cargo has unpacked, and equal texts are listed once. A library without a text gets
@@ -88,7 +89,7 @@ fn sources() -> Result<Vec<PathBuf>, String> {
     Ok(entries.flatten().map(|entry| entry.path()).collect())
 }
 
-/// Returns the source folder of a library, which is named like `tokio v1.2.3`.
+/// Returns the folder with a library's sources. `library` has the form `tokio v1.2.3`.
 fn folder(sources: &[PathBuf], library: &str) -> Result<PathBuf, String> {
     let name = library.replace(" v", "-");
     let found = sources.iter().map(|registry| registry.join(&name)).find(|path| path.is_dir());

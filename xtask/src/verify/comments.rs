@@ -8,7 +8,7 @@ use crate::finding::Finding;
 use crate::scan::{Source, words};
 use crate::tree::Tree;
 
-/// Words that add nothing.
+/// Words that are ignored when a comment is compared with its item's name.
 const FILLERS: [&str; 22] = [
     "a", "an", "the", "of", "for", "in", "on", "at", "to", "by", "from", "with", "its", "this", "that", "is",
     "and", "or", "as", "into", "which", "it",

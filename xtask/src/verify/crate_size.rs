@@ -60,7 +60,8 @@ fn declared_module(code: &str) -> Option<&str> {
 mod tests {
     use super::*;
 
-    /// Returns the findings for a crate with `lines` lines of its own, and with tests of each kind.
+    /// Returns the findings for a crate with `lines` lines that count towards the limit. The crate also has
+    /// test code: an inline module, a module in files of its own, and an integration test.
     fn found(folder: &str, lines: usize) -> Vec<Finding> {
         let root = "#[cfg(test)]\npub(crate) mod fake;\n#[cfg(test)]\nmod tests {\n    fn a() {}\n}\n";
         let file = |name: &str| format!("{folder}/{name}");

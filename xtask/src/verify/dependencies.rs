@@ -1,5 +1,5 @@
-//! Crates depend on each other in one direction, pure crates are pure, and one file per host names the
-//! protocols.
+//! Checks that crates depend on each other in one direction, that pure crates are pure, and that only the
+//! files listed in [`PROTOCOLS`] use the crates of Raft, Paxos and Zab.
 //!
 //! [`EDGES`] defines the architecture, so review a new edge as a change of the architecture.
 //! Dev-dependencies are not in the table: only [`super::layers`] restricts them. The workspace's manifest

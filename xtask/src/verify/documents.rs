@@ -171,7 +171,7 @@ fn named_path(tree: &Tree, path: &str, part: &Part<'_>) -> Option<Finding> {
         .then(|| Finding::new(path, part.line, format!("there is no `{named}`"), "name what is there now"))
 }
 
-/// The commands that exist.
+/// The subcommands that our binaries declare. Commands in documents are checked against them.
 struct Commands {
     /// The subcommands of each binary, in the order of [`BINARIES`]. Empty if none of its files was found.
     verbs: [Vec<String>; 3],

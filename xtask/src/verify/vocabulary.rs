@@ -22,7 +22,7 @@ const PHRASES: [(&str, &str); 9] = [
 /// Idioms that contain one of the phrases and are good English.
 const IDIOMS: [&str; 5] = ["there is no", "is no longer", "is no more", "is no better", "is no wider"];
 
-/// The style guide and this file have the phrases as examples.
+/// The files that are not checked, because they quote the forbidden phrases as examples.
 const EXEMPT: [&str; 2] = ["STYLE.md", "xtask/src/verify/vocabulary.rs"];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {

@@ -1,4 +1,4 @@
-//! A file for `snapshot restore`.
+//! Fuzzes the reader of the snapshot files that `snapshot restore` takes.
 //!
 //! The file consists of pages that are mostly empty. So an input has, for each page, a length in two bytes
 //! and then the page without its trailing zeros. This target adds the checksums of the meta pages, and the

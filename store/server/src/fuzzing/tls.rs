@@ -1,4 +1,5 @@
-//! Certificates, keys and revocation lists: as files, and as clients show them.
+//! Fuzzes the parsers of certificates, keys and revocation lists. They get the input as a PEM file, and also
+//! as raw DER, the form in which clients present certificates.
 //!
 //! | first byte | what follows |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Tokens. The first byte selects the kind:
+//! Fuzzes the checks of authentication tokens. An input's first byte says what the rest is:
 //!
 //! | byte | what follows |
 //! |---|---|

@@ -1,5 +1,6 @@
-//! Opens the [`Folder`] of the blocks, using the facts in the data directory. This happens before the member
-//! runs, so that a folder that is missing or belongs to another member stops the start.
+//! Opens the [`Folder`] of the blocks, and checks it against the member's identity and state in the data
+//! directory. This happens before the member runs, so that a folder that is missing or belongs to another
+//! member stops the start.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! `--force-new-cluster`: a member keeps its data and continues alone.
 //!
 //! This is for a cluster that has lost its majority permanently. No quorum is left to say what was chosen, so
-//! the member decides alone, as the only voter of its protocol would: it applies the entries that its log
-//! holds after its state, up to the first hole. Then the other members are removed from its table, and the
-//! log is reset to an index above any that it has ever held.
+//! the member decides alone, as the only voter of its protocol would. It applies the log entries that its
+//! state has not applied yet, up to the first hole in the log. Then it removes the other members from its
+//! members table, and resets the log to an index above any that the log has ever held.
 //!
 //! Data that only the others had is lost, including keyspaces without a replica here. A write that was in
 //! progress may be kept, although it was never acknowledged.
@@ -47,7 +47,7 @@ pub fn make_only_member(config: &Config, services: &Services, opened: Opened) ->
         let kind = match listed {
             Some((name, _)) => GroupKind::of(name),
             None if id == FIRST_GROUP => GroupKind::Keyspace,
-            // The group is deleted, and its files are removed at startup.
+            // The directory no longer lists this group, so it was deleted. Its files are removed at startup.
             None => continue,
         };
         let Some(service) = services.of(kind) else { continue };

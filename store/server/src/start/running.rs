@@ -131,8 +131,8 @@ impl Node {
                 let is_leader = group.leadership.is_leader();
                 *has_led |= is_leader;
                 // After each CheckQuorum no follower counts as active, so `successor` is `None` until they
-                // answer again. Meanwhile, keep transferring to the previous target. That target may already
-                // be campaigning, so writes that this leader accepted now would be lost.
+                // answer again. Meanwhile, keep transferring to the previous target. Otherwise this leader
+                // could resume accepting writes, which would be lost if the target is already campaigning.
                 if let Some(target) = group.view.successor().or(*asked).filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {
                         tracing::info!("transferring the leadership to member {:x}", target.0);

@@ -38,10 +38,11 @@ use super::{config, free_ports, wait_until};
 use crate::start::error::StartError;
 use crate::start::running::Node;
 
-/// The name of the only log.
+/// The name of the only group of the new kind.
 const NAME: &str = "log";
 
-/// The ports of two members: four for etcd's clients and for peers, and then one for each member's log.
+/// The ports of two members. The first four are their client and peer ports. The last two are the ports on
+/// which they accept records, one for each member.
 static PORTS: LazyLock<Vec<u16>> = LazyLock::new(|| free_ports(6));
 
 fn table(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuilder>>, StartError> {
@@ -52,7 +53,7 @@ fn table(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuild
     })
 }
 
-// The kind, which is pure.
+// The state machine of the new kind of group. It is pure: it does no I/O.
 
 struct Records;
 

@@ -47,7 +47,7 @@ impl Single {
         Raw::new(grpc::routes(&self.group()))
     }
 
-    /// Carries out a command as the member.
+    /// Proposes a command with the member's own rights, not those of a user, and waits until it is applied.
     fn apply(&self, command: Command) {
         let applied = self.block_on(self.group().propose_as_node(&command)).expect("applied");
         applied.outcome.unwrap_or_else(|error| panic!("{command:?}: {error}"));

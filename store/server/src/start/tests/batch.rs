@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 type CallResult = Result<Bytes, Status>;
 
-/// Reports the answer to a numbered call.
+/// A `Reply` that sends a call's answer to the test, together with the call's number.
 struct Reported {
     number: usize,
     answers: mpsc::Sender<(usize, CallResult)>,
@@ -281,7 +281,8 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     let group = &node.first();
     let mut client = Client::new(group);
     let message: Bytes = put("a", 1).encode_to_vec().into();
-    // Every applied entry and every checkpoint would overwrite the planted number of unsaved bytes.
+    // The test fakes the number of unsaved bytes, which any applied entry or checkpoint would overwrite. So
+    // wait until the entries that raise the level are applied, and then block checkpoints.
     wait_until("the level rises", || node.node.level.get() == node.cluster.levels().max);
     let no_checkpoint = group.replica.files_lock.lock();
     group.replica.unsaved.set(1 << 40);

@@ -1,4 +1,5 @@
-//! Members whose data differ, although their logs do not.
+//! Tests that the corruption checks detect a member whose data differ from the others', although its log is
+//! the same.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

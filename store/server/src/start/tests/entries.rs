@@ -18,7 +18,7 @@ use quorate_node::stop_signal::StopReason;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns a command as a later release might write it, with a tag that this release does not know. The tag
-/// follows the version and two numbers.
+/// follows the version byte, and the request's origin and number, which take 8 bytes each.
 fn unknown_command() -> Bytes {
     let known = quorate_keyspace::request::encode_request(3, 1, 1, &Command::Compact { revision: 1 })
         .expect("a command");

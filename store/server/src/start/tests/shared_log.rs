@@ -17,7 +17,8 @@ use quorate_config::Config;
 use quorate_etcd_host::keyspace::KeyspaceReplica;
 use quorate_node::replica::checkpoint::checkpoint;
 
-/// The environment variable that is set in a member's process, with its number, the directory, and all ports.
+/// The environment variable that makes this test binary run as a member. Its value lists the member's number,
+/// the directory, and all ports.
 const NODE: &str = "QUORATE_TEST_NODE";
 
 /// The prefix of every answer, to tell it from the output of the test runner.
@@ -219,7 +220,7 @@ fn a_deleted_keyspace_leaves_nothing() {
     assert!(!data_dir.join("state-2").exists(), "the log brings it back");
 }
 
-/// Returns the bytes of the files in a directory.
+/// Returns the total size of the files in a directory, in bytes.
 fn size(directory: &Path) -> u64 {
     let files = std::fs::read_dir(directory).expect("a directory");
     files.map(|file| file.and_then(|file| file.metadata()).map_or(0, |metadata| metadata.len())).sum()
