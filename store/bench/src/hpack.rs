@@ -64,7 +64,8 @@ impl RequestHeaders {
         RequestHeaders { first, later, table_bytes, others }
     }
 
-    /// Encodes the headers of a POST to another path. They add nothing to the table.
+    /// Encodes the headers of a POST to a path other than the one given to [`new`](Self::new). They add
+    /// nothing to the peer's dynamic table.
     pub(crate) fn elsewhere(&self, path: &str) -> Vec<u8> {
         let mut block = self.first[..2].to_vec();
         let others = self.others.iter().map(|(name, value)| (*name, &**value));

@@ -109,7 +109,8 @@ pub(crate) struct Http2 {
     settled: bool,
     indexed: bool,
     begun: bool,
-    /// An incomplete header block: stream, flags of its first frame, bytes.
+    /// A header block that awaits CONTINUATION frames: its stream id, the flags of its first
+    /// frame, and its bytes so far.
     partial: Option<(u32, u8, Vec<u8>)>,
     /// The trailers of a successful call, kept to recognise equal ones.
     good: Vec<u8>,
@@ -119,7 +120,7 @@ impl Http2 {
     /// Opens a connection for calls with these headers: queues the preface and the settings.
     pub(crate) fn new(headers: RequestHeaders) -> Http2 {
         let mut out = PREFACE.to_vec();
-        // No header table, no push, and the largest stream window.
+        // These settings disable the dynamic header table and server push, and set the largest stream window.
         let settings: [(u16, u32); 3] = [(1, 0), (2, 0), (4, i32::MAX as u32)];
         frame_header(&mut out, settings.len() * 6, SETTINGS, 0, 0);
         for (name, value) in settings {

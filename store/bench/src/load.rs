@@ -73,7 +73,7 @@ struct Request {
 }
 
 pub(crate) struct Load {
-    /// The path of the main method.
+    /// The gRPC path of the *main method*, which `request` calls. All calls use it, except those of `other`.
     pub(crate) path: &'static str,
     request: Request,
     /// A second method, and its share of the calls in percent.
@@ -107,7 +107,7 @@ impl Load {
         Load::new(request, keys, common.keys, seed)
     }
 
-    /// Creates linearizable reads, and among them this percentage of puts.
+    /// Creates a load in which `puts` percent of the calls are puts, and the rest are linearizable reads.
     pub(crate) fn mix(keys: KeySpace, order: KeyOrder, puts: u64, value_bytes: usize, seed: u64) -> Load {
         let other = Some((Request::put(keys, value_bytes, seed), puts));
         Load { other, ..Load::range(keys, order, false, seed) }
@@ -117,8 +117,8 @@ impl Load {
         Load { path: request.path, request, other: None, keys, order, random: Random(seed), next: 0 }
     }
 
-    /// Returns the next request, framed for gRPC. Also returns its path, or `None` if it calls
-    /// the main method.
+    /// Returns the next request, framed for gRPC. Also returns its path, or `None` if
+    /// that is [`path`](Self::path).
     pub(crate) fn next(&mut self) -> (&[u8], Option<&'static str>) {
         let number = match self.order {
             KeyOrder::Random => self.random.below(self.keys.count),

@@ -9,13 +9,13 @@ use super::args::Common;
 use super::run::Tally;
 use super::servers::Usage;
 
-/// How many of the keys exist.
+/// For a run of reads: how many of the keys exist, and how many reads found one.
 pub(super) struct Hits {
     /// Keys of the key space that existed before the run.
     pub(super) keys: u64,
     /// Size of the key space.
     pub(super) of: u64,
-    /// Responses with a record.
+    /// The number of reads that found their key.
     pub(super) answers: u64,
 }
 

@@ -32,13 +32,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Tally {
     /// Latencies of successful calls, in microseconds.
     pub(crate) latency: Histogram<u64>,
-    /// Responses with a record.
+    /// The number of reads that found their key.
     pub(crate) found: u64,
     /// Errors and their counts.
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
-/// A phase, shared by its connections.
+/// One phase of a run: the fill, the warm-up, or the counted calls. All connections share this state.
 pub(crate) struct Phase {
     load: RefCell<Load>,
     /// The pause between an answer and the next calls on its connection.

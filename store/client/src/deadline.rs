@@ -29,8 +29,8 @@ impl Deadline {
         }
     }
 
-    /// Returns the time allowed for a connection attempt that may take `timeout`. Attempts before the first
-    /// call do not count towards the command's time.
+    /// Returns the time allowed for a connection attempt: `timeout`, or less if the command's deadline comes
+    /// sooner. That deadline is set by the command's first call, so earlier attempts get the full `timeout`.
     pub(crate) fn left_to_connect(&self, timeout: Duration) -> Duration {
         let end = self.end.as_ref().and_then(|end| end.get());
         end.map_or(timeout, |end| timeout.min(end.saturating_duration_since(Instant::now())))

@@ -15,8 +15,8 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Returns true if the connection needs TLS. Without a scheme the other flags decide: `has_certificates`
-    /// says that some were given.
+    /// Returns true if the connection needs TLS. The endpoint's scheme decides that. Without a scheme, the
+    /// result is `has_certificates`, which says whether the TLS flags ask for TLS.
     pub fn is_secure(&self, has_certificates: bool) -> bool {
         self.tls.unwrap_or(has_certificates)
     }

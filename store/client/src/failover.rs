@@ -50,8 +50,9 @@ impl Client {
     }
 
     /// Runs `try_at` on one endpoint after another, and returns the first success. The next attempt starts
-    /// when one fails, or after `pause`; earlier attempts keep running. An error whose flag is `false` is
-    /// returned at once.
+    /// when one fails, or after `pause`; earlier attempts keep running. `try_at` pairs each error with a flag
+    /// that says whether another endpoint may succeed. If that is false, the error is returned at once,
+    /// unless it is `Unreachable`.
     async fn first<T, F>(&self, pause: Duration, try_at: impl Fn(Endpoint) -> F) -> Result<T, ClientError>
     where
         T: Send + 'static,

@@ -104,7 +104,7 @@ pub struct Connection {
     deadline: Deadline,
     /// The maximum size of a request, in bytes.
     longest_request: usize,
-    /// True if each call is reported.
+    /// If true, the outcome and the duration of each unary call are printed to standard error.
     debug: bool,
 }
 

@@ -1,7 +1,7 @@
 //! The flags that all client commands share. Names, variables and meanings are etcdctl's.
 //!
-//! A flag overrides its environment variable; an empty one counts as unset. `--command-timeout` is longer by
-//! default than etcdctl's five seconds, because a server needs seven to say that it has no quorum.
+//! A flag overrides its environment variable. An empty variable counts as unset. `--command-timeout` is
+//! longer by default than etcdctl's five seconds, because a server needs seven to say that it has no quorum.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -86,7 +86,8 @@ where
         Ok(Responses { responses, requests: None, kind: PhantomData })
     }
 
-    /// Begins a call with a stream of requests. A server may send no headers before it has the first request.
+    /// Begins a call with a stream of requests. `first` is sent at once, because a server might not send its
+    /// response headers until it has received a request.
     pub async fn converse<Q: Rpc<Bidirectional>>(&self, first: &Q) -> Result<Responses<Q::Response>, Status> {
         self.converse_at(PathAndQuery::from_static(Q::PATH), first).await
     }

@@ -63,7 +63,8 @@ macro_rules! side {
         }
 
         impl $name {
-            /// Returns the options for this cluster.
+            /// Returns the options for this side's cluster: the `shared` ones,
+            /// overridden by this side's flags.
             pub fn over(&self, shared: &Options) -> Options {
                 let side = self.clone();
                 let mut options = shared.clone();

@@ -83,7 +83,8 @@ impl Greeting {
         match (read, bytes) {
             (Err(error), _) => Greeting::End(Some(error.to_string())),
             (Ok(()), []) => Greeting::End(None),
-            // HTTP/2 begins with a SETTINGS frame, and a frame begins with its length in three bytes.
+            // HTTP/2 begins with a SETTINGS frame. A frame begins with its length in three bytes, and this
+            // one is short, so the first byte is 0.
             (Ok(()), [0, ..]) => refusal(bytes).map_or(Greeting::Http2, Greeting::Refusal),
             (Ok(()), [0x14..=0x17, ..]) => Greeting::Tls,
             (Ok(()), _) => Greeting::Other,

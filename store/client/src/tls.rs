@@ -57,7 +57,7 @@ impl TlsOptions {
         TlsOptions { cacert: cacert.or(self.cacert), cert, key, ..self }
     }
 
-    /// Returns true if one of these flags is set, which asks for TLS where an endpoint has no scheme.
+    /// Returns true if any flag asks for TLS. An endpoint without a scheme is then tried with TLS.
     pub fn is_set(&self) -> bool {
         self.is_required() || self.insecure_skip_tls_verify
     }
@@ -83,7 +83,8 @@ impl TlsOptions {
     }
 }
 
-/// Returns a bare connection to `authority` (`host:port`).
+/// Opens a TCP connection to `authority` (`host:port`), and completes the TLS handshake.
+/// It does not begin HTTP/2.
 pub async fn dial(authority: &str, client: &Client) -> io::Result<TlsStream<TcpStream>> {
     let socket = TcpStream::connect(authority).await?;
     socket.set_nodelay(true)?;

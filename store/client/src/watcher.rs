@@ -18,8 +18,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 pub struct Watcher {
     client: Client,
-    /// The request for the next stream, with the revision at which it starts. Before the first response, 0
-    /// means the current revision.
+    /// The request for the next stream. Its `start_revision` advances as events arrive. Before the first
+    /// response it may be 0, which means that the watch starts from now.
     request: pb::WatchCreateRequest,
     stream: Option<(Connection, Responses<pb::WatchResponse>)>,
     /// The index of the client's endpoint at which the next stream is opened.
@@ -43,8 +43,8 @@ impl Watcher {
         Watcher { progress, ..self }
     }
 
-    /// Returns the next response with events, or a progress notification. Reports once that the server is
-    /// lost, and once that the watch has resumed.
+    /// Returns the next response with events, or a progress notification. During an outage it prints one line
+    /// to standard error when the server is lost, and one when the watch has resumed.
     pub async fn next(&mut self) -> Result<pb::WatchResponse, ClientError> {
         loop {
             let why = match self.step().await? {
@@ -80,8 +80,8 @@ impl Watcher {
             Some(stream) => stream,
             None => match self.open().await {
                 Ok(stream) => self.stream.insert(stream),
-                // Retry only once the watch has been created. Before that, a wrong address is more likely
-                // than an outage.
+                // Retry only if the watch has already been created. Before that, a wrong address is
+                // more likely than an outage.
                 Err(ClientError::Unreachable(refusals)) if self.was_created => {
                     return Ok(Err(refusals.join("; ")));
                 }
@@ -130,8 +130,8 @@ impl Watcher {
         Ok((connection, responses))
     }
 
-    /// Classifies an error. Returns `Ok(Err(reason))` to retry at another endpoint, if this one is gone or
-    /// has no leader, or if the login has expired. Other errors are final.
+    /// Classifies an error. Returns `Ok(Err(reason))` to retry at another endpoint: if the current server is
+    /// gone or has no leader, or if the login has expired. Other errors are final.
     fn lost(&self, error: ClientError) -> Result<Result<pb::WatchResponse, String>, ClientError> {
         match error {
             // A reset connection is reported as `Unknown`, `Internal` or `Cancelled`.

@@ -84,12 +84,12 @@ struct Context {
     restore: RestoreFn,
 }
 
-/// The longest wait for a move that the members carry out by themselves, unless `--command-timeout` is given.
+/// How long a command waits for the members to move replicas, unless `--command-timeout` is given.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 impl Context {
-    /// Awaits `done`, which tracks a move of replicas, for up to `--command-timeout` or an hour. The members
-    /// continue the move even if this times out.
+    /// Awaits `done`, which tracks a move of replicas. The limit is `--command-timeout` if that is given, and
+    /// otherwise an hour. The members continue the move even if this times out.
     async fn until_moved<T>(
         &self,
         done: impl Future<Output = Result<T, ClientError>>,

@@ -32,8 +32,8 @@ pub async fn guarded<T>(future: impl Future<Output = T>) -> Option<T> {
     .await
 }
 
-/// Runs a callback of `s3s` with panics fatal again. It takes a pinned future so that a large one is not
-/// copied.
+/// Runs the future of a callback from `s3s`. A panic in it is fatal, even inside [`guarded`]. The future
+/// is passed pinned, so that a large one is not copied.
 pub fn unguarded<F: Future + Unpin>(mut future: F) -> impl Future<Output = F::Output> {
     poll_fn(move |context| {
         let before = IS_GUARDED.replace(false);

@@ -197,7 +197,7 @@ impl Inner {
         {
             *response.body_mut() = escaped.into();
         }
-        // A download has its own leases.
+        // A download has already leased the memory for its answer, so only other answers are covered here.
         if kind != Kind::Read {
             ticket.cover_answer(&mut response, is_read)?;
         }

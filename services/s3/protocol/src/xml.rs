@@ -42,7 +42,7 @@ const MAX_ATTRIBUTES: usize = 8;
 
 const WHITE_SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
 
-/// The body of a request.
+/// A type that is read from the XML body of a request. `ROOT` is its schema.
 pub trait Document: for<'a> Deserialize<'a> {
     const ROOT: Element;
 }
@@ -200,7 +200,8 @@ impl<'a> Rewriter<'a> {
     }
 }
 
-/// Returns the attributes that `s3s` reads, as they are written after the element's name.
+/// Checks an element's attributes. Returns those that `s3s` reads, as XML text to
+/// append to the element's name.
 fn attributes(element: &Element, start: &BytesStart) -> Result<String, String> {
     let mut kept = String::new();
     for (at, attribute) in start.attributes().enumerate() {

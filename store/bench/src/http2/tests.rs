@@ -39,7 +39,8 @@ fn trailers(status: &str) -> Vec<u8> {
     block
 }
 
-/// Builds a response: headers, a range's message with or without a record, trailers.
+/// Builds the frames of a response: headers, a `RangeResponse`, and trailers. If `record` is true, the
+/// `RangeResponse` contains a key-value record.
 fn answer(id: u32, record: bool, status: &str) -> Vec<u8> {
     let message: &[u8] =
         if record { &[0, 0, 0, 0, 6, 0x0a, 2, 8, 1, 0x12, 0] } else { &[0, 0, 0, 0, 4, 0x0a, 2, 8, 1] };

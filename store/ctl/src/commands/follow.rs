@@ -130,7 +130,7 @@ impl Follow {
         if revision(&target).await? <= fill::EMPTY && revision(&source).await? > fill::EMPTY {
             fill::load(&source, &target).await?;
         }
-        // From now on no lease may expire at the target.
+        // From now on this command renews the target's leases, so that none of them expires there.
         let leases = Leases::take_over(&source, &target).await?;
         if switch::open(&target).await? {
             say("the target was closed by an earlier move, and is open again");
@@ -189,8 +189,8 @@ impl Following {
         }
     }
 
-    /// Ends the command early. Returns `result`, or success if the clients have already moved. If the move is
-    /// in progress, it reopens the source for writes, and the clients stay there.
+    /// Ends the command early. Returns `result`, or success if the clients have already moved. If their move
+    /// is in progress, the source is reopened for writes, and the clients stay there.
     async fn break_off(&self, result: Result<(), ClientError>) -> Result<(), ClientError> {
         match self.moving.replace(Move::NotBegun) {
             Move::NotBegun => result,
@@ -212,8 +212,9 @@ impl Following {
         let ended = self.copy(&mut copier, &mut changes).await;
         reading.abort();
         match (copier.end().await, ended) {
-            // The move has failed, so report both errors and do not retry: the clients are still at the
-            // source, and the operator decides.
+            // Moving the clients has failed, and so has the copier. Print the copier's error, and
+            // return that of the move, which is not retried: the clients are still at the source,
+            // and the operator decides.
             (Err(cause), Err(error @ ClientError::Explained(..))) => {
                 say(&cause.to_string());
                 Err(error)
@@ -253,7 +254,7 @@ impl Following {
     }
 }
 
-/// Unwraps a change that [`read`] has sent.
+/// Returns what was received from the channel that [`read`] sends to. A closed channel becomes an error.
 fn next(change: Option<Result<Change, ClientError>>) -> Result<Change, ClientError> {
     change.unwrap_or_else(|| Err(ClientError::Input("the source's changes have ended".into())))
 }

@@ -12,15 +12,18 @@ use crate::access::Rights;
 use crate::action::{Action, Resource};
 use crate::error::OrS3;
 
-/// Returns the header as S3 reads it, still percent-encoded.
+/// Replaces each `+` in the header with an encoded space, since S3 reads it as one. The result
+/// is still percent-encoded.
 pub fn with_spaces(header: &str) -> String {
     header.replace('+', "%20")
 }
 
-/// Which readings of a name with `+` exist: the one with spaces, the literal one, or both.
+/// A source name with `+` has two *readings*: one with spaces, and the literal one. This says under which of
+/// them an object or a folder exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Readings {
-    /// The reading with spaces. This also applies if neither reading exists, or if both are the same.
+    /// Only the name with spaces exists. This is also the result if neither name exists, if both names are
+    /// the same, or if the caller may read neither.
     Spaced,
     Literal,
     Both,

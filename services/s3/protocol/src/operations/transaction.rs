@@ -191,10 +191,11 @@ fn in_step(at: usize, mut error: S3Error) -> S3Error {
     error
 }
 
-/// A command for the steps.
+/// The operations of the single command that executes all steps of a transaction.
 #[derive(Default)]
 struct Plan {
-    /// First the checks of what was read to prepare the steps, then one operation for each step.
+    /// Checks that what was read to prepare the steps is unchanged. In the command they precede `operations`,
+    /// which has one operation for each step.
     checks: Vec<Operation>,
     operations: Vec<Operation>,
     copied_blobs: usize,

@@ -20,14 +20,15 @@ use crate::text::{header, http_date, version_text};
 /// The maximum size of one PUT, one part, or one copy that moves data.
 pub const MAX_PUT_BYTES: u64 = 5 << 30;
 
-/// The bytes that are hashed before yielding to other requests and threads: about half a millisecond of MD5.
+/// The number of bytes that are hashed before yielding to other requests and threads. MD5 takes about half a
+/// millisecond for that many.
 const TURN_BYTES: usize = 256 << 10;
 
 /// Hashes bytes and stores them.
 pub struct Sink {
     writer: Writer,
     verifier: Verifier,
-    /// The announced bytes that have not arrived yet.
+    /// The announced size, minus the number of bytes that have arrived so far.
     missing: u64,
     since_yield: usize,
 }
@@ -122,8 +123,8 @@ impl Call<'_> {
             has("x-amz-content-sha256", "STREAMING-") || self.headers.contains_key("x-amz-trailer");
         let name = match self.trailers {
             Some(_) => "x-amz-decoded-content-length",
-            // `s3s` does not decode the chunks of such a request, so their framing would end up
-            // in the object.
+            // The body is sent in chunks, but `s3s` does not decode them. So their framing
+            // would end up in the object.
             None if is_chunked
                 || has("content-encoding", "aws-chunked") && has("x-amz-decoded-content-length", "") =>
             {

@@ -42,7 +42,8 @@ pub struct Intake(Arc<Mutex<State>>);
 
 struct State {
     incoming: Incoming,
-    /// The client has not sent the body yet, because it waits for `100 Continue`. The first read sends that.
+    /// True while the client holds back the body, because it waits for `100 Continue`. The first read of the
+    /// body sends that response.
     is_held_back: bool,
     has_ended: bool,
     pace: Pace,
@@ -123,8 +124,8 @@ impl Intake {
         Ok(if state.has_ended { Body::empty() } else { Body::http_body(self.clone()) })
     }
 
-    /// Returns what the request needs to be admitted. Call it after [`body`](Self::body), and before the body
-    /// is read.
+    /// Returns the request's needs, from which admission computes its memory leases. Call it after
+    /// [`body`](Self::body), and before the body is read.
     pub fn demand(&self, kind: Kind, target: &Target) -> Demand {
         let state = self.0.lock();
         let most = if state.has_ended { 0 } else { state.incoming.size_hint().upper().unwrap_or(state.room) };

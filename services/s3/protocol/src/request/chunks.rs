@@ -54,7 +54,8 @@ impl Chunks {
         self.expected == Expected::Trailers
     }
 
-    /// Returns the bytes still to come of a chunk that `s3s` will keep in memory.
+    /// Returns how many bytes of the current signed chunk are still to come, or 0 outside such a chunk. `s3s`
+    /// keeps a signed chunk in memory until it is complete.
     pub fn signed_bytes_left(&self) -> usize {
         match self.expected {
             Expected::Data(left) if self.is_signed => left as usize,

@@ -1,8 +1,8 @@
 //! Inspects the fields of a POST form that `s3s` does not pass on: those that must be refused,
 //! and the name of the file.
 //!
-//! Nothing else is taken from here. Key, headers and bytes are those that `s3s` has compared with the form's
-//! signed policy.
+//! No other value is taken from this module's reading of the form. An upload uses the key, the headers and
+//! the bytes that `s3s` has checked against the form's signed policy.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use s3s::{S3Result, s3_error};

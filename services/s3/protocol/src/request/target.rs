@@ -2,7 +2,7 @@
 //!
 //! Most operations are served as a custom route of `s3s`, which then only verifies the signature:
 //!
-//! | operations | why |
+//! | operations | why the routing of `s3s` is not used |
 //! |---|---|
 //! | reads and writes of objects | `s3s` would look up every S3 header, and refuse S3's valid `Expires: 0` |
 //! | those with XML in their request | `s3s` would skip parts of it |

@@ -44,8 +44,9 @@ const SUBRESOURCES: [(&str, &str, &str); 14] = [
     ("versions", "GET", ""),
 ];
 
-/// The S3 subresources that are not supported, and are refused. A parameter in neither list is ignored by a
-/// read, as in S3, and refused by a write.
+/// The S3 subresources that are not supported, and are refused. A read ignores any parameter that is
+/// neither here nor in `SUBRESOURCES`, as in S3. A write refuses such a parameter, except for those
+/// that `subresource` allows.
 const UNSUPPORTED: &str = "abac accelerate analytics annotation default-storage-class encryption intelligent-tiering \
     inventory legal-hold logging metadataAnnotationTable metadataConfiguration metadataInventoryTable \
     metadataJournalTable metadataTable metrics notification object-lock ownershipControls policyStatus \
@@ -228,8 +229,8 @@ pub fn correct_region(headers: &HeaderMap) -> Option<Response<Body>> {
     response.header("content-type", "application/xml").body(xml.into()).ok()
 }
 
-/// Copies `x-amz-` parameters from the query to the headers. They are signed either way: a signature of
-/// version 4 covers the query, and a signature of version 2 covers the `x-amz-` headers.
+/// Copies `x-amz-` parameters from the query to the headers. The signature still covers them: version 4 signs
+/// the query, and version 2 signs the `x-amz-` headers.
 fn hoist(headers: &mut HeaderMap, target: &Target) -> S3Result<()> {
     for (name, value) in &target.query {
         let name = name.to_ascii_lowercase();

@@ -108,7 +108,8 @@ const AND: Element = parent("And", &[text("Prefix"), TAGS, LARGER, SMALLER]);
 const NONCURRENT_DAYS: Element = integer("NoncurrentDays");
 const NEWER_VERSIONS: Element = integer("NewerNoncurrentVersions");
 
-/// The schema includes transitions, so that they are refused as not implemented.
+/// The schema accepts transitions, although they are not supported. The operation can then refuse them with
+/// `NotImplemented`; otherwise the client would get `MalformedXML`.
 const LIFECYCLE_RULE: Element = parent(
     "Rule",
     &[
@@ -145,7 +146,7 @@ impl Document for dto::AccessControlPolicy {
     );
 }
 
-/// The body of CreateBucket. The type of `s3s` has no tags.
+/// The body of CreateBucket. It replaces the type that `s3s` has for this body, which lacks tags.
 #[derive(Debug, Default)]
 pub struct NewBucket {
     pub is_directory_bucket: bool,

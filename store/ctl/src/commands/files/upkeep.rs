@@ -1,4 +1,4 @@
-//! `quorate files scrub` and `sweep`: work on all members whose duration grows with the amount of data.
+//! `quorate files scrub` and `sweep`. Both run on all members, and take longer the more data there is.
 //!
 //! No overall deadline applies; the server only has to keep reporting its progress. The command fails if a
 //! member stopped answering or restarted, because it may have skipped its part, or if a member lacks a block
@@ -25,7 +25,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 struct Run {
     first: pb::FilesStatusResponse,
     last: pb::FilesStatusResponse,
-    /// Members that did not answer at some time, or have restarted.
+    /// The members that failed to answer at least once during the run, or have restarted.
     absent: BTreeSet<String>,
 }
 
@@ -184,8 +184,8 @@ impl Run {
 mod tests {
     use super::*;
 
-    /// Builds a status from each member's rounds of repair and swept blocks; `None` stands for a member that
-    /// does not answer.
+    /// Builds a status from two counters of each member: its rounds of repair, and the blocks that it has
+    /// swept. `None` stands for a member that does not answer.
     fn status(members: [Option<(u64, u64)>; 3]) -> pb::FilesStatusResponse {
         let member = |(id, counts): (u64, Option<(u64, u64)>)| {
             let report =
