@@ -2,7 +2,7 @@
 //!
 //! | first byte | what follows |
 //! |---|---|
-//! | 0 | one argument per line; a line `ETCD_NAME=value` is an environment variable instead |
+//! | 0 | one argument per line; a line that begins with `ETCD_` sets an environment variable instead |
 //! | 1 | a file for `--config-file` |
 //!
 //! The flags are part of a binary, so they cannot be imported: `fuzz/` includes their source by path. The

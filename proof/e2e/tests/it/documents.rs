@@ -11,9 +11,9 @@ use std::process::{Command, Stdio};
 
 use crate::common::program;
 
-/// A script that is installed as `quorate` on the `PATH`. It runs `dev`, `serve` and `watch` in the
-/// background, as if in another terminal, and waits until a server is ready. It also answers password
-/// prompts.
+/// A script that is installed as `quorate` on the `PATH`. It runs `serve`, `watch`, and `dev` without a
+/// command after `--` in the background, as if in another terminal, and waits until a server is ready. It
+/// also answers password prompts.
 const TERMINAL: &str = r#"#!/bin/bash
 case "$*" in
     dev*' -- '*) exec "$QUORATE" "$@" ;;

@@ -142,8 +142,8 @@ impl SimArgs {
     }
 
     /// Returns true for `--protocol files`, under which some names in `--faults` have a special meaning.
-    /// Under `--protocol all` the world of files also runs, but the names then mean the same as in other
-    /// worlds, and it ignores the faults that it cannot have.
+    /// Under `--protocol all` the world of files also runs. It then ignores the faults that it cannot have,
+    /// and the names mean the same as in other worlds.
     fn is_files(&self) -> bool {
         self.protocol.as_deref() == Some(Protocol::Files.name())
     }
