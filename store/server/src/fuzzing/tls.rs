@@ -1,5 +1,5 @@
-//! Fuzzes the parsers of certificates, keys and revocation lists. They get the input as a PEM file, and also
-//! as raw DER, the form in which clients present certificates.
+//! Fuzzes the parsers of certificates, keys and revocation lists. They get the input as a PEM file. An input
+//! in DER, the form in which clients present certificates, is also parsed directly.
 //!
 //! | first byte | what follows |
 //! |---|---|

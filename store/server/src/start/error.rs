@@ -68,7 +68,7 @@ pub enum StartError {
          lost, start it once with --replace-lost-disk; if the directory is the wrong one, correct --data-dir"
     )]
     Bootstrapped { member: u64, directory: PathBuf },
-    /// The other members already belong to another cluster than the one that the flags describe.
+    /// The other members already belong to a different cluster from the one that the flags describe.
     #[error(
         "the members in --initial-cluster belong to cluster {cluster:x} already, which was not founded with these flags: \
          to join it, add this member with `member add` and start it with --initial-cluster-state=existing; if it was a \

@@ -2,7 +2,7 @@
 //! stops replicas, each with the service of its kind.
 //!
 //! A replica's state is deleted only when the replicated directory says that its group is deleted, or that
-//! the replica's move to another member is complete.
+//! a move of the group's replicas has settled and left none on this member.
 //!
 //! The state file of an idle group stays open. That takes 0.2 MB of memory, but reopening it would make the
 //! first request slow.

@@ -2,8 +2,8 @@
 //! is sent before the result is known. Spaces follow, and then the result or `<Error>`, which SDKs check for.
 //! The headers of the result are lost.
 //!
-//! From then on, the answer's body drives the future of the copy. So the copy stops
-//! if the client disconnects.
+//! Once the status is sent, the answer's body drives the future of the copy. So the copy stops if the client
+//! disconnects.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -194,8 +194,8 @@ fn in_step(at: usize, mut error: S3Error) -> S3Error {
 /// The operations of the single command that executes all steps of a transaction.
 #[derive(Default)]
 struct Plan {
-    /// Checks that what was read to prepare the steps is unchanged. In the command they precede `operations`,
-    /// which has one operation for each step.
+    /// The operations that check that the data read to prepare the steps is unchanged. In the command they
+    /// precede `operations`, which has one operation for each step.
     checks: Vec<Operation>,
     operations: Vec<Operation>,
     copied_blobs: usize,

@@ -242,8 +242,8 @@ mod tests {
         }
     }
 
-    /// Checks every history of four revisions over two keys. In each state of the target, only the
-    /// transaction of the next revision passes its guards, so one that arrives out of order has no effect.
+    /// Checks every history of four revisions over two keys. A guarded transaction has no effect if it
+    /// arrives too early, or again right after it was applied. Later states of the target are not checked.
     #[test]
     fn only_the_next_revision_can_be_applied() {
         let steps = [

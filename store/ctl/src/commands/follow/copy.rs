@@ -197,7 +197,7 @@ impl Writer {
         answers
     }
 
-    /// Executes the only operation of a change directly, without guards. Call it only once the target has
+    /// Executes the only operation of a change directly, without guards. Call it only after the target has
     /// applied all earlier changes.
     async fn plain(&self, change: &Change) -> Result<Option<i64>, Status> {
         let header = match change.operations.first().map(Operation::request) {
@@ -228,7 +228,7 @@ impl Writer {
     }
 
     /// Replaces deletions of neighbouring keys by range deletions, where the target has no other keys between
-    /// them. Call it only once the target has applied all earlier changes.
+    /// them. Call it only after the target has applied all earlier changes.
     async fn condensed(&self, operations: Vec<Operation>) -> Result<Vec<Operation>, ClientError> {
         let follows = |one: &Operation, next: &Operation| matches!((one, next), (Operation::Delete { key, .. }, Operation::Delete { key: next, .. }) if key < next);
         let mut condensed = Vec::new();
