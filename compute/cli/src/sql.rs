@@ -29,7 +29,7 @@ pub struct Query {
     /// and into files lines with tabs between the columns]
     #[arg(long, value_enum, conflicts_with = "output_keys")]
     format: Option<Format>,
-    /// If true, the answer is printed. It is then written in one piece, so that its
+    /// If true, the answer is printed. If it has a `format`, it is then written in one piece, so that its
     /// heading appears only once.
     #[arg(skip)]
     is_printed: bool,

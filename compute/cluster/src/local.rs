@@ -105,7 +105,8 @@ fn start(options: &Options, is_executor: bool) -> Result<Child, Error> {
             command.arg("--memory").arg(memory.to_string());
         }
     }
-    // Give the child its own process group, so that Ctrl-C reaches only this process, which then ends it.
+    // Give the child its own process group, so that Ctrl-C reaches only this process, which then ends the
+    // child.
     command.arg("--with-parent").stdin(Stdio::piped()).process_group(0);
     command.kill_on_drop(true);
     Ok(command.spawn()?)

@@ -134,8 +134,8 @@ pub struct FileSchema {
 /// Brings the columns of all files together by name.
 ///
 /// # Errors
-/// A file shares no column name with the others, or it has no header and a different number of columns. Or a
-/// column has types in two files that cannot be merged.
+/// A CSV file shares no column name with the first file that has names, or it has no header and a different
+/// number of columns. Or no type holds a column's values from all files.
 pub fn merge(mut schemas: Vec<FileSchema>, options: &Options, is_complete: bool) -> Result<Layout, Error> {
     let is_declared = !options.columns.is_empty();
     let header = schemas.iter().find(|schema| schema.nameless.is_none() && !schema.columns.all.is_empty());

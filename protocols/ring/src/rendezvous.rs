@@ -58,8 +58,8 @@ impl Rendezvous {
 /// A node's score for a key; the least one wins.
 #[derive(Clone, Copy)]
 struct Score {
-    /// The value of -ln(u)/w, where u is `raw` scaled to (0, 1] and w is the node's weight. It is 0 if all
-    /// weights are equal.
+    /// The exponential variable -ln(u)/w, where u is `raw` scaled to (0, 1] and w is the node's weight. It is
+    /// 0 if all weights are equal.
     clock: f64,
     raw: u64,
     node: Node,

@@ -1,6 +1,6 @@
 //! Searches small worlds exhaustively. Messages may be lost, repeated or reordered, proposers may start over,
 //! and nodes may crash between any two steps. The search itself is tested, too: it must find a violation when
-//! any one rule is broken, and when either of two bugs is planted in the host.
+//! any one rule is broken, and when a `Mistake` is planted in the host.
 //!
 //! A message once sent may be delivered at any later time, any number of times, or never: the network is the
 //! set of all messages ever sent. There are two kinds of worlds. In the *prompt* one an acceptor's state is

@@ -26,7 +26,7 @@ pub trait Rules {
 
     /// A follower takes entries only after an entry that it has: its history is synchronised from the last
     /// entry that it shares with the leader. The follower truncates any entry that the leader does not have
-    /// (an orphan), even if that entry does not lie beyond the end of the leader's log (ZOOKEEPER-1154).
+    /// (an orphan), even at an index where the leader's log has another entry (ZOOKEEPER-1154).
     fn may_extend(known: Option<Ballot>, prev: Ballot) -> bool {
         known == Some(prev)
     }

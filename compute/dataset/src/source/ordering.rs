@@ -1,5 +1,5 @@
-//! Warns if a query orders or compares a column of numbers that was inferred as text because of some of its
-//! values. As text, 9.5 is greater than 100.
+//! Warns if a query orders or compares a column of numbers or times that was inferred as text because of
+//! some of its values. As text, 9.5 is greater than 100.
 
 use std::sync::Arc;
 
