@@ -1,5 +1,5 @@
 //! Files and directories that only their owner can read, whatever the umask. The permissions are set on Unix
-//! only, because this crate is also built for browsers, which have none.
+//! only, because this crate is also built for browsers, which have no file permissions.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;

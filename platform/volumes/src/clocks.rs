@@ -21,7 +21,8 @@ use alloc::vec::Vec;
 
 use quorate_group::Now;
 
-/// Two clocks agree if they differ by at most this much. It exceeds the timeout for reading a voter's clock.
+/// Two clocks agree if they differ by at most this much. The tolerance exceeds the timeout for reading a
+/// voter's clock.
 const TOLERANCE_MS: u64 = 5_000;
 
 /// If the voters' clocks were last read longer ago than this, a write waits until they are read again.

@@ -47,7 +47,7 @@ pub struct GroupLog {
     /// ones. In a put log, the greatest ballot and, independently, the greatest index that it ever had.
     pub held: LogId,
     pub form: Form,
-    /// The value of `held` when a put log last lost entries, to damage or to a backward reset. Else zero.
+    /// In a put log, `held` as of the last damage or the last reset to before its end. Otherwise zero.
     pub held_before_damage: LogId,
     /// The sequence number of the last frame that replaced or removed entries. If a recovery removed them, it
     /// is the first frame after the recovery. In a put log, every frame that put entries counts.

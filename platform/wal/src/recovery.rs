@@ -3,7 +3,7 @@
 //! The rule and the subtle cases are in the crate's documentation. Nothing is written until everything has
 //! been read and judged ([`Walk`], [`Replay`](crate::replay::Replay)), so a refused log stays exactly as it
 //! was. Then [`make_durable`] syncs what was read, removes unused segments, and seals the end; the seal's
-//! summary records the state of each group as it was recovered.
+//! summary records the recovered state of each group, if the segment has room for that.
 //!
 //! Recovery overwrites the tail of the log only after it has read the tail and found it torn. It removes only
 //! segments that the superblock does not know. Entries that the device cannot read are given up only if other
