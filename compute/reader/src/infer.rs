@@ -37,8 +37,8 @@ const FILE_BYTES: std::ops::RangeInclusive<u64> = (16 << 10)..=(1 << 20);
 const SPOTS: u64 = 15;
 const SPOT_BYTES: u64 = 32 << 10;
 
-/// Infers the layout of files, several at a time. If a sample cannot be understood, the rest may explain it,
-/// so all files are then examined in full.
+/// Infers the layout of files, several at a time. If inference from a sample fails, it is repeated on the
+/// full content of all files, since the sample may have lacked the context that is needed to parse it.
 ///
 /// # Errors
 /// Names the file, the line and the cause.

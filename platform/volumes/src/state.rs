@@ -31,7 +31,8 @@ pub struct MemberState {
     pub(crate) complete: BTreeMap<u32, u64>,
     /// Owners whose blocks were written here since the last round began. These blocks may be garbage.
     pub(crate) written: BTreeSet<u32>,
-    /// Blobs, with their owners, that long downloads have asked to keep since the last round began.
+    /// The blobs that long downloads are still reading, each with the id of its owner. The next round of
+    /// garbage collection spares them, and empties this set.
     pub(crate) retained: BTreeSet<(u32, BlobId)>,
     /// The volume whose blocks this member is about to remove. Meanwhile it confirms none of
     /// them to other members.

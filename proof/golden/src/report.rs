@@ -78,8 +78,9 @@ pub fn show_op(op: &WriteOp) -> String {
     }
 }
 
-/// Sorts lines of [`Detail::Neutral`] so that the order of messages does not matter: node by node, first the
-/// last leader it reported, then what it applied, then its clients' results.
+/// Sorts the lines of a [`Detail::Neutral`] report, so that it does not depend on the order in which messages
+/// were delivered. The lines are grouped by node. Each node has, in this order: the leader that it last
+/// reported, the entries that it applied, and its clients' results.
 pub(crate) fn neutral(lines: Vec<String>) -> Vec<String> {
     let place = |line: &String| {
         let mut words = line.split_whitespace();

@@ -1,4 +1,4 @@
-//! The traffic with each peer, under etcd's names.
+//! Metrics of the traffic with each peer. They have the same names as etcd's metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
