@@ -3,13 +3,13 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The number of replicas of a group whose settings do not specify it.
-const DEFAULT_REPLICAS: u32 = 3;
+/// The number of replicas of a group, unless its own settings or the cluster's specify another.
+pub(crate) const DEFAULT_REPLICAS: u32 = 3;
 
 /// The settings of a group, which an operator chooses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupSettings {
-    /// How many members should have a replica. 0 means three.
+    /// How many members should have a replica. 0 means the cluster's number.
     pub replicas: u32,
     /// The port on which every member serves this group and no other. 0 for none.
     pub port: u16,
@@ -20,6 +20,8 @@ pub struct GroupSettings {
 }
 
 impl GroupSettings {
+    /// Returns the number of replicas in a cluster that has not set a number of its own. See
+    /// [`Directory::wanted_replicas`](crate::Directory::wanted_replicas).
     pub fn wanted_replicas(&self) -> usize {
         match self.replicas {
             0 => DEFAULT_REPLICAS as usize,

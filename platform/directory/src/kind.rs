@@ -27,6 +27,15 @@ impl GroupKind {
         }
     }
 
+    /// Returns the kind's name in messages and metrics.
+    pub fn noun(self) -> &'static str {
+        match self {
+            GroupKind::Keyspace => "keyspace",
+            GroupKind::Bucket => "bucket",
+            GroupKind::Volume => "volume",
+        }
+    }
+
     /// Returns the kind of the entry with this full name, as its prefix tells.
     pub fn of(name: &str) -> GroupKind {
         let has_prefix = |kind: &GroupKind| name.starts_with(kind.prefix());
@@ -53,4 +62,10 @@ impl GroupKind {
             GroupKind::Keyspace | GroupKind::Volume => false,
         }
     }
+}
+
+/// Returns true for a group that all requests of its service need, such as the access keys of S3. It has a
+/// replica on every voter. Its name, without the kind's prefix, begins with a dot, which users cannot choose.
+pub fn is_system_group(name: &str) -> bool {
+    name.starts_with('.')
 }

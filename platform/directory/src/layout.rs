@@ -23,6 +23,7 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     8 => CreateAll { kind, write_quorum, groups },
     9 => Remove { id },
     10 => IdentifyStore { id },
+    11 => DefaultReplicas(replicas),
 });
 layout!(enum GroupKind "group: unknown kind" { 0 => Keyspace, 1 => Bucket, 2 => Volume });
 

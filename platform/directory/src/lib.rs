@@ -35,7 +35,7 @@ use core::ops::Bound;
 
 pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
 pub use error::Error;
-pub use kind::GroupKind;
+pub use kind::{GroupKind, is_system_group};
 
 /// The name of the keyspace that is always there: the first group's store.
 pub const DEFAULT_KEYSPACE: &str = "default";
@@ -96,6 +96,8 @@ pub enum DirectoryChange {
     IdentifyStore {
         id: u64,
     },
+    /// Sets the number of replicas of the entries whose settings have none. Requires level 6.
+    DefaultReplicas(u32),
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -105,10 +107,12 @@ pub struct Directory {
     /// The settings of the members that have any.
     nodes: BTreeMap<u64, NodeSettings>,
     store_id: Option<u64>,
+    /// The cluster's number of replicas, if it has been set.
+    replicas: Option<u32>,
 }
 
-/// Omits `store_id` if it is `None`. Tests compare this `Debug` output with recordings from cluster levels
-/// below 6, which did not have that field.
+/// Omits the fields that are `None`. Tests compare this `Debug` output with recordings from cluster levels
+/// below 6, which did not have them.
 impl fmt::Debug for Directory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Directory");
@@ -116,13 +120,22 @@ impl fmt::Debug for Directory {
         if let Some(id) = &self.store_id {
             out.field("store_id", id);
         }
+        if let Some(replicas) = &self.replicas {
+            out.field("replicas", replicas);
+        }
         out.finish()
     }
 }
 
 impl Default for Directory {
     fn default() -> Self {
-        Directory { last_id: FIRST_GROUP, keyspaces: BTreeMap::new(), nodes: BTreeMap::new(), store_id: None }
+        Directory {
+            last_id: FIRST_GROUP,
+            keyspaces: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            store_id: None,
+            replicas: None,
+        }
     }
 }
 
@@ -139,7 +152,7 @@ impl Directory {
         let is_sound = ids.first().is_none_or(|&first| first > FIRST_GROUP)
             && ids.last().is_none_or(|&last| last <= last_id)
             && ids.is_sorted_by(|a, b| a < b);
-        is_sound.then_some(Directory { last_id, keyspaces, nodes, store_id: None })
+        is_sound.then_some(Directory { last_id, keyspaces, nodes, store_id: None, replicas: None })
     }
 
     /// Returns the greatest id that any entry has had.
@@ -156,6 +169,36 @@ impl Directory {
     /// Sets the object store's id, unless it has one already.
     pub fn identify_store(&mut self, id: u64) {
         self.store_id.get_or_insert(id);
+    }
+
+    /// Returns the number of replicas of the entries whose settings have none.
+    pub fn default_replicas(&self) -> u32 {
+        self.replicas.unwrap_or(entry::DEFAULT_REPLICAS)
+    }
+
+    /// Returns the cluster's number of replicas, if it has been set.
+    pub fn chosen_replicas(&self) -> Option<u32> {
+        self.replicas
+    }
+
+    /// Sets the cluster's number of replicas; 0 restores the initial one.
+    pub fn set_default_replicas(&mut self, replicas: u32) {
+        self.replicas = (replicas > 0).then_some(replicas);
+    }
+
+    /// Returns the number of replicas that an entry should have, or `None` for one on every voter. `name` is
+    /// without the kind's prefix.
+    pub fn wanted_replicas(&self, name: &str, settings: &GroupSettings) -> Option<usize> {
+        (!is_system_group(name)).then(|| self.replicas_for(settings))
+    }
+
+    /// Returns the number of replicas that these settings ask for.
+    pub fn replicas_for(&self, settings: &GroupSettings) -> usize {
+        (if settings.replicas == 0 { self.default_replicas() } else { settings.replicas }) as usize
+    }
+
+    pub fn is_drained(&self, member: u64) -> bool {
+        self.nodes.get(&member).is_some_and(|node| node.is_drained)
     }
 
     /// Returns the entries of one kind, by their names without the kind's prefix.
@@ -212,6 +255,7 @@ impl Directory {
             }
             DirectoryChange::Remove { id } => self.keyspaces.retain(|_, group| group.id != *id),
             DirectoryChange::IdentifyStore { id } => self.identify_store(*id),
+            DirectoryChange::DefaultReplicas(replicas) => self.set_default_replicas(*replicas),
             DirectoryChange::Set { name, .. } | DirectoryChange::Delete { name }
                 if self.get(name).is_some() && self.keyspace(name).is_none() =>
             {
@@ -253,8 +297,7 @@ impl Directory {
         if !voters.contains(&member) {
             return Err(Error::MemberNotFound);
         }
-        let is_drained = |id: &u64| self.nodes.get(id).is_some_and(|node| node.is_drained);
-        let is_last = voters.iter().all(|id| *id == member || is_drained(id));
+        let is_last = voters.iter().all(|id| *id == member || self.is_drained(*id));
         if settings.is_drained && is_last && !self.keyspaces.is_empty() {
             return Err(Error::LastReplica);
         }

@@ -9,9 +9,12 @@
 //! | the directory is told that the move has settled | [`Replicas`] | that leader |
 //! | old members remove their replicas | [`Replicas`] | each member |
 
+pub mod assessment;
 mod balancer;
+pub mod guards;
 pub mod placement;
 mod replicas;
+pub mod report;
 
 pub use balancer::{Balancer, Cluster, Moves, Timing, election_priority};
 pub use replicas::{Action, DELETED, Origin, Replicas, Stored};

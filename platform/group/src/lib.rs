@@ -12,7 +12,7 @@
 //! | [`orderer`] | the order of commands, by a consensus core; retention of the log, changes of the membership, quiescence |
 //! | [`machine`] | what committed entries do to the state of a [`Kind`], and when reads may be served |
 //! | [`commits`] | a group's part in transactions across groups |
-//! | [`cluster`] | where groups have their replicas, and which of them a member starts and removes |
+//! | [`cluster`] | where groups have their replicas, which of them a member starts and removes, and whether they serve |
 //!
 //! The server runs these with threads, files and sockets, the simulator with simulated ones. Ordering and
 //! applying are two values so that they can run in parallel.

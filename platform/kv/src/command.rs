@@ -255,7 +255,9 @@ impl Command {
                 | DirectoryChange::CreateAll { .. }
                 | DirectoryChange::Remove { .. },
             ) => 5,
-            Command::Keyspace(DirectoryChange::IdentifyStore { .. }) => 6,
+            Command::Keyspace(
+                DirectoryChange::IdentifyStore { .. } | DirectoryChange::DefaultReplicas(_),
+            ) => 6,
             _ => 3,
         }
     }

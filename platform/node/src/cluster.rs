@@ -9,6 +9,7 @@ mod members;
 mod room;
 mod search;
 mod service;
+mod survey;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -59,6 +60,7 @@ pub struct Cluster {
     /// The host of each replica that runs here.
     hosts: RwLock<BTreeMap<GroupId, Arc<dyn Any + Send + Sync>>>,
     volumes: RwLock<Option<VolumeAccess>>,
+    surveys: survey::Surveys,
 }
 
 impl Cluster {
@@ -72,6 +74,7 @@ impl Cluster {
             services: RwLock::default(),
             hosts: RwLock::default(),
             volumes: RwLock::default(),
+            surveys: survey::Surveys::default(),
         })
     }
 

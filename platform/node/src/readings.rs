@@ -1,6 +1,7 @@
 //! The member's metrics whose values are collected at scrape time. Metrics that etcd also has use
 //! etcd's names.
 
+mod assessment;
 mod budgets;
 mod peers;
 mod volumes;
@@ -20,9 +21,10 @@ pub fn of_member(node: &NodeContext) -> Vec<Family> {
     [log(node), peers::families(node), budgets::families(node), usage()].into_iter().flatten().collect()
 }
 
-/// Returns the metrics of the workers, the volumes and all services.
+/// Returns the metrics of the workers, the assessment, the volumes and all services.
 pub fn of_services(cluster: &Cluster) -> Vec<Family> {
     let mut families = workers(&cluster.node);
+    families.extend(assessment::families(cluster));
     families.extend(volumes::families(cluster));
     families.extend(cluster.services().iter().flat_map(|service| service.metrics()));
     families

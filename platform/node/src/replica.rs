@@ -40,6 +40,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Mutex, RwLock};
 use quorate_group::Replicated;
+use quorate_group::cluster::report::ReplicaReport;
 use quorate_kv::{Meta, State};
 use quorate_storage::{StorageError, Store};
 use tokio::sync::Notify;
@@ -172,8 +173,13 @@ impl Replica {
         self.others.read().get(&id).cloned()
     }
 
-    fn all_others(&self) -> Vec<Arc<Replica>> {
+    pub(crate) fn all_others(&self) -> Vec<Arc<Replica>> {
         self.others.read().values().cloned().collect()
+    }
+
+    /// Returns this replica's part of the member's report, or `None` until it has its group's state.
+    pub(crate) fn report(&self) -> Option<ReplicaReport> {
+        self.view.report(self.leadership.is_leader())
     }
 
     /// Returns true if the member or this replica is stopping.

@@ -146,6 +146,7 @@ const TRANSACTIONS: u8 = 4;
 const LEVEL: u8 = 5;
 const GENERATIONS: u8 = 6;
 const STORE_ID: u8 = 7;
+const REPLICAS: u8 = 8;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -188,6 +189,10 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
         out.u8(STORE_ID);
         out.u64(id);
     }
+    if let Some(replicas) = meta.directory.as_ref().and_then(|directory| directory.chosen_replicas()) {
+        out.u8(REPLICAS);
+        out.u32(replicas);
+    }
     out.into_bytes()
 }
 
@@ -216,6 +221,9 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             DIRECTORY => meta.directory = Some(Arc::new(take_directory(&mut input)?)),
             GENERATIONS => take_generations(&mut input, &mut meta)?,
             STORE_ID => Arc::make_mut(meta.directory.get_or_insert_default()).identify_store(input.u64()?),
+            REPLICAS => {
+                Arc::make_mut(meta.directory.get_or_insert_default()).set_default_replicas(input.u32()?)
+            }
             _ => return Err(Malformed("metadata: unknown part")),
         }
         last = tag;
@@ -372,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn the_id_of_the_object_store_is_a_part_of_its_own() {
+    fn the_id_of_the_object_store_and_the_number_of_replicas_are_parts_of_their_own() {
         let meta =
             |directory: &Directory| Meta { directory: Some(directory.clone().into()), ..Meta::default() };
         let mut directory = Directory::default();
@@ -380,7 +388,11 @@ mod tests {
         directory.identify_store(9);
         let data = encode_meta(&meta(&directory));
         assert_eq!(data, [&before[..], &[7, 9, 0, 0, 0, 0, 0, 0, 0]].concat());
-        assert_eq!(decode_meta(data), Ok(meta(&directory)));
+        assert_eq!(decode_meta(data.clone()), Ok(meta(&directory)));
+        directory.set_default_replicas(5);
+        let with_replicas = encode_meta(&meta(&directory));
+        assert_eq!(with_replicas, [&data[..], &[8, 5, 0, 0, 0]].concat());
+        assert_eq!(decode_meta(with_replicas), Ok(meta(&directory)));
     }
 
     proptest! {

@@ -152,6 +152,21 @@ impl Membership {
             && (self.outgoing.is_empty() || enough(&self.outgoing, self.outgoing_write_quorum))
     }
 
+    /// Returns how many of the voters for which `holds` is true can fail, whichever they are, while the rest
+    /// can still elect a leader and choose a value. Returns `None` if they cannot even now.
+    pub fn tolerance(&self, holds: impl Fn(NodeId) -> bool) -> Option<usize> {
+        let spare = |voters: &Voters, write| {
+            let needed = voters.write_quorum(write).max(voters.election_quorum(write));
+            voters.nodes().iter().filter(|node| holds(**node)).count().checked_sub(needed)
+        };
+        let incoming = spare(&self.voters, self.write_quorum);
+        if self.is_joint() {
+            incoming.min(spare(&self.outgoing, self.outgoing_write_quorum))
+        } else {
+            incoming
+        }
+    }
+
     /// Returns the largest `v` such that, in each configuration, a majority of the voters has a `value` of at
     /// least `v`. Returns `None` without voters.
     pub fn reached<T: Ord>(&self, value: impl Fn(NodeId) -> T) -> Option<T> {

@@ -52,6 +52,11 @@ impl ClientError {
         matches!(self, ClientError::Refused { code: Code::Unavailable | Code::DeadlineExceeded, .. })
     }
 
+    /// Returns true if the server does not have the method that was called.
+    pub fn is_unimplemented(&self) -> bool {
+        matches!(self, ClientError::Refused { code: Code::Unimplemented, .. })
+    }
+
     /// Returns true if the server refused with this text, or one that contains it.
     pub fn says(&self, text: &str) -> bool {
         matches!(self, ClientError::Refused { message, .. } if message.contains(text))
@@ -116,7 +121,8 @@ const REMEDIES: [(&str, &str); 27] = [
 ];
 
 fn remedy(message: &str) -> String {
-    let found = REMEDIES.iter().find(|(part, _)| message.contains(part));
+    // The refusal of a guard has its own remedy.
+    let found = REMEDIES.iter().find(|(part, _)| message.contains(part) && !message.contains("--force"));
     found.map(|(_, remedy)| format!("\n  {remedy}")).unwrap_or_default()
 }
 

@@ -76,6 +76,8 @@ struct Settings {
     keyspace: Option<AsciiMetadataValue>,
     /// The consistency of reads; `None` for linearizable reads.
     consistency: Option<AsciiMetadataValue>,
+    /// Commands override the guards that keep them from making data unavailable.
+    is_forced: bool,
     dial_timeout: Duration,
     deadline: Deadline,
     /// The timeout of a whole command that transfers data. It has no limit unless the user sets one.
@@ -163,6 +165,12 @@ impl Connection {
             Some(cause) => format!("{}: {}", status.message(), transport::root_cause(cause)),
             None => status.message().to_owned(),
         };
+        let reason =
+            status.metadata().get_bin(quorate_api::metadata::REASON).and_then(|it| it.to_bytes().ok());
+        let message = match reason {
+            Some(reason) => format!("{message}: {}", String::from_utf8_lossy(&reason)),
+            None => message,
+        };
         ClientError::Refused { endpoint: self.endpoint.to_string(), code: status.code(), message }
     }
 }
@@ -193,6 +201,14 @@ impl Client {
     pub fn with_consistency(&self, consistency: AsciiMetadataValue) -> Client {
         let settings = Settings { consistency: Some(consistency), ..self.settings.clone() };
         Client { settings, session: self.session.clone() }
+    }
+
+    /// Returns a client whose commands override the guards that keep them from making data unavailable.
+    pub fn forced(&self) -> Client {
+        Client {
+            settings: Settings { is_forced: true, ..self.settings.clone() },
+            session: self.session.clone(),
+        }
     }
 
     /// Returns a client of another keyspace. It keeps the login of this client.
@@ -256,6 +272,9 @@ impl Client {
             if let Some(value) = value {
                 metadata.insert(name, value);
             }
+        }
+        if self.settings.is_forced {
+            metadata.insert(quorate_api::metadata::FORCE, AsciiMetadataValue::from_static("true"));
         }
         let [longest_request, longest_answer] = tuning.limits();
         let raw = Raw { grpc: Grpc::new(channel).max_decoding_message_size(longest_answer), metadata };

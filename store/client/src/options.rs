@@ -88,6 +88,7 @@ impl Options {
             token: self.token()?,
             keyspace: self.keyspace.clone(),
             consistency: None,
+            is_forced: false,
             dial_timeout: self.dial_timeout,
             deadline: Deadline::for_each_answer(self.command_timeout.unwrap_or(COMMAND_TIMEOUT)),
             whole_timeout: self.command_timeout,

@@ -16,6 +16,7 @@ use crate::restore::RestoreFn;
 
 mod access;
 mod answer;
+mod cluster;
 mod del;
 mod elect;
 mod endpoint;
@@ -30,6 +31,7 @@ mod load;
 mod lock;
 mod maintenance;
 mod member;
+mod names;
 mod node;
 mod output;
 mod progress;
@@ -64,6 +66,7 @@ pub enum Command {
     Keyspace(keyspace::Keyspaces),
     Files(files::Files),
     Node(node::Nodes),
+    Replicas(cluster::Replicas),
     Alarm(maintenance::Alarm),
     Defrag(maintenance::Defrag),
     Upgrade(upgrade::Upgrade),
@@ -157,6 +160,7 @@ impl Command {
             Command::Keyspace(keyspace) => keyspace.run(context).await,
             Command::Files(files) => files.run(context).await,
             Command::Node(node) => node.run(context).await,
+            Command::Replicas(replicas) => replicas.run(context).await,
             Command::Alarm(alarm) => alarm.run(context).await,
             Command::Defrag(defrag) => defrag.run(context).await,
             Command::Upgrade(upgrade) => upgrade.run(context).await,
@@ -166,6 +170,20 @@ impl Command {
             Command::Role(role) => role.run(context).await,
             Command::Auth(auth) => auth.run(context).await,
         }
+    }
+}
+
+/// The flag of the commands that can take replicas away.
+#[derive(Debug, Clone, Copy, clap::Args)]
+struct Force {
+    /// Go on even if that leaves data unavailable, or with too few replicas
+    #[arg(long)]
+    force: bool,
+}
+
+impl Force {
+    fn client(self, context: &Context) -> Client {
+        if self.force { context.client.forced() } else { context.client.clone() }
     }
 }
 

@@ -5,9 +5,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use quorate_kv::{
-    Directory, DirectoryEntry, GroupKind, GroupSettings, Member, Members, NodeSettings, Placement,
-};
+use quorate_kv::{Directory, DirectoryEntry, GroupKind, Member, Members, NodeSettings, Placement};
 use quorate_protocol::NodeId;
 use quorate_ring::{self as ring, Factor, Key, Node, Ring};
 
@@ -37,12 +35,14 @@ fn balance(ring: &Ring, kind: GroupKind, groups: &mut [ring::Group]) {
     }
 }
 
-fn group(keyspace: &DirectoryEntry) -> ring::Group {
-    ring::Group {
-        key: key(keyspace.id),
-        wanted: keyspace.settings.wanted_replicas(),
-        replicas: keyspace.replicas.iter().map(|id| NodeId(*id)).collect(),
-    }
+/// Returns the entries of a kind as the ring takes them.
+fn groups_of(members: &Members, directory: &Directory, kind: GroupKind) -> Vec<ring::Group> {
+    let group = |(name, entry): (&str, &DirectoryEntry)| ring::Group {
+        key: key(entry.id),
+        wanted: directory.wanted_replicas(name, &entry.settings).unwrap_or(members.len()),
+        replicas: entry.replicas.iter().map(|id| NodeId(*id)).collect(),
+    };
+    directory.of_kind(kind).map(group).collect()
 }
 
 /// Returns the ring of the voters that may hold replicas.
@@ -72,9 +72,9 @@ pub fn choose(members: &Members, directory: &Directory, wanted: usize) -> Vec<u6
     begin(members, directory, GroupKind::Keyspace, wanted, 1).pop().unwrap_or_default()
 }
 
-/// Like [`choose`], for `count` new entries of a kind, each with the default number of replicas.
+/// Like [`choose`], for `count` new entries of a kind, each with the cluster's number of replicas.
 pub fn choose_all(members: &Members, directory: &Directory, kind: GroupKind, count: usize) -> Vec<Vec<u64>> {
-    begin(members, directory, kind, GroupSettings::default().wanted_replicas(), count)
+    begin(members, directory, kind, directory.default_replicas() as usize, count)
 }
 
 fn begin(
@@ -84,7 +84,7 @@ fn begin(
     wanted: usize,
     count: usize,
 ) -> Vec<Vec<u64>> {
-    let mut groups: Vec<ring::Group> = directory.of_kind(kind).map(|(_, keyspace)| group(keyspace)).collect();
+    let mut groups = groups_of(members, directory, kind);
     let (old, ids) = (groups.len(), (1..).map(|at| directory.last_id().wrapping_add(at)).take(count));
     groups.extend(ids.map(|id| ring::Group { key: key(id), wanted, replicas: Vec::new() }));
     balance(&ring_of(members, directory, |_| false), kind, &mut groups);
@@ -99,7 +99,7 @@ pub fn plan(
     kind: GroupKind,
     is_dead: impl Fn(u64) -> bool,
 ) -> Vec<Placement> {
-    let mut groups: Vec<ring::Group> = directory.of_kind(kind).map(|(_, keyspace)| group(keyspace)).collect();
+    let mut groups = groups_of(members, directory, kind);
     if groups.is_empty() {
         return Vec::new();
     }
@@ -125,7 +125,11 @@ pub fn leaders(
     let groups: Vec<ring::Group> = directory
         .iter()
         .filter(|(name, _)| GroupKind::of(name).has_consensus())
-        .map(|(_, keyspace)| ring::Group { replicas: replicas(keyspace), ..group(keyspace) })
+        .map(|(_, keyspace)| ring::Group {
+            key: key(keyspace.id),
+            wanted: keyspace.settings.wanted_replicas(),
+            replicas: replicas(keyspace),
+        })
         .collect();
     let leaders = ring::leaders(&ring, factor(), &groups);
     let leader =

@@ -260,6 +260,9 @@ impl Fnv {
         if let Some(id) = directory.store_id() {
             self.number(id as i64);
         }
+        if let Some(replicas) = directory.chosen_replicas() {
+            self.number(i64::from(replicas));
+        }
     }
 
     fn record(&mut self, revision: Revision, record: &Record) {

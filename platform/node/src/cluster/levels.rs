@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     /// Asks a member which levels it supports. Returns `None` if it does not answer.
-    async fn ask_levels(&self, member: u64) -> Option<Levels> {
+    pub(super) async fn ask_levels(&self, member: u64) -> Option<Levels> {
         if member == self.member() {
             return Some(self.levels());
         }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
+use quorate_group::cluster::report::ReplicaReport;
 use quorate_group::{Target, membership};
 use quorate_kv::{Member, Members, Meta};
 use quorate_protocol::{Index, LogId, Membership, NodeId, PeerStatus, Role, Status};
@@ -187,6 +188,18 @@ impl ClusterView {
         let peer = known.progress.iter().find(|peer| peer.node.0 == id);
         let enough = |matched: u64| u128::from(matched) * 10 >= u128::from(known.last.index.0) * 9;
         Some(id == own || peer.is_some_and(|peer| enough(peer.matched.0)))
+    }
+
+    /// See [`Replica::report`](super::Replica::report).
+    pub(super) fn report(&self, is_leader: bool) -> Option<ReplicaReport> {
+        let known = self.known.read();
+        (!known.in_force.is_empty()).then(|| ReplicaReport {
+            membership: known.in_force.clone(),
+            last: known.last,
+            lagging: ReplicaReport::lagging(&known.progress, known.last),
+            is_leader,
+            is_repairing: self.is_repairing(),
+        })
     }
 
     /// Returns the last entry of this member's log.

@@ -32,6 +32,7 @@ pub mod convert;
 pub mod error;
 pub mod json;
 pub mod limits;
+pub mod metadata;
 pub mod rpc;
 pub mod schema;
 pub mod version;

@@ -12,7 +12,7 @@ pub mod connection;
 pub mod consistency;
 pub mod credentials;
 mod election;
-
+mod guards;
 mod health;
 mod keyspace_admin;
 mod kv;
@@ -22,6 +22,7 @@ mod lock;
 mod maintenance;
 mod needs;
 pub mod operation;
+mod operations;
 mod queue;
 mod reflection;
 mod snapshot;
@@ -48,7 +49,7 @@ use reflection::Reflection;
 /// The name of a service, and the function that finds its handlers.
 type Route<T> = (&'static str, fn(Arc<T>, Call) -> ResponseFuture);
 
-const SERVICES: [Route<Service>; 10] = [
+const SERVICES: [Route<Service>; 11] = [
     (pb::kv_server::NAME, pb::kv_server::dispatch),
     (pb::watch_server::NAME, pb::watch_server::dispatch),
     (pb::lease_server::NAME, pb::lease_server::dispatch),
@@ -58,6 +59,7 @@ const SERVICES: [Route<Service>; 10] = [
     (v3lockpb::lock_server::NAME, v3lockpb::lock_server::dispatch),
     (v3electionpb::election_server::NAME, v3electionpb::election_server::dispatch),
     (quorate::keyspaces_server::NAME, quorate::keyspaces_server::dispatch),
+    (quorate::operations_server::NAME, quorate::operations_server::dispatch),
     (quorate::transactions_server::NAME, quorate::transactions_server::dispatch),
 ];
 

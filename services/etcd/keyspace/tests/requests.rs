@@ -159,6 +159,7 @@ fn keyspace_change() -> impl Strategy<Value = DirectoryChange> {
         }),
         strategy!(DirectoryChange::Remove { id }),
         strategy!(DirectoryChange::IdentifyStore { id }),
+        (0u32..9).prop_map(DirectoryChange::DefaultReplicas),
         strategy!(DirectoryChange::Node {
             member,
             settings: strategy!(NodeSettings { zone: name(), is_drained })

@@ -5,11 +5,15 @@ use quorate_client::{Client, ClientError, Reply};
 use serde_json::{Value, json};
 
 use super::output::{size, with_commas};
-use super::{Context, fields, json};
+use super::{Context, cluster, fields, json};
 
-/// Show the state of every member, or of the endpoints that are named
+/// Show the members, or the endpoints that are named, and assess the cluster; exit code 1 if something is down
 #[derive(Debug, Clone, clap::Args)]
-pub struct Status {}
+pub struct Status {
+    /// List every keyspace, bucket and volume with its state, instead of the members
+    #[arg(long)]
+    groups: bool,
+}
 
 /// Show the state, the health or the hash of every endpoint
 #[derive(Debug, Clone, clap::Args)]
@@ -37,7 +41,17 @@ enum Question {
 
 impl Status {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
-        status(context, &targets(context, !context.has_endpoints).await?).await
+        if self.groups {
+            return cluster::show_groups(context).await;
+        }
+        // Both run at once: an endpoint that hangs would leave the assessment no time.
+        let client = targets(context, !context.has_endpoints).await?;
+        let (shown, assessed) = tokio::join!(status(context, &client), cluster::status(context));
+        match assessed {
+            Ok(assessed) => cluster::conclude(&assessed).and(shown),
+            Err(error) if cluster::is_unsupported(&error) => shown,
+            Err(error) => shown.and(Err(error)),
+        }
     }
 }
 

@@ -8,8 +8,9 @@ use quorate_client::ClientError;
 use serde_json::{Value, json};
 
 use super::endpoint::targets;
+use super::names::{MemberArgument, Names};
 use super::output::{size, with_commas};
-use super::{Context, id, incomplete, load};
+use super::{Context, Force, incomplete, load};
 
 /// The interval between checks whether a keyspace has moved.
 const MOVE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -48,14 +49,18 @@ enum Action {
         name: String,
         #[command(flatten)]
         settings: Settings,
+        #[command(flatten)]
+        force: Force,
     },
     /// Move the replicas of a keyspace, and wait until that is done, or for --command-timeout [default: an
     /// hour]
     Move {
         name: String,
-        /// Ids of members, as many as the keyspace has replicas
-        #[arg(required = true, value_name = "MEMBER", value_parser = id)]
-        members: Vec<u64>,
+        /// Names or ids of members, as many as the keyspace has replicas
+        #[arg(required = true, value_name = "MEMBER")]
+        members: Vec<MemberArgument>,
+        #[command(flatten)]
+        force: Force,
     },
     /// Delete a keyspace with all its data, for ever
     Delete { name: String },
@@ -71,7 +76,7 @@ struct Settings {
     /// Bytes of data above which writes are refused; 0 for what the members are configured with
     #[arg(long, value_name = "BYTES")]
     quota: Option<u64>,
-    /// How many members have a replica; 0 for three, or for all if there are fewer
+    /// How many members have a replica; 0 for the number that `quorate replicas` shows
     #[arg(long, value_name = "NUMBER")]
     replicas: Option<u32>,
     /// Writes that each member takes per second; 0 for no limit
@@ -114,19 +119,20 @@ impl Keyspaces {
                 let text = format!("Keyspace {name} loaded, at revision {revision}\n");
                 context.output.show(&json!({ "name": name, "revision": revision }), text)
             }
-            Action::List => show(context, &list(context).await?),
-            Action::Show { name } => show(context, &[find(context, &name).await?]),
-            Action::Set { name, settings } => {
+            Action::List => show(context, &list(context).await?).await,
+            Action::Show { name } => show(context, &[find(context, &name).await?]).await,
+            Action::Set { name, settings, force } => {
                 let before = find(context, &name).await?.settings;
                 let request = pb::KeyspaceSetRequest { name, settings: settings.over(before) };
-                let answer = client.write(&request).await?;
+                let answer = force.client(context).write(&request).await?;
                 done(context, "changed", answer.keyspace)
             }
-            Action::Move { name, members } => {
-                let request = pb::KeyspaceMoveRequest { name, members };
-                let moving = client.write(&request).await?.keyspace;
+            Action::Move { name, members, force } => {
+                let names = Names::read(context).await?;
+                let request = pb::KeyspaceMoveRequest { name, members: names.resolve_all(&members)? };
+                let moving = force.client(context).write(&request).await?.keyspace;
                 let moving = moving.ok_or_else(|| incomplete("keyspace"))?;
-                context.until_moved(wait_until_moved(context, moving)).await
+                context.until_moved(wait_until_moved(context, &names, moving)).await
             }
             Action::InDoubt => in_doubt(context).await,
             Action::Delete { name } => {
@@ -139,12 +145,19 @@ impl Keyspaces {
 }
 
 /// Waits until a keyspace has moved, and prints the remaining work whenever it changes.
-async fn wait_until_moved(context: &Context, mut keyspace: pb::Keyspace) -> Result<(), ClientError> {
+async fn wait_until_moved(
+    context: &Context,
+    names: &Names,
+    mut keyspace: pb::Keyspace,
+) -> Result<(), ClientError> {
     let context = &context.without_end();
     let mut shown = String::new();
     while !keyspace.joining.is_empty() || !keyspace.leaving.is_empty() {
-        let state =
-            format!("copied to {}, then removed from {}", ids(&keyspace.joining), ids(&keyspace.leaving));
+        let state = format!(
+            "copied to {}, then removed from {}",
+            names.list(&keyspace.joining),
+            names.list(&keyspace.leaving)
+        );
         if state != shown {
             eprintln!("keyspace {} is {state}", keyspace.name);
             shown = state;
@@ -194,14 +207,15 @@ fn done(context: &Context, what: &str, keyspace: Option<pb::Keyspace>) -> Result
     context.output.show(&in_json(&keyspace), format!("Keyspace {} {what}\n", keyspace.name))
 }
 
-fn show(context: &Context, keyspaces: &[pb::Keyspace]) -> Result<(), ClientError> {
-    let rows: Vec<Vec<String>> = keyspaces.iter().map(row).collect();
+async fn show(context: &Context, keyspaces: &[pb::Keyspace]) -> Result<(), ClientError> {
+    let names = Names::for_table(context).await?;
+    let rows: Vec<Vec<String>> = keyspaces.iter().map(|keyspace| row(keyspace, &names)).collect();
     let columns = ["NAME", "ID", "PORT", "QUOTA", "LEADER", "REPLICAS", "REVISION", "IN USE"];
     let json = json!({ "keyspaces": keyspaces.iter().map(in_json).collect::<Vec<_>>() });
     context.output.show_rows(&json, &columns, &rows, with_commas)
 }
 
-fn row(keyspace: &pb::Keyspace) -> Vec<String> {
+fn row(keyspace: &pb::Keyspace, names: &Names) -> Vec<String> {
     let settings = keyspace.settings.unwrap_or_default();
     let bytes = |bytes: u64| size(i64::try_from(bytes).unwrap_or(i64::MAX));
     let unless_0 = |number: u64, text: String| if number == 0 { "-".to_owned() } else { text };
@@ -210,23 +224,19 @@ fn row(keyspace: &pb::Keyspace) -> Vec<String> {
         keyspace.id.to_string(),
         unless_0(settings.port.into(), settings.port.to_string()),
         unless_0(settings.quota_bytes, bytes(settings.quota_bytes)),
-        unless_0(keyspace.leader, format!("{:x}", keyspace.leader)),
-        replicas(&keyspace.replicas, &keyspace.joining, &keyspace.leaving),
+        unless_0(keyspace.leader, names.of(keyspace.leader)),
+        replicas(names, &keyspace.replicas, &keyspace.joining, &keyspace.leaving),
         keyspace.revision.to_string(),
         bytes(keyspace.in_use_bytes),
     ]
 }
 
-pub(super) fn replicas(replicas: &[u64], joining: &[u64], leaving: &[u64]) -> String {
+pub(super) fn replicas(names: &Names, replicas: &[u64], joining: &[u64], leaving: &[u64]) -> String {
     let moving = |what, members: &[u64]| match members {
         [] => String::new(),
-        members => format!(" ({what} {})", ids(members)),
+        members => format!(" ({what} {})", names.list(members)),
     };
-    ids(replicas) + &moving("joining", joining) + &moving("leaving", leaving)
-}
-
-fn ids(members: &[u64]) -> String {
-    members.iter().map(|id| format!("{id:x}")).collect::<Vec<_>>().join(",")
+    names.list(replicas) + &moving("joining", joining) + &moving("leaving", leaving)
 }
 
 fn in_json(keyspace: &pb::Keyspace) -> Value {

@@ -1,6 +1,6 @@
 //! `quorate member` and `quorate move-leader`: lists and changes the members, and transfers the leadership.
 //!
-//! Ids are hexadecimal. A change is sent to one endpoint only. If its answer is lost, `member list` shows
+//! A member is given by its name, or by its id in hexadecimal. A change is sent to one endpoint only. If its answer is lost, `member list` shows
 //! whether it happened.
 
 use std::fmt::Write;
@@ -10,8 +10,9 @@ use quorate_client::ClientError;
 
 use super::answer::{Plain, Printable};
 use super::endpoint::targets;
+use super::names::MemberArgument;
 use super::output::with_commas;
-use super::{Context, fields, id, json};
+use super::{Context, Force, fields, json};
 
 /// List and change the members of the cluster
 #[derive(Debug, Clone, clap::Args)]
@@ -41,33 +42,31 @@ enum Action {
     },
     /// Remove a member permanently
     Remove {
-        /// Member id, as in member list
-        #[arg(value_parser = id)]
-        member: u64,
+        /// Name or id of the member
+        member: MemberArgument,
+        #[command(flatten)]
+        force: Force,
     },
     /// Change the peer URLs of a member
     Update {
-        /// Member id, as in member list
-        #[arg(value_parser = id)]
-        member: u64,
+        /// Name or id of the member
+        member: MemberArgument,
         /// New peer URLs, separated by commas
         #[arg(long, value_delimiter = ',', required = true)]
         peer_urls: Vec<String>,
     },
     /// Promote a learner that has caught up to a voting member
     Promote {
-        /// Member id, as in member list
-        #[arg(value_parser = id)]
-        member: u64,
+        /// Name or id of the member
+        member: MemberArgument,
     },
 }
 
 /// Transfer the leadership to another voting member
 #[derive(Debug, Clone, clap::Args)]
 pub struct MoveLeader {
-    /// Id of the new leader, as in member list
-    #[arg(value_parser = id)]
-    member: u64,
+    /// Name or id of the new leader
+    member: MemberArgument,
 }
 
 impl Members {
@@ -76,18 +75,20 @@ impl Members {
         let (member, done, header, members) = match self.action {
             Action::List { consistency } => return list(context, consistency == "l").await,
             Action::Add { name, peer_urls, learner } => return add(context, &name, peer_urls, learner).await,
-            Action::Remove { member } => {
-                let request = pb::MemberRemoveRequest { id: member };
-                let answer = client.write(&request).await?;
+            Action::Remove { member, force } => {
+                let member = member.resolve(context).await?;
+                let answer = force.client(context).write(&pb::MemberRemoveRequest { id: member }).await?;
                 warn_of_blocks(&answer);
                 (member, "removed from", answer.header, answer.members)
             }
             Action::Update { member, peer_urls } => {
+                let member = member.resolve(context).await?;
                 let request = pb::MemberUpdateRequest { id: member, peer_ur_ls: peer_urls };
                 let answer = client.write(&request).await?;
                 (member, "updated in", answer.header, answer.members)
             }
             Action::Promote { member } => {
+                let member = member.resolve(context).await?;
                 let request = pb::MemberPromoteRequest { id: member };
                 let answer = client.write(&request).await?;
                 (member, "promoted in", answer.header, answer.members)
@@ -175,9 +176,10 @@ impl MoveLeader {
         let client = targets(context, !context.has_endpoints).await?;
         let nobody = "none of the endpoints leads; name that of the leader (see `quorate status`)";
         let (endpoint, leader) = client.leader().await.ok_or_else(|| ClientError::Input(nobody.into()))?;
-        let request = pb::MoveLeaderRequest { target_id: self.member };
+        let target_id = self.member.resolve(context).await?;
+        let request = pb::MoveLeaderRequest { target_id };
         let answer = client.with_endpoints(vec![endpoint]).write(&request).await?;
-        let text = format!("Leadership transferred from {leader:x} to {:x}\n", self.member);
+        let text = format!("Leadership transferred from {leader:x} to {target_id:x}\n");
         context.output.show(&Plain(answer.header), text)
     }
 }

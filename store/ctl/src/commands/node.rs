@@ -7,9 +7,10 @@ use quorate_api::proto::quorate as pb;
 use quorate_client::ClientError;
 use serde_json::{Value, json};
 
+use super::names::MemberArgument;
 use super::output::with_commas;
 use super::progress::Progress;
-use super::{Context, MOVE_TIMEOUT, files, id, incomplete, keyspace, not_done};
+use super::{Context, Force, MOVE_TIMEOUT, cluster, files, incomplete, keyspace, not_done};
 
 /// The interval between checks of a member that is being drained.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -23,26 +24,31 @@ pub struct Nodes {
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Action {
-    /// List the members with their zones, replicas and leaderships
+    /// List the members with their zones, replicas, leaderships and free space
     List,
+    /// Check that everything keeps serving if these members are stopped together; exit code 1 if not
+    CanStop {
+        /// Names or ids of members
+        #[arg(required = true, value_name = "MEMBER")]
+        members: Vec<MemberArgument>,
+    },
     /// Move all replicas and blocks away from a member, and wait until that is done, or for --command-timeout
     /// [default: until nothing has moved for an hour]
     Drain {
-        /// Member id, as in member list
-        #[arg(value_parser = id)]
-        member: u64,
+        /// Name or id of the member
+        member: MemberArgument,
+        #[command(flatten)]
+        force: Force,
     },
     /// Let a member that was drained have replicas again
     Undrain {
-        /// Member id, as in member list
-        #[arg(value_parser = id)]
-        member: u64,
+        /// Name or id of the member
+        member: MemberArgument,
     },
     /// Say which members may fail together, so that the replicas of a keyspace are put into different zones
     Zone {
-        /// Member id, as in member list
-        #[arg(value_parser = id)]
-        member: u64,
+        /// Name or id of the member
+        member: MemberArgument,
         /// Any name; empty for none
         zone: String,
     },
@@ -52,8 +58,10 @@ impl Nodes {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         match self.action {
             Action::List => show(context).await,
-            Action::Drain { member } => {
-                set(context, member, |settings| settings.drained = true).await?;
+            Action::CanStop { members } => cluster::can_stop(context, &members).await,
+            Action::Drain { member, force } => {
+                let forced = Context { client: force.client(context), ..*context };
+                let member = set(&forced, &member, |settings| settings.drained = true).await?.id;
                 let time = context.client.whole_timeout().unwrap_or(Duration::MAX);
                 let drained = tokio::time::timeout(time, wait_until_empty(context, member)).await;
                 done(
@@ -63,11 +71,11 @@ impl Nodes {
                 )
             }
             Action::Undrain { member } => {
-                let node = set(context, member, |settings| settings.drained = false).await?;
+                let node = set(context, &member, |settings| settings.drained = false).await?;
                 done(context, &node, "may have replicas of keyspaces, buckets and volumes")
             }
             Action::Zone { member, zone } => {
-                let node = set(context, member, |settings| settings.zone = zone).await?;
+                let node = set(context, &member, |settings| settings.zone = zone).await?;
                 done(context, &node, "has another zone")
             }
         }
@@ -87,9 +95,10 @@ async fn find(context: &Context, id: u64) -> Result<pb::Node, ClientError> {
 
 async fn set(
     context: &Context,
-    id: u64,
+    member: &MemberArgument,
     change: impl FnOnce(&mut pb::NodeSettings),
 ) -> Result<pb::Node, ClientError> {
+    let id = member.resolve(context).await?;
     let mut settings = find(context, id).await?.settings.unwrap_or_default();
     change(&mut settings);
     let request = pb::NodeSetRequest { id, settings: Some(settings) };
@@ -107,7 +116,7 @@ async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, Client
         if left == 0 {
             return Ok(node);
         }
-        let state = format!("{left} replicas are left on {id:x}{}", blocks_left(context, id).await);
+        let state = format!("{left} replicas are left on {}{}", node.name, blocks_left(context, id).await);
         if state != last {
             (last, changed) = (state.clone(), Instant::now());
         } else if changed.elapsed() > MOVE_TIMEOUT && context.client.whole_timeout().is_none() {
@@ -140,10 +149,15 @@ fn done(context: &Context, node: &pb::Node, what: &str) -> Result<(), ClientErro
 async fn show(context: &Context) -> Result<(), ClientError> {
     let (nodes, keyspaces) = (list(context).await?, keyspace::list(context).await?);
     let leads = |node: &pb::Node| keyspaces.iter().filter(|keyspace| keyspace.leader == node.id).count();
+    let members = match cluster::status(context).await {
+        Err(error) if cluster::is_unsupported(&error) => Vec::new(),
+        status => status?.members,
+    };
+    let health = |node: &pb::Node| members.iter().find(|member| member.id == node.id);
     let row = |node: &pb::Node| {
         let pb::NodeSettings { zone, drained } = node.settings.clone().unwrap_or_default();
         let (moving, leads) = (node.moving.to_string(), leads(node).to_string());
-        vec![
+        let mut row = vec![
             format!("{:x}", node.id),
             node.name.clone(),
             zone,
@@ -151,12 +165,33 @@ async fn show(context: &Context) -> Result<(), ClientError> {
             node.replicas.to_string(),
             moving,
             leads,
-        ]
+        ];
+        row.extend(health(node).map_or_else(|| ["-"; 3].map(String::from), state_and_space));
+        row
     };
     let rows: Vec<Vec<String>> = nodes.iter().map(row).collect();
-    let columns = ["ID", "NAME", "ZONE", "DRAINED", "REPLICAS", "MOVING", "LEADS"];
-    let json = nodes.iter().map(|node| in_json(node, Some(leads(node)))).collect::<Vec<_>>();
-    context.output.show_rows(&json!({ "nodes": json }), &columns, &rows, with_commas)
+    let columns = ["ID", "NAME", "ZONE", "DRAINED", "REPLICAS", "MOVING", "LEADS", "STATE", "USED", "FREE"];
+    let json = |node| {
+        let mut json = in_json(node, Some(leads(node)));
+        if let Some(member) = health(node) {
+            let space =
+                |disk: pb::DiskSpace| json!({ "used_bytes": disk.used_bytes, "free_bytes": disk.free_bytes });
+            json["state"] = cluster::member_state(member).into();
+            json["data_disk"] = member.data_disk.map(space).into();
+            json["files_disk"] = member.files_disk.map(space).into();
+        }
+        json
+    };
+    let json = json!({ "nodes": Vec::from_iter(nodes.iter().map(json)) });
+    // Scripts read the format `simple`, so it keeps the seven columns of earlier releases.
+    context.output.show_rows(&json, &columns, &rows, |row| with_commas(&row[..7]))
+}
+
+/// Returns a member's state, and the used and the free space of its disk that has less room.
+fn state_and_space(member: &pb::MemberHealth) -> [String; 3] {
+    let disk = member.data_disk.into_iter().chain(member.files_disk).min_by_key(|disk| disk.free_bytes);
+    let bytes = |read: fn(pb::DiskSpace) -> u64| disk.map_or("-".into(), |disk| files::bytes(read(disk)));
+    [cluster::member_state(member), bytes(|disk| disk.used_bytes), bytes(|disk| disk.free_bytes)]
 }
 
 fn in_json(node: &pb::Node, leads: Option<usize>) -> Value {

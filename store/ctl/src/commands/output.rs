@@ -54,6 +54,11 @@ impl Output {
         }
     }
 
+    /// Returns true if rows are printed as a table, for people.
+    pub(super) fn is_table(self) -> bool {
+        matches!(self.write_out, None | Some(Format::Table))
+    }
+
     /// Prints a result, as text unless another format was asked for.
     pub(super) fn show(self, answer: &impl Printable, text: impl AsRef<[u8]>) -> Result<(), ClientError> {
         match self.encoded(answer) {
@@ -82,9 +87,9 @@ impl Output {
         rows: &[Vec<String>],
         simple: fn(&[String]) -> String,
     ) -> String {
-        match self.write_out {
-            None | Some(Format::Table) => table(columns, rows),
-            Some(_) => rows.iter().map(|row| simple(row) + "\n").collect(),
+        match self.is_table() {
+            true => table(columns, rows),
+            false => rows.iter().map(|row| simple(row) + "\n").collect(),
         }
     }
 }

@@ -84,6 +84,7 @@ fn assemble(
     let first = start_group(&cluster, replica, recovered, hosted, false);
     start_log(&mut threads, &node, wal, inputs.log);
     cluster.first.update_links();
+    cluster.serve_reports();
     volumes.start();
 
     let (ports, opener) = ClientPorts::new(&node, binder);

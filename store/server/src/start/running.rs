@@ -96,8 +96,11 @@ impl Node {
         let settings = GroupSettings::default();
         let (name, write_quorum) = (name.to_owned(), self.cluster.first.view.write_quorum());
         let directory = self.cluster.directory();
-        let replicas =
-            placement::choose(&self.cluster.first.view.table(), &directory, settings.wanted_replicas());
+        let replicas = placement::choose(
+            &self.cluster.first.view.table(),
+            &directory,
+            directory.replicas_for(&settings),
+        );
         let change = DirectoryChange::Create { name, settings, write_quorum, replicas };
         match self.node.runtime.block_on(self.first().propose_as_node(&Command::Keyspace(change)))?.outcome {
             Ok(_) | Err(quorate_kv::Error::KeyspaceExists) => Ok(()),

@@ -423,6 +423,183 @@ pub struct NodeSetResponse {
     #[prost(message, optional, tag = "1")]
     pub node: ::core::option::Option<Node>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterStatusRequest {
+    /// Ids of members that are to be stopped together. See `blocking`.
+    #[prost(uint64, repeated, tag = "1")]
+    pub stopping: ::prost::alloc::vec::Vec<u64>,
+    /// Lists the healthy groups, too.
+    #[prost(bool, tag = "2")]
+    pub all_groups: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterStatusResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub members: ::prost::alloc::vec::Vec<MemberHealth>,
+    /// The keyspaces, buckets and volumes that are not healthy.
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<GroupHealth>,
+    /// The groups that would have no quorum of current replicas without the members in `stopping`.
+    #[prost(message, repeated, tag = "3")]
+    pub blocking: ::prost::alloc::vec::Vec<GroupHealth>,
+    /// How many members can be lost while everything keeps serving; -1 if something has no quorum of current replicas.
+    #[prost(sint32, tag = "4")]
+    pub tolerance: i32,
+    /// The same for the default keyspace alone.
+    #[prost(sint32, tag = "5")]
+    pub default_tolerance: i32,
+    /// The cluster's number of replicas.
+    #[prost(uint32, tag = "6")]
+    pub replicas: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberHealth {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Empty if the member has never started.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "member_health::State", tag = "3")]
+    pub state: i32,
+    /// The file system of its data directory.
+    #[prost(message, optional, tag = "4")]
+    pub data_disk: ::core::option::Option<DiskSpace>,
+    /// The file system of its blocks, which may be the same.
+    #[prost(message, optional, tag = "5")]
+    pub files_disk: ::core::option::Option<DiskSpace>,
+}
+/// Nested message and enum types in `MemberHealth`.
+pub mod member_health {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// It is not connected to the called member, does not answer, or is stopping.
+        Down = 0,
+        Up = 1,
+        /// It is up, but its release sends no report.
+        OlderRelease = 2,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Down => "DOWN",
+                Self::Up => "UP",
+                Self::OlderRelease => "OLDER_RELEASE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "DOWN" => Some(Self::Down),
+                "UP" => Some(Self::Up),
+                "OLDER_RELEASE" => Some(Self::OlderRelease),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiskSpace {
+    #[prost(uint64, tag = "1")]
+    pub used_bytes: u64,
+    #[prost(uint64, tag = "2")]
+    pub free_bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupHealth {
+    /// `keyspace`, `bucket` or `volume`.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "group_health::State", tag = "3")]
+    pub state: i32,
+    /// The number of replicas that it should have.
+    #[prost(uint32, tag = "4")]
+    pub wanted: u32,
+    /// The voters that have a current replica.
+    #[prost(uint64, repeated, tag = "5")]
+    pub current: ::prost::alloc::vec::Vec<u64>,
+    /// All other voters.
+    #[prost(uint64, repeated, tag = "6")]
+    pub absent: ::prost::alloc::vec::Vec<u64>,
+}
+/// Nested message and enum types in `GroupHealth`.
+pub mod group_health {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// The reports do not show whether it serves.
+        Unknown = 0,
+        Healthy = 1,
+        /// It serves, with fewer current replicas than it should have.
+        UnderReplicated = 2,
+        NoLeader = 3,
+        NoQuorum = 4,
+        /// No member that answers has its data.
+        NoCopy = 5,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unknown => "UNKNOWN",
+                Self::Healthy => "HEALTHY",
+                Self::UnderReplicated => "UNDER_REPLICATED",
+                Self::NoLeader => "NO_LEADER",
+                Self::NoQuorum => "NO_QUORUM",
+                Self::NoCopy => "NO_COPY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "UNKNOWN" => Some(Self::Unknown),
+                "HEALTHY" => Some(Self::Healthy),
+                "UNDER_REPLICATED" => Some(Self::UnderReplicated),
+                "NO_LEADER" => Some(Self::NoLeader),
+                "NO_QUORUM" => Some(Self::NoQuorum),
+                "NO_COPY" => Some(Self::NoCopy),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicasSetRequest {
+    /// At least 1. A cluster with fewer voters has a replica on each.
+    #[prost(uint32, tag = "1")]
+    pub replicas: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicasSetResponse {}
 /// What is to be done in one keyspace. Puts cannot have a lease nor keep a value, ranges read the newest revision, and transactions
 /// do not nest.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -624,6 +801,31 @@ pub mod keyspaces_server {
             "KeyspaceLoad" => call.bidirectional(|request| async move { service.keyspace_load(request).await }),
             "NodeList" => call.unary(|request| async move { service.node_list(request).await }),
             "NodeSet" => call.unary(|request| async move { service.node_set(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
+pub mod operations_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Operations";
+
+    rpc!(Unary, "/quorate.v1.Operations/ClusterStatus", ClusterStatusRequest => ClusterStatusResponse);
+    rpc!(Unary, "/quorate.v1.Operations/ReplicasSet", ReplicasSetRequest => ReplicasSetResponse);
+
+    #[tonic::async_trait]
+    pub trait Operations: Send + Sync + 'static {
+        /// Assesses the cluster from the reports of the members that the called one reaches. It needs no quorum.
+        async fn cluster_status(&self, request: Request<ClusterStatusRequest>) -> RpcResult<ClusterStatusResponse>;
+        /// Sets the number of replicas of all buckets and volumes, and of the keyspaces without a number of their own.
+        async fn replicas_set(&self, request: Request<ReplicasSetRequest>) -> RpcResult<ReplicasSetResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Operations>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "ClusterStatus" => call.unary(|request| async move { service.cluster_status(request).await }),
+            "ReplicasSet" => call.unary(|request| async move { service.replicas_set(request).await }),
             _ => call.unknown(),
         }
     }

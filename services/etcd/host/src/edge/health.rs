@@ -3,6 +3,7 @@
 //! | path | checks |
 //! |---|---|
 //! | `/health` | alarms, the leader, a linearizable read; with `serializable=true` alarms and a local read |
+//! | `/health/cluster` | that every keyspace, bucket and volume of the cluster is known to serve |
 //! | `/livez` | a local read: if that fails, a restart may help |
 //! | `/readyz` | the data, a local and a linearizable read, and that the member is not a learner |
 //! | `/livez/CHECK`, `/readyz/CHECK` | only that check |
@@ -13,6 +14,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Request, State};
@@ -21,6 +23,7 @@ use axum::routing::any;
 use bytes::Bytes;
 use http::{Method, StatusCode, Uri, header};
 use quorate_api::ApiError;
+use quorate_group::cluster::assessment::{self, State as GroupState};
 use quorate_kv::{KeyRange, Range};
 
 use crate::keyspace::KeyspaceReplica;
@@ -33,6 +36,10 @@ enum Check {
     NonLearner,
 }
 
+/// The age up to which probes and scrapes share a survey of the cluster. They need no user, so each must not
+/// cost a survey.
+pub const SURVEY_AGE: Duration = Duration::from_secs(1);
+
 const LIVEZ: &[Check] = &[Check::SerializableRead];
 
 const READYZ: &[Check] =
@@ -40,6 +47,9 @@ const READYZ: &[Check] =
 
 pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
     let mut router = Router::new().route("/health", any(health));
+    if group.default_keyspace().is_none() {
+        router = router.route("/health/cluster", any(cluster_health));
+    }
     for (root, checks) in [("/livez", LIVEZ), ("/readyz", READYZ)] {
         let all = move |state, request| run(state, request, checks);
         router = router.route(root, any(all));
@@ -69,6 +79,23 @@ async fn health(State(group): State<Arc<KeyspaceReplica>>, request: Request) -> 
             (StatusCode::SERVICE_UNAVAILABLE, body).into_response()
         }
     }
+}
+
+/// Answers with the number of groups in each state. It names none, because the caller is not authenticated.
+async fn cluster_health(State(group): State<Arc<KeyspaceReplica>>, request: Request) -> Response {
+    if request.method() != Method::GET {
+        return only_get();
+    }
+    let groups = group.cluster.survey(SURVEY_AGE).await.assess(&[]);
+    let serves = groups.iter().all(|group| group.state <= GroupState::UnderReplicated);
+    let count = |state: GroupState| {
+        format!("\"{}\":{}", state.name(), groups.iter().filter(|group| group.state == state).count())
+    };
+    let counts = GroupState::ALL.map(count).join(",");
+    let tolerance = assessment::tolerance(&groups).map_or(-1, |members| members as i64);
+    let body = format!("{{\"health\":\"{serves}\",\"tolerance\":{tolerance},\"groups\":{{{counts}}}}}\n");
+    let status = if serves { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
 /// Returns why the member is not healthy, or `None` if it is.

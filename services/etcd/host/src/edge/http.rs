@@ -13,6 +13,7 @@
 //! With `--listen-client-http-urls`, ports of the kind `Clients` serve only gRPC.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -29,6 +30,9 @@ use super::port_kind::PortKind;
 use super::{console, counting, first_message, gateway, health, metrics, websocket};
 use crate::grpc;
 use crate::keyspace::KeyspaceReplica;
+
+/// How long a scrape waits for the survey of the cluster.
+const SURVEY_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The routes of a port; cheap to clone.
 pub type App = Router;
@@ -118,5 +122,9 @@ async fn version(request: Request) -> Response {
 
 async fn serve_metrics(State(group): State<Arc<KeyspaceReplica>>, request: Request) -> Response {
     let format = metrics::Format::accepted(request.headers());
+    if group.default_keyspace().is_none() {
+        // If a member is slow to report, the scrape shows the previous survey instead of waiting.
+        let _ = tokio::time::timeout(SURVEY_TIMEOUT, group.cluster.survey(health::SURVEY_AGE)).await;
+    }
     ([(header::CONTENT_TYPE, format.content_type())], metrics::text(&group, format)).into_response()
 }

@@ -111,7 +111,7 @@ unary! {
     others: KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, TransactionListRequest,
         AccessKeyListRequest, AccessKeyDeleteRequest, BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
-        FilesStatusRequest,
+        FilesStatusRequest, ReplicasSetRequest,
 }
 
 impl UnaryRequest for pb::RangeRequest {
@@ -121,6 +121,12 @@ impl UnaryRequest for pb::RangeRequest {
 }
 
 impl UnaryRequest for pb::StatusRequest {
+    fn is_for_learners(&self) -> bool {
+        true
+    }
+}
+
+impl UnaryRequest for proto::quorate::ClusterStatusRequest {
     fn is_for_learners(&self) -> bool {
         true
     }

@@ -3,11 +3,13 @@
 //! A change goes through the log like any command and is answered once it is in force (see
 //! [`members`](crate::keyspace::members)). The cluster's health is checked first, in etcd's order: this
 //! module checks that enough members are connected, and then the members table checks that enough have
-//! started. Before a member is removed, the volumes make sure that they can do without its blocks.
+//! started. Before a member is removed, a [guard](super::guards) checks the other groups, and the volumes
+//! make sure that they can do without the member's blocks.
 //!
 //! The members of a keyspace are those of the cluster, and only the default keyspace changes them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_api::ApiError;
 use quorate_api::convert::response::members;
@@ -17,11 +19,15 @@ use quorate_volumes::Volumes;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::{Caller, Service};
+use super::guards::{Guard, is_forced};
 
 use quorate_config::Url;
 
 use crate::keyspace::{KeyspaceReplica, Scope};
 use quorate_node::identity::{member_id, unix_seconds};
+
+/// The interval at which a removal checks whether all groups can do without the member.
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// # Errors
 /// The list is empty, or a URL is malformed.
@@ -68,11 +74,19 @@ async fn remove(
     group: Arc<KeyspaceReplica>,
     volumes: Volumes,
     id: u64,
+    is_forced: bool,
 ) -> Result<(Vec<Member>, Option<u64>), Status> {
     let removal = volumes.secure_blocks_of(id).await.map_err(|error| match error {
         quorate_volumes::Error::Unconfirmed => Status::failed_precondition(format!("quorate: {error}")),
         _ => group.timeout_error().into(),
     })?;
+    if let Some(count @ 1..) = removal.blocks_without_copy.filter(|_| !is_forced) {
+        volumes.cancel_removal(removal);
+        return Err(Guard::Removal.refusal(&format!(
+            "{count} blocks of objects have no copy on a member that answers: start all members, and see \
+             `quorate files status`"
+        )));
+    }
     let strict = group.node.config.strict_reconfig_check;
     let removed = group.change_members(MemberChange::Remove { id, strict }).await;
     match (&removed, removal.blocks_without_copy) {
@@ -111,6 +125,23 @@ impl Caller<'_> {
         let peer_urls = texts(&urls);
         let change = MemberChange::Add { id, peer_urls, is_learner, max_learners, strict };
         Ok((id, self.as_node().change_members(change).await?))
+    }
+
+    /// Waits until no group needs the vote of a removed member, so that the operator may switch it off as soon
+    /// as the removal is answered.
+    ///
+    /// # Errors
+    /// The request times out. The member has been removed from the cluster nonetheless.
+    async fn wait_for_groups(&self, removed: u64) -> Result<(), ApiError> {
+        let cluster = &self.as_node().cluster;
+        // A member that has removed itself cannot survey the others. It runs until all groups are done.
+        while removed != cluster.member()
+            && !cluster.directory().is_empty()
+            && !cluster.survey(Duration::ZERO).await.awaiting_removal(removed).is_empty()
+        {
+            self.pause(REMOVAL_CHECK_INTERVAL).await?;
+        }
+        Ok(())
     }
 
     async fn promote(&self, id: u64) -> Result<Vec<Member>, ApiError> {
@@ -157,13 +188,24 @@ impl pb::cluster_server::Cluster for Service {
         &self,
         request: Request<pb::MemberRemoveRequest>,
     ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
-        let (caller, pb::MemberRemoveRequest { id }) = self.admit(request)?;
+        let is_forced = is_forced(&request);
+        let (mut caller, pb::MemberRemoveRequest { id }) = self.admit(request)?;
+        let is_forced = is_forced || !caller.config().strict_reconfig_check;
         caller.check_change(id)?;
         caller.as_node().wait_for_new_connections().await;
         caller.as_node().check_remove(id)?;
         let group = Arc::clone(caller.as_node());
+        caller.renew_deadline();
+        // The directory itself refuses to lose a group's only replica, with an error that says so.
+        let is_checked = is_forced || group.cluster.directory().depends_on(id);
+        caller.guard(Guard::Removal, is_checked, |survey| survey.against_removal(id)).await?;
         let access = group.cluster.volumes().ok_or(ApiError::Stopped)?;
-        let (all, without_copy) = caller.run_in(&access.runtime, remove(group, access.volumes, id)).await??;
+        let removal = remove(group, access.volumes, id, is_forced);
+        let (all, without_copy) = caller.run_in(&access.runtime, removal).await??;
+        if !is_forced {
+            caller.renew_deadline();
+            caller.wait_for_groups(id).await?;
+        }
         Ok(Response::new(pb::MemberRemoveResponse {
             header: caller.cluster_header(),
             members: members(&all),

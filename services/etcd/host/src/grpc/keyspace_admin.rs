@@ -16,6 +16,7 @@ use quorate_wire::{PeerRequest, PeerResponse};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::admission::{Caller, Service};
+use super::guards::{Guard, is_forced};
 use super::load::{self, LoadStream};
 use crate::keyspace::KeyspaceReplica;
 use quorate_node::groups::GroupId;
@@ -81,6 +82,10 @@ impl Caller<'_> {
 
     fn directory(&self) -> Arc<Directory> {
         self.state().meta().directory.clone().unwrap_or_default()
+    }
+
+    fn wanted_replicas(&self, settings: &GroupSettings) -> usize {
+        self.directory().replicas_for(settings)
     }
 
     /// Changes the directory, and returns the resulting keyspace.
@@ -185,7 +190,8 @@ impl pb::keyspaces_server::Keyspaces for Service {
         let (caller, pb::KeyspaceCreateRequest { name, settings }) = self.admit(request)?;
         let (settings, write_quorum) =
             (self::settings(settings)?, caller.as_node().replica.view.write_quorum());
-        let replicas = placement::choose(&caller.members(), &caller.directory(), settings.wanted_replicas());
+        let replicas =
+            placement::choose(&caller.members(), &caller.directory(), caller.wanted_replicas(&settings));
         caller.check_cluster()?;
         if caller.directory().get(&name).is_none() {
             let room = caller.as_node().cluster.check_room(&replicas).await;
@@ -216,8 +222,20 @@ impl pb::keyspaces_server::Keyspaces for Service {
         &self,
         request: Request<pb::KeyspaceSetRequest>,
     ) -> Result<Response<pb::KeyspaceSetResponse>, Status> {
+        let is_forced = is_forced(&request);
         let (caller, pb::KeyspaceSetRequest { name, settings }) = self.admit(request)?;
-        let change = DirectoryChange::Set { name: name.clone(), settings: self::settings(settings)? };
+        caller.check_cluster()?;
+        let settings = self::settings(settings)?;
+        let wanted = caller.wanted_replicas(&settings);
+        let before =
+            caller.directory().keyspace(&name).map(|keyspace| caller.wanted_replicas(&keyspace.settings));
+        if before.is_some_and(|before| wanted < before) {
+            let is_this = |kind, other: &str| kind == GroupKind::Keyspace && other == name;
+            caller
+                .guard(Guard::Shrinking, is_forced, |survey| survey.against_shrinking(wanted, is_this))
+                .await?;
+        }
+        let change = DirectoryChange::Set { name: name.clone(), settings };
         let keyspace = Some(caller.change_keyspace(&name, change).await?);
         Ok(Response::new(pb::KeyspaceSetResponse { keyspace }))
     }
@@ -240,16 +258,21 @@ impl pb::keyspaces_server::Keyspaces for Service {
         &self,
         request: Request<pb::KeyspaceMoveRequest>,
     ) -> Result<Response<pb::KeyspaceMoveResponse>, Status> {
+        let is_forced = is_forced(&request);
         let (caller, pb::KeyspaceMoveRequest { name, members: mut replicas }) = self.admit(request)?;
         let directory = caller.directory();
         let keyspace = directory.keyspace(&name).ok_or(ApiError::KeyspaceNotFound)?;
         replicas.sort_unstable();
         replicas.dedup();
-        let wanted = keyspace.settings.wanted_replicas().min(caller.members().voters().count());
+        let wanted = caller.wanted_replicas(&keyspace.settings).min(caller.members().voters().count());
         if replicas.len() != wanted {
             let text = format!("quorate: the keyspace has {wanted} replicas, so name as many members");
             return Err(Status::invalid_argument(text));
         }
+        if replicas.iter().any(|member| caller.members().get(*member).is_none()) {
+            return Err(ApiError::MemberNotFound.into());
+        }
+        caller.guard(Guard::Move, is_forced, |survey| survey.against_move(&name, &replicas)).await?;
         let change = DirectoryChange::Place(vec![Placement { id: keyspace.id, replicas }]);
         let keyspace = Some(caller.change_keyspace(&name, change).await?);
         Ok(Response::new(pb::KeyspaceMoveResponse { keyspace }))
@@ -279,9 +302,16 @@ impl pb::keyspaces_server::Keyspaces for Service {
         &self,
         request: Request<pb::NodeSetRequest>,
     ) -> Result<Response<pb::NodeSetResponse>, Status> {
+        let is_forced = is_forced(&request);
         let (caller, pb::NodeSetRequest { id: member, settings }) = self.admit(request)?;
         caller.check_cluster()?;
         let pb::NodeSettings { zone, drained: is_drained } = settings.unwrap_or_default();
+        // The directory itself refuses to drain the last member, with an error that says so.
+        let directory = caller.directory();
+        let has_other = caller.members().voters().any(|id| id != member && !directory.is_drained(id));
+        if is_drained && !directory.is_drained(member) && has_other {
+            caller.guard(Guard::Drain, is_forced, |survey| survey.against_drain(member)).await?;
+        }
         let change = DirectoryChange::Node { member, settings: NodeSettings { zone, is_drained } };
         caller.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;
         let node = caller.nodes().into_iter().find(|node| node.id == member);

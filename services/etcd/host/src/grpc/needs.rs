@@ -63,7 +63,7 @@ needs! {
     }
     Root: quorate {
         KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
-        KeyspaceMoveRequest, NodeListRequest, NodeSetRequest,
+        KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, ClusterStatusRequest, ReplicasSetRequest,
         TransactionCommitRequest, TransactionListRequest,
         AccessKeyCreateRequest, AccessKeyListRequest, AccessKeyDeleteRequest,
         BucketCreateRequest, BucketListRequest, BucketDeleteRequest,

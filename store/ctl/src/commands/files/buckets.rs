@@ -5,6 +5,7 @@ use quorate_client::ClientError;
 use serde_json::{Value, json};
 
 use super::date;
+use crate::commands::names::Names;
 use crate::commands::output::with_commas;
 use crate::commands::{Context, keyspace};
 
@@ -40,7 +41,8 @@ impl Action {
             Action::List => {
                 let buckets = list(context).await?;
                 let json = json!({ "buckets": buckets.iter().map(in_json).collect::<Vec<_>>() });
-                let rows: Vec<Vec<String>> = buckets.iter().map(row).collect();
+                let names = Names::for_table(context).await?;
+                let rows: Vec<Vec<String>> = buckets.iter().map(|bucket| row(bucket, &names)).collect();
                 context.output.show_rows(&json, &COLUMNS, &rows, with_commas)
             }
         }
@@ -51,12 +53,12 @@ pub(super) async fn list(context: &Context) -> Result<Vec<pb::Bucket>, ClientErr
     Ok(context.client.read(&pb::BucketListRequest {}).await?.buckets)
 }
 
-pub(super) fn row(bucket: &pb::Bucket) -> Vec<String> {
+pub(super) fn row(bucket: &pb::Bucket, names: &Names) -> Vec<String> {
     vec![
         bucket.name.clone(),
         date(bucket.created_ms),
         if bucket.answers { bucket.objects.to_string() } else { "no answer".into() },
-        keyspace::replicas(&bucket.replicas, &bucket.joining, &bucket.leaving),
+        keyspace::replicas(names, &bucket.replicas, &bucket.joining, &bucket.leaving),
     ]
 }
 

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::{buckets, bytes, counted};
 use crate::commands::Context;
+use crate::commands::names::Names;
 use crate::commands::output::with_commas;
 
 const COLUMNS: [&str; 8] = ["ID", "NAME", "VOLUMES", "BLOCKS", "SIZE", "MISSING", "DAMAGED", "STATE"];
@@ -60,7 +61,9 @@ pub(super) async fn show(context: &Context) -> Result<(), ClientError> {
     });
     let rows: Vec<Vec<String>> = status.members.iter().map(row).collect();
     let mut text = format!("{}\n{}\n", context.output.rows(&COLUMNS, &rows, with_commas), summary(&status));
-    let rows: Vec<Vec<String>> = listed.iter().flatten().map(buckets::row).collect();
+    let named = status.members.iter().filter(|_| context.output.is_table());
+    let names: Names = named.map(|member| (member.id, member.name.clone())).collect();
+    let rows: Vec<Vec<String>> = listed.iter().flatten().map(|bucket| buckets::row(bucket, &names)).collect();
     if !rows.is_empty() {
         text += &format!("\n{}", context.output.rows(&buckets::COLUMNS, &rows, with_commas));
     }

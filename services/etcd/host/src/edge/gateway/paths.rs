@@ -68,6 +68,8 @@ const PATHS: &[(&str, &str, &str)] = &[
     ("keyspace/load", "quorate.v1.Keyspaces", "KeyspaceLoad"),
     ("node/list", "quorate.v1.Keyspaces", "NodeList"),
     ("node/set", "quorate.v1.Keyspaces", "NodeSet"),
+    ("cluster/status", "quorate.v1.Operations", "ClusterStatus"),
+    ("cluster/replicas", "quorate.v1.Operations", "ReplicasSet"),
     ("transaction/commit", "quorate.v1.Transactions", "TransactionCommit"),
     ("transaction/list", "quorate.v1.Transactions", "TransactionList"),
     ("files/key/create", "quorate.v1.Files", "AccessKeyCreate"),

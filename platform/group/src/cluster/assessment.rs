@@ -1,0 +1,224 @@
+//! Assesses every group and volume of a cluster: whether it serves, and how many more members it can lose.
+//!
+//! Status, health checks, metrics and the [guards](super::guards) of operators' commands all use this one
+//! function. They differ only in the members that they assume to be gone.
+//!
+//! A group is judged by the membership that its replicas report, not by the directory. The directory lists a
+//! removed member no more, although the group needs that member's vote until it has committed the removal.
+//!
+//! Invariant: the result is never better than the reports justify. A member that is up but cannot report
+//! counts for no quorum, and makes its groups [`State::Unknown`] unless the others are enough.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use quorate_kv::{DEFAULT_KEYSPACE, Directory, DirectoryEntry, GroupKind, Members};
+use quorate_protocol::NodeId;
+
+use super::report::{MemberReport, ReplicaReport};
+use crate::{FIRST_GROUP, GroupId};
+
+/// The state of a group or a volume, from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    Healthy,
+    /// It serves, with fewer current replicas than it should have.
+    UnderReplicated,
+    /// The reports do not show whether it serves.
+    Unknown,
+    /// A quorum of its replicas runs, but none of them leads. An election normally ends this in a moment.
+    NoLeader,
+    NoQuorum,
+    /// No member that is left has its data.
+    NoCopy,
+}
+
+impl State {
+    pub const ALL: [State; 6] = [
+        State::Healthy,
+        State::UnderReplicated,
+        State::Unknown,
+        State::NoLeader,
+        State::NoQuorum,
+        State::NoCopy,
+    ];
+
+    pub fn is_unavailable(self) -> bool {
+        self >= State::NoLeader
+    }
+
+    /// Returns the state's name in metrics and in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            State::Healthy => "healthy",
+            State::UnderReplicated => "under-replicated",
+            State::Unknown => "unknown",
+            State::NoLeader => "no-leader",
+            State::NoQuorum => "no-quorum",
+            State::NoCopy => "no-copy",
+        }
+    }
+}
+
+/// The assessment of one group or volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Health {
+    pub id: GroupId,
+    pub kind: GroupKind,
+    /// The name without the prefix of its kind.
+    pub name: String,
+    pub state: State,
+    /// The number of replicas that it should have in this cluster.
+    pub wanted: usize,
+    /// The voters that are left and have a current replica.
+    pub current: Vec<u64>,
+    /// All other voters: those that are gone or unknown, lag far behind, or have lost data.
+    pub absent: Vec<u64>,
+    /// How many more members can be lost while the current replicas remain a quorum. `None` if they are not a
+    /// quorum now.
+    pub tolerance: Option<usize>,
+}
+
+/// What one member has learned about the cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    pub members: Arc<Members>,
+    pub directory: Arc<Directory>,
+    /// The members that are up, each with its report. That is `None` for a member of an earlier release.
+    pub answers: BTreeMap<u64, Option<MemberReport>>,
+}
+
+impl Survey {
+    /// Assesses the first group and all entries of the directory. It assumes that the members in `gone` have
+    /// stopped, besides those that did not answer.
+    pub fn assess(&self, gone: &[u64]) -> Vec<Health> {
+        let assessor = Assessor { survey: self, gone };
+        let voters: Vec<u64> = self.members.voters().collect();
+        let first = DirectoryEntry { id: FIRST_GROUP, replicas: voters.clone(), ..DirectoryEntry::default() };
+        let mut all =
+            Vec::from([assessor.entry(GroupKind::Keyspace, DEFAULT_KEYSPACE, &first, voters.len())]);
+        for kind in GroupKind::ALL {
+            let assess = |(name, entry)| assessor.entry(kind, name, entry, self.wanted(name, entry));
+            all.extend(self.directory.of_kind(kind).map(assess));
+        }
+        all
+    }
+
+    /// Returns the number of replicas that an entry should have. A drained member is not subtracted, since
+    /// that would hide the replica which the drain has cost. The exception is a group on every member.
+    fn wanted(&self, name: &str, entry: &DirectoryEntry) -> usize {
+        match self.directory.wanted_replicas(name, &entry.settings) {
+            Some(wanted) => wanted.min(self.members.voters().count()),
+            None => self.members.voters().filter(|member| !self.directory.is_drained(*member)).count(),
+        }
+    }
+
+    pub fn report(&self, member: u64) -> Option<&MemberReport> {
+        self.answers.get(&member)?.as_ref()
+    }
+}
+
+/// Returns how many members the cluster can lose while all of these keep serving. `None` if one of them has no
+/// quorum of current replicas.
+pub fn tolerance<'a>(groups: impl IntoIterator<Item = &'a Health>) -> Option<usize> {
+    groups.into_iter().map(|group| group.tolerance).min().flatten()
+}
+
+struct Assessor<'a> {
+    survey: &'a Survey,
+    gone: &'a [u64],
+}
+
+/// The part of a [`Health`] that groups and volumes determine differently.
+struct Finding {
+    /// Why it does not serve; `None` if it does.
+    failure: Option<State>,
+    voters: Vec<u64>,
+    current: Vec<u64>,
+    tolerance: Option<usize>,
+}
+
+impl Assessor<'_> {
+    fn entry(&self, kind: GroupKind, name: &str, entry: &DirectoryEntry, wanted: usize) -> Health {
+        let finding = if kind.has_consensus() { self.group(entry) } else { self.volume(entry) };
+        let Finding { failure, voters, current, tolerance } = finding;
+        let absent: Vec<u64> = voters.into_iter().filter(|member| !current.contains(member)).collect();
+        let has_unknown = absent.iter().any(|member| self.is_unknown(*member));
+        let state = match failure {
+            None if current.len() >= wanted => State::Healthy,
+            _ if has_unknown => State::Unknown,
+            None => State::UnderReplicated,
+            Some(failure) => failure,
+        };
+        Health { id: entry.id, kind, name: name.into(), state, wanted, current, absent, tolerance }
+    }
+
+    fn is_unknown(&self, member: u64) -> bool {
+        self.survey.answers.get(&member) == Some(&None) && !self.gone.contains(&member)
+    }
+
+    fn group(&self, entry: &DirectoryEntry) -> Finding {
+        let reported = |member: &u64| Some((*member, self.survey.report(*member)?.replicas.get(&entry.id)?));
+        let all: BTreeMap<u64, &ReplicaReport> = self.survey.answers.keys().filter_map(reported).collect();
+        let mut left = all.clone();
+        left.retain(|member, _| !self.gone.contains(member));
+        // The next leader will have the longest log among the replicas that are left. But before the others
+        // are gone, they may pass on a later membership. So both memberships need a quorum.
+        let [Some(next), Some(latest)] =
+            [&left, &all].map(|replicas| replicas.values().max_by_key(|replica| replica.last).copied())
+        else {
+            let voters = entry.replicas.iter().chain(&entry.leaving).copied().collect();
+            return Finding { failure: Some(State::NoCopy), voters, current: Vec::new(), tolerance: None };
+        };
+        let tolerance_of = |holds: &dyn Fn(NodeId) -> bool| {
+            next.membership.tolerance(holds).min(latest.membership.tolerance(holds))
+        };
+        let can_vote = |node: NodeId| left.get(&node.0).is_some_and(|replica| !replica.is_repairing);
+        let is_current =
+            |node: NodeId| can_vote(node) && !all.values().any(|replica| replica.lagging.contains(&node));
+        let failure = match tolerance_of(&can_vote) {
+            None => Some(State::NoQuorum),
+            // A leader that is only assumed to be gone would be replaced, so it counts.
+            Some(_) => (!all.values().any(|replica| replica.is_leader)).then_some(State::NoLeader),
+        };
+        let mut voters = next.membership.nodes();
+        voters.extend(latest.membership.nodes());
+        voters.retain(|node| next.membership.is_voter(*node) || latest.membership.is_voter(*node));
+        Finding {
+            failure,
+            current: voters.iter().filter(|node| is_current(**node)).map(|node| node.0).collect(),
+            voters: voters.iter().map(|node| node.0).collect(),
+            tolerance: tolerance_of(&is_current),
+        }
+    }
+
+    /// A block is acknowledged once a majority of its volume's replicas has it, so every majority has each
+    /// block. That fails if a replica has lost blocks, so one replica must also be known to lack none.
+    fn volume(&self, entry: &DirectoryEntry) -> Finding {
+        let blocks = |member: u64| {
+            let report = self.survey.report(member).filter(|_| !self.gone.contains(&member))?;
+            report.blocks.is_usable.then_some(&report.blocks)
+        };
+        let voters: Vec<u64> = entry.replicas.iter().chain(&entry.leaving).copied().collect();
+        let holders: Vec<u64> = voters.iter().copied().filter(|member| blocks(*member).is_some()).collect();
+        // Until a joining replica has fetched its blocks, a leaving one keeps them in its place.
+        let has_data = |member: &&u64| !entry.joining.contains(member);
+        let with_data = holders.iter().filter(has_data).count().min(entry.replicas.len());
+        let is_complete = |member: &&u64| blocks(**member).is_some_and(|blocks| blocks.is_complete());
+        let current: Vec<u64> = holders.iter().filter(has_data).filter(is_complete).copied().collect();
+        // While replicas are added, the earlier blocks are on a majority of the earlier replicas only.
+        let earlier = voters.iter().filter(has_data).count().min(entry.replicas.len());
+        let writable = holders.iter().filter(|member| entry.replicas.contains(member)).count();
+        let tolerance =
+            with_data.checked_sub(earlier / 2 + 1).min(writable.checked_sub(entry.replicas.len() / 2 + 1));
+        let failure = match tolerance {
+            _ if with_data == 0 => Some(State::NoCopy),
+            None => Some(State::NoQuorum),
+            Some(_) => current.is_empty().then_some(State::Unknown),
+        };
+        let tolerance = tolerance.min(current.len().checked_sub(1));
+        Finding { failure, voters, current, tolerance }
+    }
+}

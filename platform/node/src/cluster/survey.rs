@@ -1,0 +1,164 @@
+//! Collects the members' reports for the [assessment](quorate_group::cluster::assessment) of the cluster.
+//!
+//! Nothing is collected unless somebody asks. A member runs one survey at a time, and callers share its
+//! result, so that probes and scrapes cannot multiply the traffic between members.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use quorate_group::cluster::assessment::Survey;
+use quorate_group::cluster::report::{BlocksReport, DiskSpace, MemberReport};
+use quorate_protocol::{NodeId, layout};
+use tokio::time::timeout;
+
+use super::Cluster;
+use crate::node::rpc::Interface;
+
+/// The cluster level that introduced [`ReportCalls`].
+const LEVEL: u32 = 6;
+
+/// How long a member may take to report. After that it counts as down.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+struct ReportCalls;
+
+struct ReportRequest {}
+
+/// The member is stopping.
+struct NotServing {}
+
+layout!(
+    struct ReportRequest {}
+);
+layout!(
+    struct NotServing {}
+);
+
+impl Interface for ReportCalls {
+    const PREFIX: &'static [u8] = b"\0report";
+
+    type Request = ReportRequest;
+    type Response = MemberReport;
+    type Error = NotServing;
+}
+
+#[derive(Default)]
+pub(super) struct Surveys {
+    /// Held during a survey.
+    running: tokio::sync::Mutex<()>,
+    /// The last survey, and when it began.
+    last: Mutex<Option<(Instant, Arc<Survey>)>>,
+}
+
+impl Cluster {
+    /// Begins to answer the other members' requests for this member's report.
+    pub fn serve_reports(self: &Arc<Self>) {
+        let cluster = Arc::clone(self);
+        self.rpc.serve::<ReportCalls, _>(&self.node.runtime, move |ReportRequest {}| {
+            let cluster = Arc::clone(&cluster);
+            async move { cluster.own_report().await.ok_or(NotServing {}) }
+        });
+    }
+
+    /// Returns a survey that began at most `max_age` before this call. It is based on this member's directory,
+    /// which can be stale unless a linearizable read precedes the call.
+    pub async fn survey(self: &Arc<Self>, max_age: Duration) -> Arc<Survey> {
+        let asked = Instant::now();
+        let cluster = Arc::clone(self);
+        // In a task of its own, the survey is completed for the next caller even if this one gives up.
+        let task = self.node.runtime.spawn(async move {
+            let _running = cluster.surveys.running.lock().await;
+            if let Some(recent) = cluster.last_survey(asked.elapsed() + max_age) {
+                return recent;
+            }
+            let began = Instant::now();
+            let survey = Arc::new(cluster.ask_all().await);
+            *cluster.surveys.last.lock() = Some((began, Arc::clone(&survey)));
+            survey
+        });
+        // The task fails only while the member stops, when no member can be asked.
+        task.await.unwrap_or_else(|_| Arc::new(self.without_answers()))
+    }
+
+    /// Returns the last survey, unless it began more than `max_age` ago.
+    pub fn last_survey(&self, max_age: Duration) -> Option<Arc<Survey>> {
+        let (began, survey) = self.surveys.last.lock().clone()?;
+        (began.elapsed() <= max_age).then_some(survey)
+    }
+
+    fn without_answers(&self) -> Survey {
+        Survey { members: self.members(), directory: self.directory(), ..Survey::default() }
+    }
+
+    async fn ask_all(self: &Arc<Self>) -> Survey {
+        let mut survey = self.without_answers();
+        let ask = |member: u64| {
+            // A call between members must not be dropped early, so it outlives the timeout in a task.
+            let answer = self.node.runtime.spawn(Arc::clone(self).ask(member));
+            async move { Some((member, timeout(REPORT_TIMEOUT, answer).await.ok()?.ok()??)) }
+        };
+        let answers = join_all(survey.members.iter().map(|member| ask(member.id))).await;
+        survey.answers = answers.into_iter().flatten().collect();
+        survey
+    }
+
+    /// Returns `None` if the member is down, and `Some(None)` if its release has no reports.
+    async fn ask(self: Arc<Self>, member: u64) -> Option<Option<MemberReport>> {
+        if member == self.member() {
+            return self.own_report().await.map(Some);
+        }
+        let peers = &self.node.peers;
+        if !peers.is_connected(NodeId(member)) || peers.is_silent(NodeId(member)) {
+            return None;
+        }
+        if self.node.level.get() < LEVEL && self.ask_levels(member).await?.max < LEVEL {
+            return Some(None);
+        }
+        self.rpc.call::<ReportCalls>(member, &ReportRequest {}).await.ok()?.ok().map(Some)
+    }
+
+    async fn own_report(self: &Arc<Self>) -> Option<MemberReport> {
+        if self.node.shutdown.is_draining() {
+            return None;
+        }
+        let cluster = Arc::clone(self);
+        // Asking a file system for its space can block.
+        let report = self.node.runtime.spawn_blocking(move || {
+            let (first, config) = (&cluster.first, &cluster.node.config);
+            let replicas = first.all_others().into_iter().chain([Arc::clone(first)]);
+            MemberReport {
+                replicas: replicas.filter_map(|replica| Some((replica.id, replica.report()?))).collect(),
+                blocks: cluster.blocks_report(),
+                data_disk: disk_space(&config.data_dir),
+                files_disk: disk_space(&config.files_directory()),
+            }
+        });
+        report.await.ok()
+    }
+
+    fn blocks_report(&self) -> BlocksReport {
+        let Some(access) = self.volumes() else { return BlocksReport::default() };
+        let health = access.volumes.health();
+        BlocksReport {
+            missing: health.report.missing,
+            is_counted: health.is_counted,
+            is_usable: health.disk_failure.is_none(),
+        }
+    }
+}
+
+/// Returns the space of the file system of `path`, or of its nearest ancestor that exists.
+fn disk_space(path: &Path) -> DiskSpace {
+    let mut ancestors = path.ancestors().chain([Path::new(".")]);
+    let Some(space) = ancestors.find_map(|ancestor| rustix::fs::statvfs(ancestor).ok()) else {
+        return DiskSpace::default();
+    };
+    let bytes = |fragments: u64| fragments.saturating_mul(space.f_frsize);
+    DiskSpace {
+        used_bytes: bytes(space.f_blocks.saturating_sub(space.f_bfree)),
+        free_bytes: bytes(space.f_bavail),
+    }
+}

@@ -1,0 +1,114 @@
+//! Operations: the status of the whole cluster, and its number of replicas.
+
+use std::time::Duration;
+
+use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
+use quorate_group::cluster::assessment::{self, Health, State, Survey};
+use quorate_group::cluster::report::DiskSpace;
+use quorate_kv::{Command, DirectoryChange, GroupKind, Member};
+use tonic::{Request, Response, Status, async_trait};
+
+use super::admission::Service;
+use super::guards::{Guard, is_forced};
+
+/// How long the status waits for a linearizable read. After that it uses this member's directory, which may be
+/// stale, so that it works without a quorum.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+fn member_message(survey: &Survey, member: &Member) -> pb::MemberHealth {
+    use pb::member_health::State;
+    let state = match survey.answers.get(&member.id) {
+        None => State::Down,
+        Some(None) => State::OlderRelease,
+        Some(Some(_)) => State::Up,
+    };
+    let space = |DiskSpace { used_bytes, free_bytes }| pb::DiskSpace { used_bytes, free_bytes };
+    let report = survey.report(member.id);
+    pb::MemberHealth {
+        id: member.id,
+        name: member.name.clone(),
+        state: state.into(),
+        data_disk: report.map(|report| space(report.data_disk)),
+        files_disk: report.map(|report| space(report.files_disk)),
+    }
+}
+
+fn group_message(group: Health) -> pb::GroupHealth {
+    use pb::group_health::State as Message;
+    let state = match group.state {
+        State::Healthy => Message::Healthy,
+        State::UnderReplicated => Message::UnderReplicated,
+        State::Unknown => Message::Unknown,
+        State::NoLeader => Message::NoLeader,
+        State::NoQuorum => Message::NoQuorum,
+        State::NoCopy => Message::NoCopy,
+    };
+    pb::GroupHealth {
+        kind: group.kind.noun().into(),
+        name: group.name,
+        state: state.into(),
+        wanted: group.wanted as u32,
+        current: group.current,
+        absent: group.absent,
+    }
+}
+
+fn status(survey: &Survey, request: &pb::ClusterStatusRequest) -> pb::ClusterStatusResponse {
+    let groups = survey.assess(&[]);
+    let tolerance = |groups: &[Health]| assessment::tolerance(groups).map_or(-1, |members| members as i32);
+    let is_listed = |group: &Health| request.all_groups || group.state != State::Healthy;
+    pb::ClusterStatusResponse {
+        members: survey.members.iter().map(|member| member_message(survey, member)).collect(),
+        blocking: survey.against_stop(&request.stopping).into_iter().map(group_message).collect(),
+        tolerance: tolerance(&groups),
+        default_tolerance: tolerance(&groups[..1]),
+        replicas: survey.directory.default_replicas(),
+        groups: groups.into_iter().filter(is_listed).map(group_message).collect(),
+    }
+}
+
+#[async_trait]
+impl pb::operations_server::Operations for Service {
+    async fn cluster_status(
+        &self,
+        request: Request<pb::ClusterStatusRequest>,
+    ) -> Result<Response<pb::ClusterStatusResponse>, Status> {
+        let (caller, mut request) = self.admit(request)?;
+        caller.check_cluster()?;
+        let group = caller.as_node();
+        if group.replica.leadership.leader().is_some() {
+            let _ = group.confirm_read_by(group.replica.deadline(Some(CONFIRM_TIMEOUT))).await;
+        }
+        let survey = group.cluster.survey(Duration::ZERO).await;
+        request.stopping.sort_unstable();
+        request.stopping.dedup();
+        if request.stopping.iter().any(|id| survey.members.get(*id).is_none()) {
+            return Err(ApiError::MemberNotFound.into());
+        }
+        Ok(Response::new(status(&survey, &request)))
+    }
+
+    async fn replicas_set(
+        &self,
+        request: Request<pb::ReplicasSetRequest>,
+    ) -> Result<Response<pb::ReplicasSetResponse>, Status> {
+        let is_forced = is_forced(&request);
+        let (caller, pb::ReplicasSetRequest { replicas }) = self.admit(request)?;
+        caller.check_cluster()?;
+        if replicas == 0 {
+            return Err(Status::invalid_argument("quorate: the number of replicas must be at least 1"));
+        }
+        let against = |survey: &Survey| {
+            let follows_default = |kind: GroupKind, name: &str| {
+                let entry = survey.directory.get(&kind.name(name));
+                entry.is_some_and(|entry| entry.settings.replicas == 0 && !quorate_kv::is_system_group(name))
+            };
+            survey.against_shrinking(replicas as usize, follows_default)
+        };
+        caller.guard(Guard::Shrinking, is_forced, against).await?;
+        let change = Command::Keyspace(DirectoryChange::DefaultReplicas(replicas));
+        caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
+        Ok(Response::new(pb::ReplicasSetResponse {}))
+    }
+}

@@ -1,0 +1,138 @@
+//! Puts the assessment of a cluster into sentences, the worst first.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use quorate_api::proto::quorate as pb;
+use quorate_api::proto::quorate::group_health::State;
+use quorate_api::proto::quorate::member_health::State as MemberState;
+
+use crate::commands::files::counted;
+use crate::commands::names::Names;
+use crate::commands::output::size;
+
+/// The number of groups that one sentence names.
+const MAX_NAMED: usize = 20;
+
+/// The percentage of a disk above which the findings mention it.
+const NEARLY_FULL_PERCENT: u64 = 80;
+
+pub(super) fn state_name(group: &pb::GroupHealth) -> String {
+    group.state().as_str_name().to_lowercase().replace('_', "-")
+}
+
+pub(in crate::commands) fn member_state(member: &pb::MemberHealth) -> String {
+    member.state().as_str_name().to_lowercase().replace('_', "-")
+}
+
+fn is_unavailable(group: &pb::GroupHealth) -> bool {
+    matches!(group.state(), State::NoLeader | State::NoQuorum | State::NoCopy)
+}
+
+pub(super) struct Findings<'a> {
+    status: &'a pb::ClusterStatusResponse,
+    pub(super) names: Names,
+}
+
+impl<'a> Findings<'a> {
+    pub(super) fn new(status: &'a pb::ClusterStatusResponse) -> Self {
+        let names = status.members.iter().map(|member| (member.id, member.name.clone())).collect();
+        Findings { status, names }
+    }
+
+    pub(super) fn sentences(&self) -> Vec<String> {
+        let mut sentences = self.of_groups(&self.status.groups);
+        for (state, what) in [
+            (MemberState::Down, "Down"),
+            (MemberState::OlderRelease, "Of an older release, without a report"),
+        ] {
+            let members = self.members_in(state);
+            sentences
+                .extend((!members.is_empty()).then(|| format!("{what}: {}.", self.names.list(&members))));
+        }
+        sentences.extend(self.status.members.iter().filter_map(|member| self.of_disks(member)));
+        sentences.extend(self.of_tolerance());
+        sentences
+    }
+
+    /// Returns why the command fails, if it does.
+    pub(super) fn failure(&self) -> Option<String> {
+        if self.status.groups.iter().any(is_unavailable) {
+            return Some("a part of the cluster is unavailable".into());
+        }
+        let has_started = |member: &&pb::MemberHealth| !member.name.is_empty();
+        let started = self.status.members.iter().filter(has_started);
+        let down = started.filter(|member| member.state() == MemberState::Down).count();
+        (down > 0)
+            .then(|| format!("the cluster serves, with {down} of {} members down", self.status.members.len()))
+    }
+
+    fn members_in(&self, state: MemberState) -> Vec<u64> {
+        self.status.members.iter().filter(|member| member.state() == state).map(|member| member.id).collect()
+    }
+
+    /// Returns one sentence for each state that is not healthy.
+    pub(super) fn of_groups(&self, groups: &[pb::GroupHealth]) -> Vec<String> {
+        let mut by_state: BTreeMap<_, Vec<&pb::GroupHealth>> = BTreeMap::new();
+        for group in groups.iter().filter(|group| group.state() != State::Healthy) {
+            by_state.entry(Reverse((is_unavailable(group), group.state()))).or_default().push(group);
+        }
+        let sentence = |(Reverse((_, state)), groups): (Reverse<(bool, State)>, Vec<_>)| {
+            let what = match state {
+                State::NoCopy => "Unavailable, no replica is left",
+                State::NoQuorum => "Unavailable, no majority of the replicas is left",
+                State::NoLeader => "Unavailable, no leader is elected",
+                State::UnderReplicated | State::Healthy => "Too few current replicas",
+                State::Unknown => "Not known to serve",
+            };
+            format!("{what}: {}.", list(&groups))
+        };
+        by_state.into_iter().map(sentence).collect()
+    }
+
+    fn of_disks(&self, member: &pb::MemberHealth) -> Option<String> {
+        let percent = |disk: &pb::DiskSpace| {
+            let total = u128::from(disk.used_bytes) + u128::from(disk.free_bytes);
+            (u128::from(disk.used_bytes) * 100 / total.max(1)) as u64
+        };
+        let fullest = member.data_disk.iter().chain(&member.files_disk).max_by_key(|disk| percent(disk))?;
+        let free = size(i64::try_from(fullest.free_bytes).unwrap_or(i64::MAX));
+        let name = self.names.of(member.id);
+        (percent(fullest) >= NEARLY_FULL_PERCENT)
+            .then(|| format!("A disk of {name} is {} % full, with {free} free.", percent(fullest)))
+    }
+
+    fn of_tolerance(&self) -> Option<String> {
+        let all = u64::try_from(self.status.tolerance).ok()?;
+        let default = u64::try_from(self.status.default_tolerance).ok()?;
+        let mut sentence = match all {
+            0 => "The cluster does not survive the loss of a member".to_owned(),
+            _ => format!("The cluster survives the loss of {}", counted(all, "member")),
+        };
+        if default > all {
+            sentence += &format!("; the default keyspace survives that of {default}");
+        }
+        let needed = 2 * default + 1;
+        if default > all && u64::from(self.status.replicas) < needed {
+            sentence += &format!(". `quorate replicas {needed}` makes the others as safe");
+        }
+        Some(sentence + ".")
+    }
+}
+
+/// Lists groups by their kinds and names. Volumes are only counted, since their names mean nothing to users.
+fn list(groups: &[&pb::GroupHealth]) -> String {
+    let named: Vec<&&pb::GroupHealth> = groups.iter().filter(|group| group.kind != "volume").collect();
+    let name = |group: &&&pb::GroupHealth| match (&*group.kind, &*group.name) {
+        ("bucket", ".keys") => "the access keys of S3".to_owned(),
+        (kind, name) => format!("{kind} {name}"),
+    };
+    let mut parts: Vec<String> = named.iter().take(MAX_NAMED).map(name).collect();
+    if named.len() > MAX_NAMED {
+        parts.push(format!("{} more (see `quorate status --groups`)", named.len() - MAX_NAMED));
+    }
+    if groups.len() > named.len() {
+        parts.push(format!("{} of objects", counted((groups.len() - named.len()) as u64, "volume")));
+    }
+    parts.join(", ")
+}
