@@ -15,6 +15,24 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} knows no leader: it serves neither reads nor writes."
+      - alert: QuorateGroupsUnavailable
+        expr: sum by (job, instance, kind) (quorate_cluster_groups{state=~"no-.*"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} groups of the kind {{ $labels.kind }} are not served, as {{ $labels.instance }} sees it: see quorate status."
+      - alert: QuorateGroupsUnderReplicated
+        expr: sum by (job, instance, kind) (quorate_cluster_groups{state=~"under-replicated|unknown"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} groups of the kind {{ $labels.kind }} lack a current replica: see quorate status."
+      - alert: QuorateDiskNearlyFull
+        expr: quorate_disk_used_bytes / (quorate_disk_used_bytes + quorate_disk_free_bytes) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.disk }} disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
       - alert: QuoratePeerUnreachable
         expr: etcd_network_active_peers == 0
         for: 3m

@@ -104,8 +104,13 @@ impl Options {
     fn credentials(&self) -> Result<Option<Credentials>, ClientError> {
         let user = self.user.as_ref().filter(|user| !user.0.is_empty() && self.auth_jwt_token.is_none());
         let Some(user) = user else { return Ok(None) };
+        // With a separate password, a colon is a part of the name. But a flag wins over a variable.
+        let is_inherited = |variable, value: &Secret| std::env::var(variable).is_ok_and(|it| it == value.0);
+        let has_own_password = self.password.as_ref().is_some_and(|password| {
+            !is_inherited("ETCDCTL_PASSWORD", password) || is_inherited("ETCDCTL_USER", user)
+        });
         let (name, inline) = match user.0.split_once(':') {
-            Some((name, password)) if self.password.is_none() => (name, Some(password.to_owned())),
+            Some((name, password)) if !has_own_password => (name, Some(password.to_owned())),
             _ => (user.0.as_str(), None),
         };
         let password = match (inline, &self.password, &self.password_file) {

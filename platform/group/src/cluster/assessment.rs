@@ -203,13 +203,13 @@ impl Assessor<'_> {
         };
         let voters: Vec<u64> = entry.replicas.iter().chain(&entry.leaving).copied().collect();
         let holders: Vec<u64> = voters.iter().copied().filter(|member| blocks(*member).is_some()).collect();
-        // Until a joining replica has fetched its blocks, a leaving one keeps them in its place.
+        // During a move, earlier blocks are on a majority of the earlier replicas, which include those that
+        // leave. New blocks need a majority of the new replicas.
         let has_data = |member: &&u64| !entry.joining.contains(member);
-        let with_data = holders.iter().filter(has_data).count().min(entry.replicas.len());
+        let with_data = holders.iter().filter(has_data).count();
         let is_complete = |member: &&u64| blocks(**member).is_some_and(|blocks| blocks.is_complete());
         let current: Vec<u64> = holders.iter().filter(has_data).filter(is_complete).copied().collect();
-        // While replicas are added, the earlier blocks are on a majority of the earlier replicas only.
-        let earlier = voters.iter().filter(has_data).count().min(entry.replicas.len());
+        let earlier = voters.iter().filter(has_data).count();
         let writable = holders.iter().filter(|member| entry.replicas.contains(member)).count();
         let tolerance =
             with_data.checked_sub(earlier / 2 + 1).min(writable.checked_sub(entry.replicas.len() / 2 + 1));

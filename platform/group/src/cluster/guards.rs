@@ -54,10 +54,13 @@ impl Survey {
         })
     }
 
-    /// Returns the group, if the members to which it is to move have no running majority.
+    /// Returns the keyspace, if half of the members to which it is to move are voters that are absent. New
+    /// members that are down do no harm: they become voters only once they have caught up.
     pub fn against_move(&self, keyspace: &str, to: &[u64]) -> Vec<Health> {
-        let up = to.iter().filter(|member| self.answers.contains_key(member)).count();
-        self.assessed(|kind, name| kind == GroupKind::Keyspace && name == keyspace && 2 * up <= to.len())
+        let mut groups = self.assessed(|kind, name| kind == GroupKind::Keyspace && name == keyspace);
+        groups
+            .retain(|group| 2 * to.iter().filter(|member| group.absent.contains(member)).count() >= to.len());
+        groups
     }
 
     /// Returns those of the selected groups and volumes that cannot safely shrink to this number of replicas.

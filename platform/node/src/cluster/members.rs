@@ -69,7 +69,7 @@ impl Cluster {
         let lost = table.get(old).filter(has_urls).or_else(|| table.iter().find(has_urls));
         let lost = lost.ok_or("no member has these peer URLs: add one with `member add`")?.id;
         if lost == self.member() || self.node.peers.is_connected(NodeId(lost)) {
-            return Err(format!("member {lost:x} is up and connected: stop it first"));
+            return Err(format!("member {} is up and connected: stop it first", table.name_of(lost)));
         }
         let urls: Vec<Url> = peer_urls.iter().filter_map(|url| url.parse::<Url>().ok()).collect();
         let is_taken = |id: u64| table.get(id).is_some() || table.is_removed(id);
@@ -78,7 +78,7 @@ impl Cluster {
         let applied = self.propose(&Command::Member(MemberChange::Replace { old: lost, new })).await;
         let outcome = applied.map_err(no_quorum)?.outcome;
         outcome.map_err(|error| error.to_string())?;
-        tracing::warn!("member {lost:x} lost its disk and comes back as {new:x}");
+        tracing::warn!("member {} lost its disk and comes back as {new:x}", table.name_of(lost));
         Ok(new)
     }
 
@@ -92,11 +92,12 @@ impl Cluster {
         let table = self.first.view.table();
         for member in table.iter().filter(|member| member.is_learner && member.is_returning) {
             let id = member.id;
+            let name = table.name_of(id);
             let ready = self.in_sync_here(id) == PeerResponse::InSync { ready: true };
             if ready && self.node.peers.is_connected(NodeId(id)) {
                 match self.promote(id).await {
-                    Ok(()) => tracing::info!("member {id:x}, which came back after a lost disk, votes again"),
-                    Err(error) => report_failure(format_args!("member {id:x} is not promoted yet: {error}")),
+                    Ok(()) => tracing::info!("member {name}, which came back after a lost disk, votes again"),
+                    Err(error) => report_failure(format_args!("member {name} is not promoted yet: {error}")),
                 }
             }
         }

@@ -289,7 +289,7 @@ impl<C: Core> Driver<C> {
         match GroupMessage::encode(group, message, C::carries_snapshot(message).is_some()) {
             Ok(message) if after <= self.orderer.durable() => node.peers.send_message(group, to, message),
             Ok(message) => node.log.send(LogInput::Send { group, to, message, after }),
-            Err(error) => tracing::error!(to = to.0, "a message cannot be sent: {error}"),
+            Err(error) => tracing::error!(to = node.peers.name_of(to), "a message cannot be sent: {error}"),
         }
     }
 
@@ -311,8 +311,9 @@ impl<C: Core> Driver<C> {
 }
 
 fn set_role(replica: &Replica, role: Role, round: u64, leader: Option<NodeId>) {
-    let (node, leader_id) = (&replica.node, leader.map(|node| node.0));
-    tracing::info!(group = replica.id, ?role, term = round, leader = ?leader_id, "role or leader changed");
+    let node = &replica.node;
+    let leader_name = leader.map(|leader| node.peers.name_of(leader));
+    tracing::info!(group = replica.id, ?role, term = round, leader = leader_name, "role or leader changed");
     replica.leadership.set(role, round, leader, node.now_ms());
     if role != Role::Leader {
         node.peers.drop_staged_images(replica.id);

@@ -75,7 +75,7 @@ impl Replica {
         }
         let membership = &status.membership;
         let voters: Vec<String> =
-            membership.voters().nodes().iter().map(|node| format!("{:x}", node.0)).collect();
+            membership.voters().nodes().iter().map(|node| self.node.peers.name_of(*node)).collect();
         let (joint, write_quorum) = (membership.is_joint(), membership.write_quorum());
         tracing::info!(group = self.id, ?voters, joint, write_quorum, "another membership is in force");
         self.on_members_changed();

@@ -24,22 +24,23 @@ const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId) {
     let (asking, replica, machine) = (replica, Arc::clone(replica), Arc::clone(machine));
     let started = threads::spawn(move || {
+        let name = replica.node.peers.name_of(to);
         let pinned = if wait_connected(&replica, to) { pin(&replica, &machine) } else { Ok(None) };
         match pinned {
             Ok(Some((image, id, membership))) => {
-                tracing::info!(to = to.0, index = id.index.0, "sending a snapshot");
+                tracing::info!(to = name, index = id.index.0, "sending a snapshot");
                 replica.node.peers.stage_image(replica.id, to, image);
                 replica.orderer().image_staged(to, Some((id, membership)));
             }
             Ok(None) => replica.orderer().image_staged(to, None),
             Err(error) => {
-                tracing::error!("cannot make a snapshot for member {to}: {error}");
+                tracing::error!("cannot make a snapshot for member {name}: {error}");
                 replica.orderer().image_staged(to, None);
             }
         }
     });
     if let Err(error) = started {
-        tracing::warn!(to = to.0, "a snapshot is made later: {error}");
+        tracing::warn!(to = asking.node.peers.name_of(to), "a snapshot is made later: {error}");
         asking.orderer().image_staged(to, None);
     }
 }

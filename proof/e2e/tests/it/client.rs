@@ -466,6 +466,9 @@ fn passwords_come_from_files_and_variables() {
         .envs([("ETCDCTL_USER", "root"), ("ETCDCTL_PASSWORD", "geheim")])
         .output();
     assert_eq!(output.expect("the binary runs").stdout, b"a\nb\n");
+    let output =
+        quorate().args(["get", "a", "--user=root:geheim"]).args(at).env("ETCDCTL_PASSWORD", "x").output();
+    assert_eq!(output.expect("the binary runs").stdout, b"a\nb\n", "the flag wins");
     let output = run(&[&["get", "a", "--user", "root:falsch"][..], &at].concat());
     let said = String::from_utf8(output.stderr).expect("text");
     assert!(said.contains("check --user") && !said.contains("falsch"), "{said}");

@@ -219,10 +219,10 @@ fn id(name: &str, endpoints: &str) -> String {
     member.split(',').next().expect("an id").to_owned()
 }
 
-/// Removes a member, as docs/etcd/keyspaces.md says.
+/// Drains and removes a member. The drain is forced, because no other member can take its replicas.
 fn remove(name: &str, endpoints: &str) {
     let id = id(name, endpoints);
-    ok(&["node", "drain", &id, "--endpoints", endpoints]);
+    ok(&["node", "drain", &id, "--force", "--endpoints", endpoints]);
     // The removal waits until the voters have been connected for a while.
     ok(&["member", "remove", &id, "--endpoints", endpoints]);
 }

@@ -13,6 +13,7 @@ mod histories;
 mod lifecycle;
 mod listings;
 mod moves;
+mod outages;
 mod packs;
 mod released;
 mod repair;

@@ -191,7 +191,7 @@ async fn a_leader_that_stops_takes_no_write_after_its_transfer_has_timed_out(pro
     let puts = proxied.put_at_followers(10);
     // Wait until the transfer has ended. Either it times out, and the leader logs that it leads again, or the
     // leader loses its quorum first and becomes a follower.
-    proxied.await_log_after_signal(&["leader=Some", "role=Follower"]);
+    proxied.await_log_after_signal(&["leader=\"", "role=Follower"]);
     tokio::time::sleep(Duration::from_millis(500)).await;
     proxied.proxies.heal();
     puts.await.expect("no call failed");

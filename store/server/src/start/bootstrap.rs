@@ -250,7 +250,11 @@ impl<'a> Others<'a> {
             self.check_initial_cluster(roster)?;
             Ok((Identity { cluster: roster.cluster, member: member.id }, roster.clone()))
         })?;
-        tracing::info!(member = identity.member, cluster = identity.cluster, "joining a cluster that exists");
+        tracing::info!(
+            member = format!("{:x}", identity.member),
+            cluster = format!("{:x}", identity.cluster),
+            "joining a cluster that exists"
+        );
         Ok(Bootstrap::Join(identity, roster))
     }
 

@@ -328,7 +328,11 @@ impl ReplicaManager {
         for (id, to) in
             moves.leaderships.into_iter().filter(|(_, to)| !self.cluster.node.peers.is_silent(*to))
         {
-            tracing::info!(group = id, "the leadership goes to member {:x}", to.0);
+            tracing::info!(
+                group = id,
+                "the leadership goes to member {}",
+                self.cluster.node.peers.name_of(to)
+            );
             self.cluster.first.other(id).inspect(|replica| replica.orderer().transfer_leadership(to));
         }
         TICK * moves.wait_ticks as u32

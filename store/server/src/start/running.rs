@@ -138,7 +138,10 @@ impl Node {
                 // could resume accepting writes, which would be lost if the target is already campaigning.
                 if let Some(target) = group.view.successor().or(*asked).filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {
-                        tracing::info!("transferring the leadership to member {:x}", target.0);
+                        tracing::info!(
+                            "transferring the leadership to member {}",
+                            self.node.peers.name_of(target)
+                        );
                     }
                     // Repeat the request: a core abandons a transfer after an election timeout.
                     group.orderer().transfer_leadership(target);

@@ -45,7 +45,7 @@ impl Peers {
             let addresses = peers.link(to).map(|link| link.addresses()).ok_or_else(gone);
             let sent = addresses.and_then(|at| peers.stream_image(group, to, &at, staged, &message));
             if let Err(error) = &sent {
-                tracing::warn!(to = to.0, "a snapshot did not arrive: {error}");
+                tracing::warn!(to = peers.name_of(to), "a snapshot did not arrive: {error}");
             }
             peers.end_sending(group);
             if sent.is_err() {
@@ -55,7 +55,7 @@ impl Peers {
             peers.report_sent(group, to, sent.is_ok());
         });
         if let Err(error) = started {
-            tracing::warn!(to = to.0, "a snapshot is sent later: {error}");
+            tracing::warn!(to = self.name_of(to), "a snapshot is sent later: {error}");
             self.end_sending(group);
             self.report_sent(group, to, false);
         }

@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_protocol::codec::{Decode, Malformed, Reader};
@@ -52,12 +53,27 @@ pub fn listen(peers: &Arc<Peers>, listener: &TcpListener) {
             if let Err(error) = serve(&peers, socket)
                 && !peers.is_stopping()
             {
-                tracing::warn!(from, "a connection on the peer port ends: {error}");
+                log_end(&peers, &from, &error);
             }
         });
         if let Err(error) = started {
             tracing::warn!("a connection on the peer port is closed: {error}");
         }
+    }
+}
+
+/// Logs why an incoming connection has ended.
+fn log_end(peers: &Peers, from: &str, error: &io::Error) {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        // After a lost disk, peers dial the former member many times a second, until all their groups have
+        // replaced it.
+        Some(&HelloError::WrongTarget { meant, .. }) => {
+            if peers.mistaken_for.swap(meant, Ordering::Relaxed) != meant {
+                let why = "that is normal if this member has replaced it; otherwise check --initial-cluster";
+                tracing::info!(from, "peers expect member {meant:x} at this address: {why}");
+            }
+        }
+        _ => tracing::warn!(from, "a connection on the peer port ends: {error}"),
     }
 }
 
@@ -160,7 +176,7 @@ fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>>
 }
 
 fn removed(member: NodeId) -> io::Error {
-    io::Error::other(format!("member {member} has been removed from the cluster"))
+    io::Error::other(format!("member {:x} has been removed from the cluster", member.0))
 }
 
 /// Answers the questions of a process that is not a member, over the connection they come on.
@@ -265,7 +281,7 @@ impl InboundConnection<'_> {
         let mut incoming = match self.incoming.take() {
             Some(incoming) => incoming,
             None => {
-                tracing::info!(from = self.from.0, group, "receiving a snapshot");
+                tracing::info!(from = self.peers.name_of(self.from), group, "receiving a snapshot");
                 let writer = self.group(group)?.image_writer().map_err(io::Error::other)?;
                 Incoming { group, writer, offset: 0 }
             }

@@ -84,6 +84,8 @@ pub struct Peers {
     pub(super) wanted: Mutex<BTreeMap<GroupId, PeerAddresses>>,
     /// Former members; their connections are refused.
     removed: Mutex<BTreeSet<NodeId>>,
+    /// The last id by which a peer has mistakenly called this member; 0 for none.
+    pub(super) mistaken_for: AtomicU64,
     pub(super) threads: Mutex<Vec<JoinHandle<()>>>,
     /// Questions of this member that are not answered yet, by token.
     questions: Mutex<HashMap<u64, oneshot::Sender<PeerResponse>>>,
@@ -121,6 +123,7 @@ impl Peers {
             links: RwLock::default(),
             wanted: Mutex::default(),
             removed: Mutex::default(),
+            mistaken_for: AtomicU64::new(0),
             threads: Mutex::default(),
             questions: Mutex::default(),
             images: Mutex::default(),
@@ -131,6 +134,13 @@ impl Peers {
             tunnels: RwLock::default(),
             started: Instant::now(),
         }
+    }
+
+    /// Returns a member's name for the log, or its id in hexadecimal if no name is known.
+    pub fn name_of(&self, member: NodeId) -> String {
+        let known = self.groups.first().map(|first| first.roster().members).unwrap_or_default();
+        let named = known.into_iter().find(|known| known.id == member.0 && !known.name.is_empty());
+        named.map_or_else(|| format!("{:x}", member.0), |known| known.name)
     }
 
     /// Returns the consensus protocol's name.

@@ -107,7 +107,7 @@ fn keep_connected(peers: &Peers, to: NodeId, link: &Arc<Link>) {
         let error = match dialled.and_then(non_blocking) {
             Ok((socket, seal)) => {
                 last_error.clear();
-                tracing::info!(to = to.0, "connected to a peer");
+                tracing::info!(to = peers.name_of(to), "connected to a peer");
                 let socket = Arc::new(socket);
                 link.connect(&socket, seal);
                 send_roster(peers, link);
@@ -123,7 +123,7 @@ fn keep_connected(peers: &Peers, to: NodeId, link: &Arc<Link>) {
         };
         let error = error.to_string();
         if !is_over() && error != last_error {
-            tracing::warn!(to = to.0, ?addresses, "no connection to a peer: {error}");
+            tracing::warn!(to = peers.name_of(to), ?addresses, "no connection to a peer: {error}");
             last_error = error;
         }
         link.pause(pause);

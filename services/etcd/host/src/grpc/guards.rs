@@ -84,7 +84,9 @@ impl Guard {
             Guard::Drain => {
                 format!("no other member can take this member's replica of {names}: add a member first")
             }
-            Guard::Move => format!("a majority of the members named for {names} is down: start them first"),
+            Guard::Move => format!(
+                "the replicas on {absent} are not current, so {names} would have no majority: start these members first"
+            ),
             Guard::Shrinking => format!(
                 "the replicas on {absent} are not current, and might be all that stay of {names}: wait until \
                  `quorate status` finds nothing"

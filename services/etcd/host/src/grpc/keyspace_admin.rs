@@ -269,9 +269,6 @@ impl pb::keyspaces_server::Keyspaces for Service {
             let text = format!("quorate: the keyspace has {wanted} replicas, so name as many members");
             return Err(Status::invalid_argument(text));
         }
-        if replicas.iter().any(|member| caller.members().get(*member).is_none()) {
-            return Err(ApiError::MemberNotFound.into());
-        }
         caller.guard(Guard::Move, is_forced, |survey| survey.against_move(&name, &replicas)).await?;
         let change = DirectoryChange::Place(vec![Placement { id: keyspace.id, replicas }]);
         let keyspace = Some(caller.change_keyspace(&name, change).await?);

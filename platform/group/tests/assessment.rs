@@ -1,0 +1,256 @@
+//! The assessment of a cluster and the guards, compared with what a few members really can serve.
+
+use std::sync::Arc;
+
+use quorate_group::FIRST_GROUP;
+use quorate_group::cluster::assessment::{Health, State, Survey, tolerance};
+use quorate_group::cluster::placement;
+use quorate_group::cluster::report::{BlocksReport, MemberReport, ReplicaReport};
+use quorate_kv::{Directory, DirectoryChange, GroupKind, Member, Members, NodeSettings, Placement};
+use quorate_protocol::{Membership, NodeId, Random};
+
+fn membership(voters: &[u64]) -> Membership {
+    Membership::new(voters.iter().copied().map(NodeId), [])
+}
+
+/// A cluster whose members all report complete replicas, until a test changes that.
+struct Cluster(Survey);
+
+impl Cluster {
+    fn of(size: u64) -> Self {
+        let member = |id| Member { id, name: format!("m{id}"), ..Member::default() };
+        let blocks = BlocksReport { missing: 0, is_counted: true, is_usable: true };
+        let report = MemberReport { blocks, ..MemberReport::default() };
+        let mut cluster = Cluster(Survey {
+            members: Arc::new(Members::founding((1..=size).map(member))),
+            directory: Arc::default(),
+            answers: (1..=size).map(|id| (id, Some(report.clone()))).collect(),
+        });
+        cluster.run(FIRST_GROUP, &Vec::from_iter(1..=size));
+        cluster
+    }
+
+    fn directory(&mut self) -> &mut Directory {
+        Arc::make_mut(&mut self.0.directory)
+    }
+
+    fn change(&mut self, change: &DirectoryChange) {
+        let voters: Vec<u64> = self.0.members.voters().collect();
+        self.directory().change(change, &voters).expect("a valid change");
+    }
+
+    fn report(&mut self, member: u64) -> &mut MemberReport {
+        self.0.answers.get_mut(&member).and_then(Option::as_mut).expect("it reports")
+    }
+
+    fn replica(&mut self, member: u64, group: u32) -> &mut ReplicaReport {
+        self.report(member).replicas.entry(group).or_default()
+    }
+
+    /// Starts the replicas of a group. Each claims to lead, so that the loss of any leaves a leader.
+    fn run(&mut self, group: u32, voters: &[u64]) {
+        let replica = ReplicaReport { membership: membership(voters), is_leader: true, ..Default::default() };
+        voters.iter().for_each(|member| *self.replica(*member, group) = replica.clone());
+    }
+
+    fn create(&mut self, kind: GroupKind, name: &str, replicas: &[u64]) -> u32 {
+        let groups = vec![(name.to_owned(), replicas.to_vec())];
+        self.change(&DirectoryChange::CreateAll { kind, write_quorum: 0, groups });
+        let id = self.0.directory.last_id();
+        if kind.has_consensus() {
+            self.run(id, replicas);
+        }
+        id
+    }
+
+    fn stop(&mut self, member: u64) {
+        self.0.answers.remove(&member);
+    }
+
+    fn health(&self, id: u32) -> (State, Option<usize>) {
+        let health = self.0.assess(&[]).into_iter().find(|health| health.id == id).expect("it is assessed");
+        (health.state, health.tolerance)
+    }
+}
+
+fn names(groups: Vec<Health>) -> Vec<String> {
+    groups.into_iter().map(|group| group.name).collect()
+}
+
+fn subsets() -> impl Iterator<Item = Vec<u64>> {
+    (0..32).map(|bits| (1..=5).filter(|member| bits >> (member - 1) & 1 == 1).collect())
+}
+
+/// Tries every placement with every set of stopped members, and every further loss.
+#[test]
+fn the_state_and_the_tolerance_are_exact() {
+    for replicas in subsets().skip(1) {
+        for (kind, stopped) in GroupKind::ALL.into_iter().flat_map(|kind| subsets().map(move |it| (kind, it)))
+        {
+            let mut cluster = Cluster::of(5);
+            let id = cluster.create(kind, "a", &replicas);
+            let assumed = cluster.0.assess(&stopped);
+            stopped.iter().for_each(|member| cluster.stop(*member));
+            assert_eq!(cluster.0.assess(&[]), assumed, "to assume a loss is to predict it");
+            let serves_without = |more: &[u64]| {
+                let left = replicas.iter().filter(|id| !stopped.contains(id) && !more.contains(id));
+                2 * left.count() > replicas.len()
+            };
+            let fewest_fatal = subsets().filter(|more| !serves_without(more)).map(|more| more.len()).min();
+            let (state, tolerance) = cluster.health(id);
+            assert_eq!(!state.is_unavailable(), serves_without(&[]), "{replicas:?} without {stopped:?}");
+            assert_eq!(tolerance, fewest_fatal.and_then(|fatal| fatal.checked_sub(1)));
+            assert_eq!(state == State::NoCopy, replicas.iter().all(|id| stopped.contains(id)));
+        }
+    }
+}
+
+#[test]
+fn a_member_without_a_report_never_improves_a_state() {
+    let mut random = Random::new(1);
+    for _ in 0..2000 {
+        let mut cluster = Cluster::of(5);
+        let replicas = subsets().nth(random.between(1, 31) as usize).expect("a subset");
+        let id = cluster.create(GroupKind::ALL[random.below(3) as usize], "a", &replicas);
+        let unknown: Vec<u64> = (1..=5).filter(|_| random.percent(30)).collect();
+        let without = cluster.0.assess(&unknown).pop().expect("the group");
+        unknown.iter().for_each(|member| _ = cluster.0.answers.insert(*member, None));
+        let is_affected = without.state != State::Healthy && replicas.iter().any(|id| unknown.contains(id));
+        let expected = if is_affected { State::Unknown } else { without.state };
+        assert_eq!(cluster.health(id), (expected, without.tolerance), "{replicas:?}, {unknown:?}");
+    }
+}
+
+/// The directory forgets a removed member at once, and would then show a group of one.
+#[test]
+fn a_group_is_judged_by_its_own_membership() {
+    let mut cluster = Cluster::of(5);
+    let id = cluster.create(GroupKind::Keyspace, "a", &[1, 2, 3]);
+    for member in [1, 2] {
+        cluster.stop(member);
+        cluster.directory().remove_member(member);
+    }
+    assert_eq!(cluster.health(id), (State::NoQuorum, None));
+}
+
+#[test]
+fn a_change_of_the_membership_needs_both_majorities() {
+    let mut cluster = Cluster::of(5);
+    let id = cluster.create(GroupKind::Keyspace, "a", &[1, 2, 3]);
+    cluster.replica(4, id).membership = membership(&[1, 2, 3]);
+    let leader = cluster.replica(1, id);
+    leader.membership = membership(&[1, 2, 3]).enter_joint(&membership(&[1, 4, 5]));
+    leader.last.index.0 = 9;
+    assert_eq!(cluster.health(id), (State::Healthy, Some(0)), "member 5 has no replica");
+    assert_eq!(names(cluster.0.against_stop(&[1])), ["a"], "it may yet pass on its membership");
+    assert!(cluster.0.against_stop(&[2]).is_empty());
+}
+
+#[test]
+fn a_replica_that_lags_or_repairs_its_log_is_not_current() {
+    let mut cluster = Cluster::of(3);
+    let id = cluster.create(GroupKind::Bucket, "a", &[1, 2, 3]);
+    cluster.replica(1, id).lagging = vec![NodeId(2)];
+    assert_eq!(cluster.health(id), (State::UnderReplicated, Some(0)));
+    assert_eq!([2, 3].map(|member| cluster.0.against_stop(&[member]).len()), [0, 1]);
+    cluster.replica(3, id).is_repairing = true;
+    assert_eq!(cluster.health(id), (State::UnderReplicated, None), "it serves once member 2 has caught up");
+    cluster.replica(2, id).is_repairing = true;
+    assert_eq!(cluster.health(id), (State::NoQuorum, None));
+}
+
+#[test]
+fn a_quorum_without_a_leader_is_unavailable_but_stops_no_command() {
+    let mut cluster = Cluster::of(3);
+    let id = cluster.create(GroupKind::Keyspace, "a", &[1, 2, 3]);
+    (1..=3).for_each(|member| cluster.replica(member, id).is_leader = false);
+    assert_eq!(cluster.health(id), (State::NoLeader, Some(1)));
+    assert!(cluster.0.against_removal(1).is_empty());
+}
+
+#[test]
+fn a_volume_needs_a_replica_that_lacks_nothing() {
+    let mut cluster = Cluster::of(4);
+    let id = cluster.create(GroupKind::Volume, "0", &[1, 2, 3]);
+    cluster.report(1).blocks.missing = 1;
+    assert_eq!(cluster.health(id), (State::UnderReplicated, Some(1)));
+    cluster.report(2).blocks.is_counted = false;
+    assert_eq!(cluster.health(id), (State::UnderReplicated, Some(0)));
+    cluster.report(3).blocks.is_usable = false;
+    assert_eq!(cluster.health(id), (State::Unknown, None));
+}
+
+#[test]
+fn new_replicas_of_a_volume_count_only_when_they_have_its_blocks() {
+    let mut cluster = Cluster::of(5);
+    let id = cluster.create(GroupKind::Volume, "0", &[1, 2, 3]);
+    cluster.change(&DirectoryChange::DefaultReplicas(5));
+    cluster.change(&DirectoryChange::Place(vec![Placement { id, replicas: vec![1, 2, 3, 4, 5] }]));
+    assert_eq!(cluster.health(id), (State::UnderReplicated, Some(1)));
+    assert_eq!(names(cluster.0.against_stop(&[1, 2])), ["0"]);
+}
+
+/// A block that only members 1 and 2 have is unreadable without them, however many replicas are to stay.
+#[test]
+fn a_volume_that_shrinks_needs_a_majority_of_its_earlier_replicas() {
+    let mut cluster = Cluster::of(3);
+    let id = cluster.create(GroupKind::Volume, "0", &[1, 2, 3]);
+    cluster.change(&DirectoryChange::Place(vec![Placement { id, replicas: vec![3] }]));
+    assert_eq!(names(cluster.0.against_stop(&[1, 2])), ["default", "0"]);
+}
+
+#[test]
+fn a_removal_is_refused_by_the_groups_that_could_not_commit_it() {
+    let mut cluster = Cluster::of(5);
+    for (name, replicas) in [("both", &[1, 2, 3][..]), ("one", &[1, 3, 4]), ("pair", &[4, 5]), ("lone", &[2])]
+    {
+        cluster.create(GroupKind::Keyspace, name, replicas);
+    }
+    assert!(cluster.0.against_removal(5).is_empty(), "a running member votes for its own removal");
+    assert_eq!(names(cluster.0.awaiting_removal(5)), ["pair"]);
+    assert_eq!(tolerance(&cluster.0.assess(&[])), Some(0));
+    cluster.stop(1);
+    assert!(cluster.0.against_removal(1).is_empty());
+    assert_eq!(names(cluster.0.against_removal(3)), ["both", "one"]);
+    cluster.stop(2);
+    assert_eq!(names(cluster.0.against_removal(1)), ["both"], "the outage of `lone` is not its concern");
+}
+
+#[test]
+fn a_drain_needs_a_place_for_each_replica() {
+    let mut cluster = Cluster::of(4);
+    cluster.create(GroupKind::Keyspace, "a", &[1, 2, 3]);
+    cluster.create(GroupKind::Bucket, ".keys", &[1, 2, 3, 4]);
+    assert!(cluster.0.against_drain(1).is_empty());
+    let settings = NodeSettings { is_drained: true, ..NodeSettings::default() };
+    cluster.change(&DirectoryChange::Node { member: 4, settings });
+    assert_eq!(names(cluster.0.against_drain(1)), ["a"]);
+}
+
+#[test]
+fn replicas_neither_move_nor_shrink_to_members_that_are_down() {
+    let mut cluster = Cluster::of(5);
+    cluster.create(GroupKind::Keyspace, "a", &[1, 2, 3, 4, 5]);
+    cluster.create(GroupKind::Keyspace, "b", &[1, 2, 3]);
+    assert!(cluster.0.against_shrinking(1, |_, _| true).is_empty());
+    [4, 5].into_iter().for_each(|member| cluster.stop(member));
+    assert_eq!(names(cluster.0.against_shrinking(3, |_, _| true)), ["a"]);
+    assert_eq!(names(cluster.0.against_move("a", &[1, 4, 5])), ["a"]);
+    assert!(cluster.0.against_move("b", &[1, 4, 5]).is_empty(), "that move waits for its new members");
+}
+
+#[test]
+fn placement_follows_the_clusters_number_and_puts_system_groups_everywhere() {
+    let mut cluster = Cluster::of(5);
+    let keys = cluster.create(GroupKind::Bucket, ".keys", &[1, 2, 3]);
+    let photos = cluster.create(GroupKind::Bucket, "photos", &[1, 2, 3]);
+    let sizes = |cluster: &Cluster| {
+        let planned = placement::plan(&cluster.0.members, &cluster.0.directory, GroupKind::Bucket, |_| false);
+        [keys, photos].map(|id| planned.iter().find(|it| it.id == id).map_or(3, |it| it.replicas.len()))
+    };
+    assert_eq!(sizes(&cluster), [5, 3]);
+    for (replicas, expected) in [(9, 5), (1, 1)] {
+        cluster.change(&DirectoryChange::DefaultReplicas(replicas));
+        assert_eq!(sizes(&cluster), [5, expected]);
+    }
+}

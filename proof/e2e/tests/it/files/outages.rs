@@ -1,0 +1,159 @@
+//! Five members, of which two stop: what the status says, what the guards refuse, and what keeps serving.
+
+use std::collections::BTreeSet;
+use std::process::Output;
+
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use serde_json::Value;
+
+use super::store::{BUCKET, Store, small_blobs};
+use crate::common::start;
+use crate::http::get;
+
+const KEYSPACES: [&str; 4] = ["k0", "k1", "k2", "k3"];
+
+fn five_members() -> Store {
+    let store = Store::of(Cluster::start(Store::setup(5, "raft")));
+    KEYSPACES.iter().for_each(|name| _ = store.cluster.ok(0, &["keyspace", "create", name]));
+    store
+}
+
+fn said(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+/// Returns the output of `quorate status --groups`, whatever its exit code.
+fn status(cluster: &Cluster, at: usize) -> Value {
+    let output = cluster.run(&[at], &["status", "--groups", "-w", "json"]);
+    serde_json::from_slice(&output.stdout).unwrap_or_default()
+}
+
+fn groups(status: &Value) -> impl Iterator<Item = &Value> {
+    status["groups"].as_array().into_iter().flatten()
+}
+
+/// Waits until all groups are healthy and none moves, and returns the status.
+fn await_health(cluster: &Cluster, tolerance: i64) -> Value {
+    let is_healthy = |status: &Value| {
+        let is_settled = |group: &Value| {
+            group["current"].as_array().map(Vec::len) == group["wanted"].as_u64().map(|it| it as usize)
+        };
+        status["tolerance"] == tolerance && groups(status).all(is_settled)
+    };
+    let mut now = Value::Null;
+    let mut check = || {
+        now = status(cluster, 0);
+        is_healthy(&now)
+            && cluster.ok(0, &["node", "list", "-w", "json"]).matches("\"moving\":0").count() == cluster.len()
+    };
+    wait_until!(check(), TIMEOUT, "{}", status(cluster, 0));
+    now
+}
+
+/// Returns the indexes of the members that have the current replicas of a group.
+fn holders(status: &Value, group: &Value) -> Vec<usize> {
+    let members = status["members"].as_array().expect("members");
+    let index = |id: &Value| {
+        let member = members.iter().find(|member| member["id"] == *id).expect("a member");
+        member["name"].as_str().and_then(|name| name[1..].parse().ok()).expect("a name such as m3")
+    };
+    group["current"].as_array().expect("replicas").iter().map(index).collect()
+}
+
+fn names<'a>(groups: impl Iterator<Item = &'a Value>) -> BTreeSet<String> {
+    let named = groups.filter(|group| group["kind"] != "volume");
+    named.map(|group| group["name"].as_str().expect("a name").to_owned()).collect()
+}
+
+#[test]
+fn an_outage_is_predicted_named_and_not_made_permanent() {
+    let Store { mut cluster } = five_members();
+    let before = await_health(&cluster, 1);
+    let healthy = said(&cluster.run(&[0], &["status"]));
+    assert!(healthy.contains("loss of 1 member; the default keyspace survives that of 2"), "{healthy}");
+    assert!(healthy.contains("`quorate replicas 5`"), "{healthy}");
+    assert_eq!(get(&cluster.endpoint(0), "/health/cluster").status, 200);
+
+    let victim = groups(&before).find(|group| group["name"] == "k0").expect("it is listed");
+    let [a, b, left] = holders(&before, victim)[..] else { panic!("{victim}") };
+    let has_both = |group: &&Value| {
+        let holders = holders(&before, group);
+        holders.len() == 3 && holders.contains(&a) && holders.contains(&b)
+    };
+    let lost = names(groups(&before).filter(has_both));
+    assert!(!lost.contains(".keys"), "the access keys have a replica on every member");
+    let stopped = [a, b].map(|at| format!("m{at}"));
+    cluster.retry(&[left], &["node", "can-stop", &stopped[0]], TIMEOUT);
+    let asked = cluster.run(&[left], &["node", "can-stop", &stopped[0], &stopped[1], "-w", "json"]);
+    let predicted: Value = serde_json::from_slice(&asked.stdout).expect("JSON");
+    assert_eq!(asked.status.code(), Some(1));
+    assert_eq!(names(predicted["blocking"].as_array().expect("groups").iter()), lost);
+
+    cluster.kill(a);
+    cluster.kill(b);
+    cluster.await_write(&[left]);
+    let is_unavailable = |group: &&Value| group["state"].as_str().is_some_and(|it| it.starts_with("no-"));
+    let unavailable = || names(groups(&status(&cluster, left)).filter(is_unavailable));
+    wait_until!(unavailable() == lost, TIMEOUT, "{:?} instead of {lost:?}", unavailable());
+    let output = cluster.run(&[left], &["status"]);
+    assert!(output.status.code() == Some(1) && said(&output).contains("keyspace k0"), "{output:?}");
+    wait_until!(get(&cluster.endpoint(left), "/health/cluster").status == 503, TIMEOUT, "it is healthy");
+    cluster.shows(left, "quorate_cluster_fault_tolerance -1");
+
+    let refusal = said(&cluster.run(&[left], &["member", "remove", &stopped[0], "--command-timeout=30s"]));
+    assert!(
+        refusal.contains("etcdserver: unhealthy cluster") && refusal.contains("keyspace k0"),
+        "{refusal}"
+    );
+    cluster.restart(b);
+    cluster.retry(&[left], &["member", "remove", &stopped[0], "--command-timeout=30s"], TIMEOUT);
+    cluster.retry(&[left], &["put", "a", "b", "--keyspace", "k0"], TIMEOUT);
+}
+
+#[test]
+fn with_five_replicas_everything_survives_two_members() {
+    let mut store = five_members();
+    let mut objects = small_blobs("before", 20);
+    store.fill(BUCKET, &objects);
+    store.cluster.ok(0, &["replicas", "5"]);
+    await_health(&store.cluster, 2);
+    store.cluster.retry(&[0], &["node", "can-stop", "m3", "m4"], TIMEOUT);
+    store.cluster.kill(3);
+    store.cluster.kill(4);
+    let later = small_blobs("after", 20);
+    store.fill(BUCKET, &later);
+    objects.extend(later);
+    store.verify(0, BUCKET, &objects);
+    for keyspace in KEYSPACES {
+        store.cluster.retry(&[1], &["put", "a", "b", "--keyspace", keyspace], TIMEOUT);
+    }
+    wait_until!(get(&store.cluster.endpoint(0), "/health/cluster").status == 200, TIMEOUT, "it is unhealthy");
+    let refusal = said(&store.cluster.run(&[0], &["replicas", "3", "--command-timeout=30s"]));
+    assert!(refusal.contains("are not current"), "{refusal}");
+    assert_eq!(store.cluster.ok(0, &["replicas"]), "5\n");
+}
+
+#[test]
+fn a_drain_without_a_place_for_the_replicas_needs_force() {
+    let cluster = start(3);
+    cluster.ok(0, &["keyspace", "create", "t"]);
+    let refusal = said(&cluster.run(&[0], &["node", "drain", "m2"]));
+    assert!(refusal.contains("replica of keyspace t") && refusal.contains("--force"), "{refusal}");
+    cluster.ok(0, &["node", "drain", "m2", "--force"]);
+    let findings = || said(&cluster.run(&[0], &["status"]));
+    wait_until!(findings().contains("Too few current replicas: keyspace t."), TIMEOUT, "{}", findings());
+    cluster.ok(0, &["node", "undrain", "m2"]);
+    await_health(&cluster, 1);
+}
+
+#[test]
+fn the_status_of_one_endpoint_shows_that_another_member_is_down() {
+    let mut cluster = start(3);
+    cluster.kill(2);
+    cluster.await_write(&[0]);
+    let fails = || {
+        let output = cluster.run(&[0], &["status"]);
+        output.status.code() == Some(1) && said(&output).contains("Down: m2.")
+    };
+    wait_until!(fails(), TIMEOUT, "{:?}", cluster.run(&[0], &["status"]));
+}
