@@ -7,7 +7,7 @@ use quorate_group::cluster::assessment::{Health, State, Survey, tolerance};
 use quorate_group::cluster::placement;
 use quorate_group::cluster::report::{BlocksReport, MemberReport, ReplicaReport};
 use quorate_kv::{Directory, DirectoryChange, GroupKind, Member, Members, NodeSettings, Placement};
-use quorate_protocol::{Membership, NodeId, Random};
+use quorate_protocol::{Index, Membership, NodeId, PeerStatus, Random};
 
 fn membership(voters: &[u64]) -> Membership {
     Membership::new(voters.iter().copied().map(NodeId), [])
@@ -19,7 +19,7 @@ struct Cluster(Survey);
 impl Cluster {
     fn of(size: u64) -> Self {
         let member = |id| Member { id, name: format!("m{id}"), ..Member::default() };
-        let blocks = BlocksReport { missing: 0, is_counted: true, is_usable: true };
+        let blocks = BlocksReport { is_counted: true, is_usable: true, ..BlocksReport::default() };
         let report = MemberReport { blocks, ..MemberReport::default() };
         let mut cluster = Cluster(Survey {
             members: Arc::new(Members::founding((1..=size).map(member))),
@@ -115,7 +115,7 @@ fn a_member_without_a_report_never_improves_a_state() {
         let unknown: Vec<u64> = (1..=5).filter(|_| random.percent(30)).collect();
         let without = cluster.0.assess(&unknown).pop().expect("the group");
         unknown.iter().for_each(|member| _ = cluster.0.answers.insert(*member, None));
-        let is_affected = without.state != State::Healthy && replicas.iter().any(|id| unknown.contains(id));
+        let is_affected = without.state.is_unavailable() && replicas.iter().any(|id| unknown.contains(id));
         let expected = if is_affected { State::Unknown } else { without.state };
         assert_eq!(cluster.health(id), (expected, without.tolerance), "{replicas:?}, {unknown:?}");
     }
@@ -176,8 +176,64 @@ fn a_volume_needs_a_replica_that_lacks_nothing() {
     assert_eq!(cluster.health(id), (State::UnderReplicated, Some(1)));
     cluster.report(2).blocks.is_counted = false;
     assert_eq!(cluster.health(id), (State::UnderReplicated, Some(0)));
+    cluster.report(4).blocks.left_out = vec![3];
+    assert_eq!(cluster.health(id), (State::UnderReplicated, None));
+    cluster.report(2).blocks.missing = 1;
     cluster.report(3).blocks.is_usable = false;
     assert_eq!(cluster.health(id), (State::Unknown, None));
+}
+
+#[test]
+fn a_full_disk_is_no_part_of_a_majority_for_uploads() {
+    let mut cluster = Cluster::of(3);
+    cluster.create(GroupKind::Volume, "0", &[1, 2, 3]);
+    cluster.report(3).blocks.is_full = true;
+    assert_eq!([1, 3].map(|member| cluster.0.against_stop(&[member]).len()), [1, 0]);
+}
+
+#[test]
+fn a_follower_lags_if_it_needs_a_snapshot_or_many_entries() {
+    let follower = |(node, matched)| PeerStatus {
+        node: NodeId(node),
+        matched: Index(matched),
+        next: Index(matched + 1),
+        active: true,
+    };
+    let followers = [(1, 99), (2, 100), (3, 20_000)].map(follower);
+    assert_eq!(ReplicaReport::lagging(&followers, Index(100), Index(200)), [NodeId(1)]);
+    assert_eq!(ReplicaReport::lagging(&followers, Index(0), Index(20_000)), [NodeId(1), NodeId(2)]);
+}
+
+#[test]
+fn only_a_cluster_of_two_relies_on_the_vote_of_the_member_that_leaves() {
+    let mut cluster = Cluster::of(2);
+    cluster.create(GroupKind::Keyspace, "a", &[1, 2]);
+    assert!(cluster.0.against_removal(2).is_empty());
+    assert_eq!(names(cluster.0.awaiting_removal(2)), ["a"]);
+    cluster.stop(2);
+    assert_eq!(names(cluster.0.against_removal(2)), ["a"]);
+}
+
+#[test]
+fn a_stopped_member_stays_while_a_volume_has_no_majority_without_it() {
+    let mut cluster = Cluster::of(5);
+    cluster.create(GroupKind::Volume, "0", &[1, 2, 3]);
+    cluster.stop(1);
+    assert!(cluster.0.against_removal(1).is_empty());
+    assert!(cluster.0.against_removal(2).is_empty(), "a member that runs hands its blocks over");
+    cluster.stop(2);
+    assert_eq!(names(cluster.0.against_removal(1)), ["0"]);
+}
+
+#[test]
+fn a_drain_leaves_the_group_on_every_voter_a_majority() {
+    let mut cluster = Cluster::of(5);
+    cluster.create(GroupKind::Bucket, ".keys", &[1, 2, 3, 4, 5]);
+    cluster.stop(5);
+    assert!(cluster.0.against_drain(1).is_empty());
+    cluster.stop(4);
+    assert_eq!(names(cluster.0.against_drain(1)), [".keys"]);
+    assert!(cluster.0.against_drain(4).is_empty());
 }
 
 #[test]
@@ -206,8 +262,7 @@ fn a_removal_is_refused_by_the_groups_that_could_not_commit_it() {
     {
         cluster.create(GroupKind::Keyspace, name, replicas);
     }
-    assert!(cluster.0.against_removal(5).is_empty(), "a running member votes for its own removal");
-    assert_eq!(names(cluster.0.awaiting_removal(5)), ["pair"]);
+    assert_eq!(names(cluster.0.against_removal(5)), ["pair"], "its replacement would be copied first");
     assert_eq!(tolerance(&cluster.0.assess(&[])), Some(0));
     cluster.stop(1);
     assert!(cluster.0.against_removal(1).is_empty());

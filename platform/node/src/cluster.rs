@@ -29,6 +29,7 @@ use crate::replica::Replica;
 pub use room::NoRoom;
 pub use search::by_preference;
 pub use service::{Hosted, Job, NewReplica, Service, ServiceBuilder};
+pub use survey::Assessed;
 
 /// A command was not applied, or may not have been. The text says why.
 #[derive(Clone, Copy, Debug, thiserror::Error)]

@@ -15,6 +15,7 @@ use crate::cluster::Cluster;
 use crate::node::metrics::family::{Family, Labels, Value, one};
 use crate::node::workers::WorkerStatus;
 use crate::node::{NodeContext, process};
+pub use assessment::MAX_SURVEY_AGE;
 
 /// Returns the metrics of the log, the peers, the budgets and the process.
 pub fn of_member(node: &NodeContext) -> Vec<Family> {

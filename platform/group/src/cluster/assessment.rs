@@ -94,7 +94,9 @@ impl Survey {
     /// Assesses the first group and all entries of the directory. It assumes that the members in `gone` have
     /// stopped, besides those that did not answer.
     pub fn assess(&self, gone: &[u64]) -> Vec<Health> {
-        let assessor = Assessor { survey: self, gone };
+        let left_out =
+            self.answers.values().flatten().flat_map(|report| report.blocks.left_out.iter().copied());
+        let assessor = Assessor { survey: self, gone, left_out: left_out.collect() };
         let voters: Vec<u64> = self.members.voters().collect();
         let first = DirectoryEntry { id: FIRST_GROUP, replicas: voters.clone(), ..DirectoryEntry::default() };
         let mut all =
@@ -129,6 +131,8 @@ pub fn tolerance<'a>(groups: impl IntoIterator<Item = &'a Health>) -> Option<usi
 struct Assessor<'a> {
     survey: &'a Survey,
     gone: &'a [u64],
+    /// The members that uploads have skipped, so that their counts of missing blocks are too low.
+    left_out: Vec<u64>,
 }
 
 /// The part of a [`Health`] that groups and volumes determine differently.
@@ -148,8 +152,8 @@ impl Assessor<'_> {
         let has_unknown = absent.iter().any(|member| self.is_unknown(*member));
         let state = match failure {
             None if current.len() >= wanted => State::Healthy,
-            _ if has_unknown => State::Unknown,
             None => State::UnderReplicated,
+            Some(_) if has_unknown => State::Unknown,
             Some(failure) => failure,
         };
         Health { id: entry.id, kind, name: name.into(), state, wanted, current, absent, tolerance }
@@ -195,7 +199,7 @@ impl Assessor<'_> {
     }
 
     /// A block is acknowledged once a majority of its volume's replicas has it, so every majority has each
-    /// block. That fails if a replica has lost blocks, so one replica must also be known to lack none.
+    /// block. That fails if replicas have lost blocks, so the volume is unknown if each of them lacks some.
     fn volume(&self, entry: &DirectoryEntry) -> Finding {
         let blocks = |member: u64| {
             let report = self.survey.report(member).filter(|_| !self.gone.contains(&member))?;
@@ -207,16 +211,25 @@ impl Assessor<'_> {
         // leave. New blocks need a majority of the new replicas.
         let has_data = |member: &&u64| !entry.joining.contains(member);
         let with_data = holders.iter().filter(has_data).count();
-        let is_complete = |member: &&u64| blocks(**member).is_some_and(|blocks| blocks.is_complete());
-        let current: Vec<u64> = holders.iter().filter(has_data).filter(is_complete).copied().collect();
+        let intact = || {
+            holders
+                .iter()
+                .filter(has_data)
+                .filter(|member| blocks(**member).is_some_and(|it| it.missing == 0))
+        };
+        let is_current = |member: &&u64| {
+            blocks(**member).is_some_and(|it| it.is_counted) && !self.left_out.contains(member)
+        };
+        let current: Vec<u64> = intact().filter(is_current).copied().collect();
         let earlier = voters.iter().filter(has_data).count();
-        let writable = holders.iter().filter(|member| entry.replicas.contains(member)).count();
+        let writable =
+            entry.replicas.iter().filter(|member| blocks(**member).is_some_and(|it| !it.is_full)).count();
         let tolerance =
             with_data.checked_sub(earlier / 2 + 1).min(writable.checked_sub(entry.replicas.len() / 2 + 1));
         let failure = match tolerance {
             _ if with_data == 0 => Some(State::NoCopy),
             None => Some(State::NoQuorum),
-            Some(_) => current.is_empty().then_some(State::Unknown),
+            Some(_) => intact().next().is_none().then_some(State::Unknown),
         };
         let tolerance = tolerance.min(current.len().checked_sub(1));
         Finding { failure, voters, current, tolerance }

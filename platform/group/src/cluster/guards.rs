@@ -20,16 +20,23 @@ impl Survey {
         groups
     }
 
-    /// Returns the groups that could not commit the removal of a member.
+    /// Returns the groups that could not commit the removal of a member, and the volumes whose blocks might be
+    /// lost with it. The first group is left to etcd's own check.
     ///
-    /// A member that runs keeps voting in each group until that has removed it. So a group of two may lose
-    /// one, if both are current. Two kinds of entries are left to checks of their own: the first group to
-    /// etcd's, and the volumes to the confirmation of each block.
+    /// A member that runs hands its blocks over, and votes for some seconds after its removal. That is enough
+    /// for a cluster of two to shrink. In a larger cluster it is not: a group keeps its voters until the
+    /// replica that replaces the member has been copied.
     pub fn against_removal(&self, member: u64) -> Vec<Health> {
-        let is_whole = |group: &Health| group.absent.is_empty() && group.current.len() > 1;
-        let whole: Vec<GroupId> = self.assess(&[]).into_iter().filter(is_whole).map(|it| it.id).collect();
-        let mut groups = self.awaiting_removal(member);
-        groups.retain(|group| !whole.contains(&group.id));
+        let voters: Vec<u64> = self.members.voters().collect();
+        let can_shrink =
+            |group: &Health| voters.len() == 2 && group.absent.is_empty() && group.current == voters;
+        let shrinking: Vec<GroupId> =
+            self.assess(&[]).into_iter().filter(can_shrink).map(|it| it.id).collect();
+        let mut groups = self.against_stop(&[member]);
+        groups.retain(|group| match group.kind.has_consensus() {
+            true => group.id != FIRST_GROUP && !shrinking.contains(&group.id),
+            false => !self.answers.contains_key(&member) && group.state.is_unavailable(),
+        });
         groups
     }
 
@@ -40,18 +47,25 @@ impl Survey {
         groups
     }
 
-    /// Returns the groups and volumes that would lose a replica if a member were drained, because no other
-    /// member could take it.
+    /// Returns the groups and volumes that would lose a replica if a member were drained, because no member
+    /// that runs could take it. A group on every voter always loses one, so it need only keep a majority.
     pub fn against_drain(&self, member: u64) -> Vec<Health> {
-        let is_place = |id: &u64| *id != member && !self.directory.is_drained(*id);
-        let started = self.members.iter().filter(|member| !member.is_learner && member.is_started());
-        let places = started.map(|member| member.id).filter(is_place).count();
-        self.assessed(|kind, name| {
-            let Some(entry) = self.directory.get(&kind.name(name)) else { return false };
-            let wanted = self.directory.wanted_replicas(name, &entry.settings);
-            let kept = wanted.map_or(0, |wanted| wanted.min(entry.replicas.len()));
-            entry.replicas.contains(&member) && places < kept
-        })
+        let others = |members: &[u64]| members.iter().filter(|id| **id != member).count();
+        let is_place = |id: &u64| !self.directory.is_drained(*id) && self.answers.contains_key(id);
+        let places: Vec<u64> = self.members.voters().filter(is_place).collect();
+        let mut groups = self.assessed(|_, _| true);
+        groups.retain(|group| {
+            let Some(entry) = self.directory.get(&group.kind.name(&group.name)) else { return false };
+            // A replica that is down keeps its place.
+            let is_kept = |id: &&u64| !places.contains(id) && !self.directory.is_drained(**id);
+            let kept: Vec<u64> = entry.replicas.iter().filter(is_kept).copied().collect();
+            entry.replicas.contains(&member)
+                && match self.directory.wanted_replicas(&group.name, &entry.settings) {
+                    Some(wanted) => others(&places) + others(&kept) < wanted.min(entry.replicas.len()),
+                    None => others(&group.current) <= others(&group.absent),
+                }
+        });
+        groups
     }
 
     /// Returns the keyspace, if half of the members to which it is to move are voters that are absent. New

@@ -5,7 +5,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use quorate_protocol::{LogId, Membership, NodeId, PeerStatus, layout};
+use quorate_protocol::{Index, LogId, Membership, NodeId, PeerStatus, layout};
 
 use crate::GroupId;
 
@@ -37,9 +37,11 @@ pub struct ReplicaReport {
 }
 
 impl ReplicaReport {
-    /// Returns the followers that are far behind a leader whose log ends at `last`.
-    pub fn lagging(followers: &[PeerStatus], last: LogId) -> Vec<NodeId> {
-        let is_behind = |peer: &&PeerStatus| peer.matched.0.saturating_add(MAX_LAG) < last.index.0;
+    /// Returns the followers that are far behind, or need a snapshot. The leader's log begins after `base`, and
+    /// ends at `last`.
+    pub fn lagging(followers: &[PeerStatus], base: Index, last: Index) -> Vec<NodeId> {
+        let is_behind =
+            |peer: &&PeerStatus| peer.matched < base || peer.matched.0.saturating_add(MAX_LAG) < last.0;
         followers.iter().filter(is_behind).map(|peer| peer.node).collect()
     }
 }
@@ -49,15 +51,12 @@ impl ReplicaReport {
 pub struct BlocksReport {
     /// The number of blocks that the member should have but lacks. It is a lower bound unless `is_counted`.
     pub missing: u64,
+    /// The members that this member's uploads have skipped, and that do not know it yet.
+    pub left_out: Vec<u64>,
     pub is_counted: bool,
     /// False if the disk has failed.
     pub is_usable: bool,
-}
-
-impl BlocksReport {
-    pub fn is_complete(&self) -> bool {
-        self.is_counted && self.missing == 0
-    }
+    pub is_full: bool,
 }
 
 /// The space of a file system; 0 if it is not known.
@@ -70,5 +69,5 @@ pub struct DiskSpace {
 
 layout!(struct MemberReport { replicas, blocks, data_disk, files_disk });
 layout!(struct ReplicaReport { membership, last, lagging; flags is_leader, is_repairing });
-layout!(struct BlocksReport { missing; flags is_counted, is_usable });
+layout!(struct BlocksReport { missing, left_out; flags is_counted, is_usable, is_full });
 layout!(struct DiskSpace { used_bytes, free_bytes });

@@ -96,7 +96,9 @@ impl Cluster {
             let ready = self.in_sync_here(id) == PeerResponse::InSync { ready: true };
             if ready && self.node.peers.is_connected(NodeId(id)) {
                 match self.promote(id).await {
-                    Ok(()) => tracing::info!("member {name}, which came back after a lost disk, votes again"),
+                    Ok(()) => tracing::info!(
+                        "member {name} ({id:x}), which came back after a lost disk, votes again"
+                    ),
                     Err(error) => report_failure(format_args!("member {name} is not promoted yet: {error}")),
                 }
             }

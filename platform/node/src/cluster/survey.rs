@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use quorate_group::cluster::assessment::Survey;
+use quorate_group::cluster::assessment::{Health, Survey};
 use quorate_group::cluster::report::{BlocksReport, DiskSpace, MemberReport};
 use quorate_protocol::{NodeId, layout};
 use tokio::time::timeout;
@@ -22,6 +22,9 @@ const LEVEL: u32 = 6;
 
 /// How long a member may take to report. After that it counts as down.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a report waits for the space of the disks. After that it has the figures that are known.
+const SPACE_TIMEOUT: Duration = Duration::from_millis(500);
 
 struct ReportCalls;
 
@@ -45,12 +48,28 @@ impl Interface for ReportCalls {
     type Error = NotServing;
 }
 
+/// A survey with its assessment, which is computed once for all callers.
+pub struct Assessed {
+    pub survey: Survey,
+    pub groups: Vec<Health>,
+}
+
+impl Assessed {
+    fn new(survey: Survey) -> Arc<Self> {
+        Arc::new(Assessed { groups: survey.assess(&[]), survey })
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Surveys {
     /// Held during a survey.
     running: tokio::sync::Mutex<()>,
     /// The last survey, and when it began.
-    last: Mutex<Option<(Instant, Arc<Survey>)>>,
+    last: Mutex<Option<(Instant, Arc<Assessed>)>>,
+    /// Held while the file systems are asked for their space, so that one which hangs blocks only one thread.
+    measuring: Arc<tokio::sync::Mutex<()>>,
+    /// The space of the data directory and of the blocks, as last measured.
+    disks: Mutex<[DiskSpace; 2]>,
 }
 
 impl Cluster {
@@ -65,7 +84,10 @@ impl Cluster {
 
     /// Returns a survey that began at most `max_age` before this call. It is based on this member's directory,
     /// which can be stale unless a linearizable read precedes the call.
-    pub async fn survey(self: &Arc<Self>, max_age: Duration) -> Arc<Survey> {
+    pub async fn survey(self: &Arc<Self>, max_age: Duration) -> Arc<Assessed> {
+        if let Some(recent) = self.last_survey(max_age) {
+            return recent;
+        }
         let asked = Instant::now();
         let cluster = Arc::clone(self);
         // In a task of its own, the survey is completed for the next caller even if this one gives up.
@@ -75,16 +97,16 @@ impl Cluster {
                 return recent;
             }
             let began = Instant::now();
-            let survey = Arc::new(cluster.ask_all().await);
+            let survey = Assessed::new(cluster.ask_all().await);
             *cluster.surveys.last.lock() = Some((began, Arc::clone(&survey)));
             survey
         });
         // The task fails only while the member stops, when no member can be asked.
-        task.await.unwrap_or_else(|_| Arc::new(self.without_answers()))
+        task.await.unwrap_or_else(|_| Assessed::new(self.without_answers()))
     }
 
     /// Returns the last survey, unless it began more than `max_age` ago.
-    pub fn last_survey(&self, max_age: Duration) -> Option<Arc<Survey>> {
+    pub fn last_survey(&self, max_age: Duration) -> Option<Arc<Assessed>> {
         let (began, survey) = self.surveys.last.lock().clone()?;
         (began.elapsed() <= max_age).then_some(survey)
     }
@@ -124,19 +146,23 @@ impl Cluster {
         if self.node.shutdown.is_draining() {
             return None;
         }
+        let _ = timeout(SPACE_TIMEOUT, self.measure_disks()).await;
+        let [data_disk, files_disk] = *self.surveys.disks.lock();
+        let replicas = self.first.all_others().into_iter().chain([Arc::clone(&self.first)]);
+        let replicas = replicas.filter_map(|replica| Some((replica.id, replica.report()?))).collect();
+        Some(MemberReport { replicas, blocks: self.blocks_report(), data_disk, files_disk })
+    }
+
+    async fn measure_disks(self: &Arc<Self>) {
+        let measuring = Arc::clone(&self.surveys.measuring).lock_owned().await;
         let cluster = Arc::clone(self);
-        // Asking a file system for its space can block.
-        let report = self.node.runtime.spawn_blocking(move || {
-            let (first, config) = (&cluster.first, &cluster.node.config);
-            let replicas = first.all_others().into_iter().chain([Arc::clone(first)]);
-            MemberReport {
-                replicas: replicas.filter_map(|replica| Some((replica.id, replica.report()?))).collect(),
-                blocks: cluster.blocks_report(),
-                data_disk: disk_space(&config.data_dir),
-                files_disk: disk_space(&config.files_directory()),
-            }
+        let measured = self.node.runtime.spawn_blocking(move || {
+            let config = &cluster.node.config;
+            let disks = [disk_space(&config.data_dir), disk_space(&config.files_directory())];
+            *cluster.surveys.disks.lock() = disks;
+            drop(measuring);
         });
-        report.await.ok()
+        let _ = measured.await;
     }
 
     fn blocks_report(&self) -> BlocksReport {
@@ -146,6 +172,8 @@ impl Cluster {
             missing: health.report.missing,
             is_counted: health.is_counted,
             is_usable: health.disk_failure.is_none(),
+            is_full: health.report.is_full,
+            left_out: health.left_out,
         }
     }
 }

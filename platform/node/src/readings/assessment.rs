@@ -7,21 +7,18 @@ use quorate_group::cluster::assessment::{self, Health, State};
 use quorate_group::cluster::report::{DiskSpace, MemberReport};
 use quorate_kv::GroupKind;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Assessed, Cluster};
 use crate::node::metrics::family::{Family, Value, one};
 
 /// The age at which a survey is too old to be shown. Its metrics are then left out.
-const MAX_AGE: Duration = Duration::from_secs(10);
+pub const MAX_SURVEY_AGE: Duration = Duration::from_secs(30);
 
 pub fn families(cluster: &Cluster) -> Vec<Family> {
-    let survey = cluster.last_survey(MAX_AGE);
-    let help = "Whether this member has a recent assessment of the cluster";
-    let mut families = vec![one(Gauge, "quorate_cluster_assessed", help, survey.is_some().into())];
-    let Some(survey) = survey else { return families };
-    let groups = survey.assess(&[]);
-    let tolerance = assessment::tolerance(&groups).map_or(-1, |members| members as i64);
+    let Some(assessed) = cluster.last_survey(MAX_SURVEY_AGE) else { return Vec::new() };
+    let Assessed { survey, groups } = &*assessed;
+    let tolerance = assessment::tolerance(groups).map_or(-1, |members| members as i64);
     let help = "Members that can be lost while everything keeps serving; -1 if something has no quorum";
-    families.extend([one(Gauge, "quorate_cluster_fault_tolerance", help, tolerance), by_state(&groups)]);
+    let mut families = vec![one(Gauge, "quorate_cluster_fault_tolerance", help, tolerance), by_state(groups)];
     families.extend(survey.report(cluster.member()).into_iter().flat_map(disks));
     families
 }

@@ -45,6 +45,8 @@ struct View {
     progress: Vec<PeerStatus>,
     /// The last entry of this member's log.
     last: LogId,
+    /// The index after which this member's log begins.
+    base: Index,
     unconfirmed_peers: PeerAddresses,
 }
 
@@ -124,6 +126,7 @@ impl ClusterView {
             known.in_force = status.membership.clone();
         }
         (known.last, known.settled) = (status.last, settled);
+        known.base = status.base.index;
         known.progress.clear();
         if status.role == Role::Leader {
             known.progress.extend_from_slice(&status.peers);
@@ -196,7 +199,7 @@ impl ClusterView {
         (!known.in_force.is_empty()).then(|| ReplicaReport {
             membership: known.in_force.clone(),
             last: known.last,
-            lagging: ReplicaReport::lagging(&known.progress, known.last),
+            lagging: ReplicaReport::lagging(&known.progress, known.base, known.last.index),
             is_leader,
             is_repairing: self.is_repairing(),
         })

@@ -3,6 +3,8 @@
 
 mod findings;
 
+use std::time::{Duration, Instant};
+
 use quorate_api::proto::quorate as pb;
 use quorate_client::ClientError;
 use serde_json::{Value, json};
@@ -12,6 +14,9 @@ use super::output::with_commas;
 use super::{Context, Force};
 pub(super) use findings::member_state;
 use findings::{Findings, state_name};
+
+/// How long a failure must last before `quorate status` reports it.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// Show or set how many members have a replica of each keyspace, bucket and volume
 #[derive(Debug, Clone, clap::Args)]
@@ -40,10 +45,27 @@ pub(super) async fn status(context: &Context) -> Result<pb::ClusterStatusRespons
     context.client.read(&pb::ClusterStatusRequest::default()).await
 }
 
-/// Returns true if the server cannot assess the cluster for this client: it is etcd, an earlier release or a
-/// keyspace, or the user is not `root`.
-pub(super) fn is_unsupported(error: &ClientError) -> bool {
-    error.is_unimplemented() || error.says("permission denied") || error.says("only the default keyspace")
+/// Returns the status. If that is a failure, asks again for a moment, because an election or a connection that
+/// is being opened is not worth reporting. Returns `None` if the server does not assess the cluster for this
+/// client: it is etcd, an earlier release or a keyspace, or the user is not `root`.
+pub(super) async fn lasting_status(
+    context: &Context,
+) -> Result<Option<pb::ClusterStatusResponse>, ClientError> {
+    let begun = Instant::now();
+    let mut latest = match status(context).await {
+        Err(error) if error.is_unimplemented() || error.says("only the default keyspace") => return Ok(None),
+        Err(error) if error.says("permission denied") => {
+            eprintln!("The cluster as a whole is not assessed: that needs the role root.");
+            return Ok(None);
+        }
+        first => first?,
+    };
+    while Findings::new(&latest).failure().is_some() && begun.elapsed() < SETTLE_TIME {
+        tokio::time::sleep(SETTLE_TIME / 8).await;
+        let Ok(next) = status(context).await else { break };
+        latest = next;
+    }
+    Ok(Some(latest))
 }
 
 /// Prints the findings to standard error, and fails if a member is down or something is not served.

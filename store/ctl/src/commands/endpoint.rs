@@ -46,10 +46,10 @@ impl Status {
         }
         // Both run at once: an endpoint that hangs would leave the assessment no time.
         let client = targets(context, !context.has_endpoints).await?;
-        let (shown, assessed) = tokio::join!(status(context, &client), cluster::status(context));
+        let (shown, assessed) = tokio::join!(status(context, &client), cluster::lasting_status(context));
         match assessed {
-            Ok(assessed) => cluster::conclude(&assessed).and(shown),
-            Err(error) if cluster::is_unsupported(&error) => shown,
+            Ok(Some(assessed)) => cluster::conclude(&assessed).and(shown),
+            Ok(None) => shown,
             Err(error) => shown.and(Err(error)),
         }
     }

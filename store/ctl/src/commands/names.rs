@@ -79,7 +79,12 @@ impl Names {
     }
 
     pub(super) fn list(&self, ids: &[u64]) -> String {
-        Vec::from_iter(ids.iter().map(|id| self.of(*id))).join(",")
+        let mut names = Vec::from_iter(ids.iter().map(|id| self.of(*id)));
+        // Without names, the list is one of ids, which scripts expect in the given order.
+        if !self.0.is_empty() {
+            names.sort();
+        }
+        names.join(",")
     }
 }
 
@@ -103,6 +108,6 @@ mod tests {
 
     #[test]
     fn a_member_without_a_name_of_its_own_is_shown_by_its_id() {
-        assert_eq!(names().list(&[0x1234, 8, 0x10, 0xff]), "a,8,10,ff");
+        assert_eq!(names().list(&[0x1234, 8, 0x10, 0xff]), "10,8,a,ff");
     }
 }

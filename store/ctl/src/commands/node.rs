@@ -149,10 +149,8 @@ fn done(context: &Context, node: &pb::Node, what: &str) -> Result<(), ClientErro
 async fn show(context: &Context) -> Result<(), ClientError> {
     let (nodes, keyspaces) = (list(context).await?, keyspace::list(context).await?);
     let leads = |node: &pb::Node| keyspaces.iter().filter(|keyspace| keyspace.leader == node.id).count();
-    let members = match cluster::status(context).await {
-        Err(error) if cluster::is_unsupported(&error) => Vec::new(),
-        status => status?.members,
-    };
+    // Without an assessment, as from an earlier release, its columns show a dash.
+    let members = cluster::status(context).await.unwrap_or_default().members;
     let health = |node: &pb::Node| members.iter().find(|member| member.id == node.id);
     let row = |node: &pb::Node| {
         let pb::NodeSettings { zone, drained } = node.settings.clone().unwrap_or_default();

@@ -106,7 +106,7 @@ fn mistakes_are_refused() {
         "quorate status --command-timeout 5",
         "quorate member",
         "quorate member add a",
-        "quorate member remove xyz",
+        "quorate member remove",
         "quorate move-leader",
         "quorate role grant-permission a execute k",
         "quorate dev --nodes 0",

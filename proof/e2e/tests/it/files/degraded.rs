@@ -99,7 +99,7 @@ fn no_leadership_is_given_back_to_a_member_that_hangs() {
     let names = ["one", "two", "three", "four", "five"];
     names.iter().for_each(|name| store.create_bucket(name));
     let id = store.cluster.id(2, 0);
-    let transfer = format!("the leadership goes to member {id}");
+    let transfer = "the leadership goes to member m2";
     store.cluster.hang(2, true);
     // On a busy machine, a member may have been suspected before, and have answered again. So look only at
     // the latest of these two log lines about member 2.
@@ -110,7 +110,7 @@ fn no_leadership_is_given_back_to_a_member_that_hangs() {
     };
     wait_until!(has_noticed(0) && has_noticed(1), TIMEOUT, "no suspicion");
     std::thread::sleep(Duration::from_secs(1));
-    let transfers = || (0..2).map(|at| store.cluster.log(at).matches(&transfer).count()).sum::<usize>();
+    let transfers = || (0..2).map(|at| store.cluster.log(at).matches(transfer).count()).sum::<usize>();
     let (before, begun, mut client) = (transfers(), Instant::now(), store.cluster.s3(0));
     // Keep writing for longer than the longest interval between two runs of the leadership balancer.
     while begun.elapsed() < Duration::from_secs(6) {

@@ -69,10 +69,10 @@ fn names<'a>(groups: impl Iterator<Item = &'a Value>) -> BTreeSet<String> {
 fn an_outage_is_predicted_named_and_not_made_permanent() {
     let Store { mut cluster } = five_members();
     let before = await_health(&cluster, 1);
-    let healthy = said(&cluster.run(&[0], &["status"]));
-    assert!(healthy.contains("loss of 1 member; the default keyspace survives that of 2"), "{healthy}");
-    assert!(healthy.contains("`quorate replicas 5`"), "{healthy}");
-    assert_eq!(get(&cluster.endpoint(0), "/health/cluster").status, 200);
+    let findings = || said(&cluster.run(&[0], &["status"]));
+    let advice = "loss of 1 member; the default keyspace survives that of 2. `quorate replicas 5`";
+    wait_until!(findings().contains(advice), TIMEOUT, "{}", findings());
+    wait_until!(get(&cluster.endpoint(0), "/health/cluster").status == 200, TIMEOUT, "it is unhealthy");
 
     let victim = groups(&before).find(|group| group["name"] == "k0").expect("it is listed");
     let [a, b, left] = holders(&before, victim)[..] else { panic!("{victim}") };
@@ -131,6 +131,24 @@ fn with_five_replicas_everything_survives_two_members() {
     let refusal = said(&store.cluster.run(&[0], &["replicas", "3", "--command-timeout=30s"]));
     assert!(refusal.contains("are not current"), "{refusal}");
     assert_eq!(store.cluster.ok(0, &["replicas"]), "5\n");
+}
+
+#[test]
+fn a_forced_removal_is_not_refused() {
+    let mut cluster = start(3);
+    cluster.ok(0, &["keyspace", "create", "t", "--replicas=2"]);
+    let before = await_health(&cluster, 0);
+    let [lost, left] = holders(&before, groups(&before).last().expect("the keyspace"))[..] else {
+        panic!("{before}")
+    };
+    cluster.kill(lost);
+    cluster.await_write(&[left]);
+    let remove = ["member", "remove", &format!("m{lost}"), "--command-timeout=30s"];
+    assert!(said(&cluster.run(&[left], &remove)).contains("no majority for keyspace t"));
+    cluster.ok(left, &[&remove[..], &["--force"]].concat());
+    // The directory lists one replica now, but the group still needs the vote of the other.
+    let output = cluster.run(&[left], &["status"]);
+    assert!(said(&output).contains("no majority of the replicas is left: keyspace t."), "{output:?}");
 }
 
 #[test]

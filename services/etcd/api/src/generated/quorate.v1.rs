@@ -443,11 +443,11 @@ pub struct ClusterStatusResponse {
     #[prost(message, repeated, tag = "3")]
     pub blocking: ::prost::alloc::vec::Vec<GroupHealth>,
     /// How many members can be lost while everything keeps serving; -1 if something has no quorum of current replicas.
-    #[prost(sint32, tag = "4")]
-    pub tolerance: i32,
+    #[prost(int64, tag = "4")]
+    pub tolerance: i64,
     /// The same for the default keyspace alone.
-    #[prost(sint32, tag = "5")]
-    pub default_tolerance: i32,
+    #[prost(int64, tag = "5")]
+    pub default_tolerance: i64,
     /// The cluster's number of replicas.
     #[prost(uint32, tag = "6")]
     pub replicas: u32,

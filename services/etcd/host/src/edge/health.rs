@@ -86,13 +86,14 @@ async fn cluster_health(State(group): State<Arc<KeyspaceReplica>>, request: Requ
     if request.method() != Method::GET {
         return only_get();
     }
-    let groups = group.cluster.survey(SURVEY_AGE).await.assess(&[]);
+    let assessed = group.cluster.survey(SURVEY_AGE).await;
+    let groups = &assessed.groups;
     let serves = groups.iter().all(|group| group.state <= GroupState::UnderReplicated);
     let count = |state: GroupState| {
         format!("\"{}\":{}", state.name(), groups.iter().filter(|group| group.state == state).count())
     };
     let counts = GroupState::ALL.map(count).join(",");
-    let tolerance = assessment::tolerance(&groups).map_or(-1, |members| members as i64);
+    let tolerance = assessment::tolerance(groups).map_or(-1, |members| members as i64);
     let body = format!("{{\"health\":\"{serves}\",\"tolerance\":{tolerance},\"groups\":{{{counts}}}}}\n");
     let status = if serves { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()

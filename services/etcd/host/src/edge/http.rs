@@ -24,6 +24,7 @@ use axum::routing::any;
 use http::{Method, StatusCode, header};
 use quorate_api::limits::unknown_path;
 use quorate_api::version::{CLUSTER_VERSION, STORAGE_VERSION, VERSION};
+use quorate_node::readings::MAX_SURVEY_AGE;
 
 use super::access::{self, Access};
 use super::port_kind::PortKind;
@@ -123,8 +124,12 @@ async fn version(request: Request) -> Response {
 async fn serve_metrics(State(group): State<Arc<KeyspaceReplica>>, request: Request) -> Response {
     let format = metrics::Format::accepted(request.headers());
     if group.default_keyspace().is_none() {
-        // If a member is slow to report, the scrape shows the previous survey instead of waiting.
-        let _ = tokio::time::timeout(SURVEY_TIMEOUT, group.cluster.survey(health::SURVEY_AGE)).await;
+        let survey = || group.cluster.survey(health::SURVEY_AGE);
+        // If a member is slow to report, show the previous survey instead of waiting, unless that is too old.
+        let is_late = tokio::time::timeout(SURVEY_TIMEOUT, survey()).await.is_err();
+        if is_late && group.cluster.last_survey(MAX_SURVEY_AGE / 2).is_none() {
+            survey().await;
+        }
     }
     ([(header::CONTENT_TYPE, format.content_type())], metrics::text(&group, format)).into_response()
 }

@@ -134,10 +134,10 @@ impl Caller<'_> {
     /// The request times out. The member has been removed from the cluster nonetheless.
     async fn wait_for_groups(&self, removed: u64) -> Result<(), ApiError> {
         let cluster = &self.as_node().cluster;
-        // A member that has removed itself cannot survey the others. It runs until all groups are done.
+        // A member that has removed itself cannot survey the others. It goes on voting for a few seconds.
         while removed != cluster.member()
             && !cluster.directory().is_empty()
-            && !cluster.survey(Duration::ZERO).await.awaiting_removal(removed).is_empty()
+            && !cluster.survey(Duration::ZERO).await.survey.awaiting_removal(removed).is_empty()
         {
             self.pause(REMOVAL_CHECK_INTERVAL).await?;
         }

@@ -49,10 +49,10 @@ impl Caller<'_> {
         if cluster.directory().is_empty() {
             return Ok(());
         }
-        let survey = cluster.survey(Duration::ZERO).await;
-        match &against(&survey)[..] {
+        let survey = &cluster.survey(Duration::ZERO).await.survey;
+        match &against(survey)[..] {
             [] => Ok(()),
-            groups => Err(guard.refusal(&guard.reason(&survey, groups))),
+            groups => Err(guard.refusal(&guard.reason(survey, groups))),
         }
     }
 }
@@ -74,16 +74,28 @@ impl Guard {
 
     fn reason(self, survey: &Survey, groups: &[Health]) -> String {
         let names = names(groups);
-        let absent: BTreeSet<u64> = groups.iter().flat_map(|group| &group.absent).copied().collect();
-        let absent = Vec::from_iter(absent.iter().map(|id| survey.members.name_of(*id))).join(", ");
+        // A volume also counts members as absent that merely have not counted their blocks, and hold up nothing.
+        let is_cause =
+            |group: &Health, id: &u64| group.kind.has_consensus() || !survey.answers.contains_key(id);
+        let causes =
+            groups.iter().flat_map(|group| group.absent.iter().filter(move |id| is_cause(group, id)));
+        let absent: BTreeSet<String> = causes.map(|id| survey.members.name_of(*id)).collect();
+        let absent = match absent.is_empty() {
+            true => "some members".to_owned(),
+            false => Vec::from_iter(absent).join(", "),
+        };
+        let is_unknown = |id: &u64| survey.answers.get(id) == Some(&None);
         match self {
+            _ if groups.iter().flat_map(|group| &group.absent).any(is_unknown) => {
+                format!("members of an older release do not report on {names}: finish the upgrade first")
+            }
             Guard::Removal => format!(
                 "without the replicas on {absent} there is no majority for {names}: start the members that \
-                 are down, wait until `quorate status` finds nothing, and drain the member first"
+                 are down, or, if all run, drain the member first"
             ),
-            Guard::Drain => {
-                format!("no other member can take this member's replica of {names}: add a member first")
-            }
+            Guard::Drain => format!(
+                "no other member that runs can take this member's replica of {names}: add or start one first"
+            ),
             Guard::Move => format!(
                 "the replicas on {absent} are not current, so {names} would have no majority: start these members first"
             ),

@@ -226,6 +226,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         let (caller, pb::KeyspaceSetRequest { name, settings }) = self.admit(request)?;
         caller.check_cluster()?;
         let settings = self::settings(settings)?;
+        caller.confirm_read().await?;
         let wanted = caller.wanted_replicas(&settings);
         let before =
             caller.directory().keyspace(&name).map(|keyspace| caller.wanted_replicas(&keyspace.settings));
@@ -303,6 +304,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         let (caller, pb::NodeSetRequest { id: member, settings }) = self.admit(request)?;
         caller.check_cluster()?;
         let pb::NodeSettings { zone, drained: is_drained } = settings.unwrap_or_default();
+        caller.confirm_read().await?;
         // The directory itself refuses to drain the last member, with an error that says so.
         let directory = caller.directory();
         let has_other = caller.members().voters().any(|id| id != member && !directory.is_drained(id));

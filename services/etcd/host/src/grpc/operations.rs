@@ -7,6 +7,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_group::cluster::assessment::{self, Health, State, Survey};
 use quorate_group::cluster::report::DiskSpace;
 use quorate_kv::{Command, DirectoryChange, GroupKind, Member};
+use quorate_node::cluster::Assessed;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::Service;
@@ -15,6 +16,9 @@ use super::guards::{Guard, is_forced};
 /// How long the status waits for a linearizable read. After that it uses this member's directory, which may be
 /// stale, so that it works without a quorum.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The fewest replicas with which a group survives the loss of a member.
+const SAFE_REPLICAS: u32 = 3;
 
 fn member_message(survey: &Survey, member: &Member) -> pb::MemberHealth {
     use pb::member_health::State;
@@ -54,17 +58,19 @@ fn group_message(group: Health) -> pb::GroupHealth {
     }
 }
 
-fn status(survey: &Survey, request: &pb::ClusterStatusRequest) -> pb::ClusterStatusResponse {
-    let groups = survey.assess(&[]);
-    let tolerance = |groups: &[Health]| assessment::tolerance(groups).map_or(-1, |members| members as i32);
-    let is_listed = |group: &Health| request.all_groups || group.state != State::Healthy;
+fn status(assessed: &Assessed, request: &pb::ClusterStatusRequest) -> pb::ClusterStatusResponse {
+    let Assessed { survey, groups } = assessed;
+    let blocking =
+        if request.stopping.is_empty() { Vec::new() } else { survey.against_stop(&request.stopping) };
+    let tolerance = |groups: &[Health]| assessment::tolerance(groups).map_or(-1, |members| members as i64);
+    let is_listed = |group: &&Health| request.all_groups || group.state != State::Healthy;
     pb::ClusterStatusResponse {
         members: survey.members.iter().map(|member| member_message(survey, member)).collect(),
-        blocking: survey.against_stop(&request.stopping).into_iter().map(group_message).collect(),
-        tolerance: tolerance(&groups),
+        blocking: blocking.into_iter().map(group_message).collect(),
+        tolerance: tolerance(groups),
         default_tolerance: tolerance(&groups[..1]),
         replicas: survey.directory.default_replicas(),
-        groups: groups.into_iter().filter(is_listed).map(group_message).collect(),
+        groups: groups.iter().filter(is_listed).cloned().map(group_message).collect(),
     }
 }
 
@@ -80,13 +86,13 @@ impl pb::operations_server::Operations for Service {
         if group.replica.leadership.leader().is_some() {
             let _ = group.confirm_read_by(group.replica.deadline(Some(CONFIRM_TIMEOUT))).await;
         }
-        let survey = group.cluster.survey(Duration::ZERO).await;
+        let assessed = group.cluster.survey(Duration::ZERO).await;
         request.stopping.sort_unstable();
         request.stopping.dedup();
-        if request.stopping.iter().any(|id| survey.members.get(*id).is_none()) {
+        if request.stopping.iter().any(|id| assessed.survey.members.get(*id).is_none()) {
             return Err(ApiError::MemberNotFound.into());
         }
-        Ok(Response::new(status(&survey, &request)))
+        Ok(Response::new(status(&assessed, &request)))
     }
 
     async fn replicas_set(
@@ -106,7 +112,15 @@ impl pb::operations_server::Operations for Service {
             };
             survey.against_shrinking(replicas as usize, follows_default)
         };
-        caller.guard(Guard::Shrinking, is_forced, against).await?;
+        caller.confirm_read().await?;
+        if replicas < caller.as_node().cluster.directory().default_replicas() {
+            if replicas < SAFE_REPLICAS && !is_forced {
+                let reason =
+                    format!("with fewer than {SAFE_REPLICAS} replicas, one lost member stops a group");
+                return Err(Guard::Shrinking.refusal(&reason));
+            }
+            caller.guard(Guard::Shrinking, is_forced, against).await?;
+        }
         let change = Command::Keyspace(DirectoryChange::DefaultReplicas(replicas));
         caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
         Ok(Response::new(pb::ReplicasSetResponse {}))

@@ -60,6 +60,11 @@ impl<'a> Findings<'a> {
         if self.status.groups.iter().any(is_unavailable) {
             return Some("a part of the cluster is unavailable".into());
         }
+        // During an upgrade it is normal that groups are unknown.
+        let is_upgrading = !self.members_in(MemberState::OlderRelease).is_empty();
+        if !is_upgrading && self.status.groups.iter().any(|group| group.state() == State::Unknown) {
+            return Some("objects may be unreadable: see `quorate files status`".into());
+        }
         let has_started = |member: &&pb::MemberHealth| !member.name.is_empty();
         let started = self.status.members.iter().filter(has_started);
         let down = started.filter(|member| member.state() == MemberState::Down).count();
