@@ -5,8 +5,9 @@ use std::sync::Arc;
 use quorate_group::FIRST_GROUP;
 use quorate_group::cluster::assessment::{Health, State, Survey, tolerance};
 use quorate_group::cluster::placement;
-use quorate_group::cluster::report::{BlocksReport, MemberReport, ReplicaReport};
+use quorate_group::cluster::report::{BlocksReport, DiskSpace, MemberReport, ReplicaReport};
 use quorate_kv::{Directory, DirectoryChange, GroupKind, Member, Members, NodeSettings, Placement};
+use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::{Index, Membership, NodeId, PeerStatus, Random};
 
 fn membership(voters: &[u64]) -> Membership {
@@ -18,7 +19,8 @@ struct Cluster(Survey);
 
 impl Cluster {
     fn of(size: u64) -> Self {
-        let member = |id| Member { id, name: format!("m{id}"), ..Member::default() };
+        let member =
+            |id| Member { id, name: format!("m{id}"), client_urls: vec!["url".into()], ..Member::default() };
         let blocks = BlocksReport { is_counted: true, is_usable: true, ..BlocksReport::default() };
         let report = MemberReport { blocks, ..MemberReport::default() };
         let mut cluster = Cluster(Survey {
@@ -308,4 +310,19 @@ fn placement_follows_the_clusters_number_and_puts_system_groups_everywhere() {
         cluster.change(&DirectoryChange::DefaultReplicas(replicas));
         assert_eq!(sizes(&cluster), [5, expected]);
     }
+}
+
+/// Members of later releases must go on reading these bytes.
+#[test]
+fn the_encoding_of_a_report_is_that_of_level_6() {
+    let mut cluster = Cluster::of(1);
+    cluster.replica(1, FIRST_GROUP).lagging = vec![NodeId(2)];
+    let report = cluster.report(1);
+    report.blocks.missing = 3;
+    report.blocks.left_out = vec![4];
+    report.data_disk = DiskSpace { used_bytes: 5, free_bytes: 6 };
+    let bytes = Writer::whole(&*report);
+    let recorded = include_str!("encodings/report-level-6.txt").replace('\n', "");
+    assert_eq!(String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))), recorded);
+    assert_eq!(Reader::whole(bytes).as_ref(), Ok(&*report));
 }

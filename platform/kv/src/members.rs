@@ -90,7 +90,8 @@ impl Members {
         self.place(id).ok().map(|at| &self.list[at])
     }
 
-    /// Returns a member's name for messages. If it has none or has been removed, returns its id in hexadecimal.
+    /// Returns a member's name for messages. If it has none or has been removed, returns its id in
+    /// hexadecimal.
     pub fn name_of(&self, id: u64) -> String {
         let named = self.get(id).filter(|member| !member.name.is_empty());
         named.map_or_else(|| alloc::format!("{id:x}"), |member| member.name.clone())

@@ -14,8 +14,8 @@ const SYSTEM: [&str; 10] = ["bin", "dev", "etc", "opt", "proc", "run", "srv", "s
 
 /// The first segments of our HTTP routes, and of the keys and mount points in examples.
 const OURS: &[&str] = &[
-    "v3", "v3alpha", "v3beta", "console", "livez", "readyz", "compute", "app", "backups", "bucket", "BUCKET",
-    "data", "demo", "stats",
+    "v3", "v3alpha", "v3beta", "console", "health", "livez", "readyz", "compute", "app", "backups", "bucket",
+    "BUCKET", "data", "demo", "stats",
 ];
 
 /// Hosts that may be linked to.

@@ -122,8 +122,8 @@ impl Survey {
     }
 }
 
-/// Returns how many members the cluster can lose while all of these keep serving. `None` if one of them has no
-/// quorum of current replicas.
+/// Returns how many members the cluster can lose while all of these keep serving. `None` if one of them has
+/// no quorum of current replicas.
 pub fn tolerance<'a>(groups: impl IntoIterator<Item = &'a Health>) -> Option<usize> {
     groups.into_iter().map(|group| group.tolerance).min().flatten()
 }

@@ -20,8 +20,8 @@ impl Survey {
         groups
     }
 
-    /// Returns the groups that could not commit the removal of a member, and the volumes whose blocks might be
-    /// lost with it. The first group is left to etcd's own check.
+    /// Returns the groups that could not commit the removal of a member, and the volumes whose blocks might
+    /// be lost with it. The first group is left to etcd's own check.
     ///
     /// A member that runs hands its blocks over, and votes for some seconds after its removal. That is enough
     /// for a cluster of two to shrink. In a larger cluster it is not: a group keeps its voters until the

@@ -37,8 +37,8 @@ pub struct ReplicaReport {
 }
 
 impl ReplicaReport {
-    /// Returns the followers that are far behind, or need a snapshot. The leader's log begins after `base`, and
-    /// ends at `last`.
+    /// Returns the followers that are far behind, or need a snapshot. The leader's log begins after `base`,
+    /// and ends at `last`.
     pub fn lagging(followers: &[PeerStatus], base: Index, last: Index) -> Vec<NodeId> {
         let is_behind =
             |peer: &&PeerStatus| peer.matched < base || peer.matched.0.saturating_add(MAX_LAG) < last.0;

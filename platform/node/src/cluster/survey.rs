@@ -82,8 +82,8 @@ impl Cluster {
         });
     }
 
-    /// Returns a survey that began at most `max_age` before this call. It is based on this member's directory,
-    /// which can be stale unless a linearizable read precedes the call.
+    /// Returns a survey that began at most `max_age` before this call. It is based on this member's
+    /// directory, which can be stale unless a linearizable read precedes the call.
     pub async fn survey(self: &Arc<Self>, max_age: Duration) -> Arc<Assessed> {
         if let Some(recent) = self.last_survey(max_age) {
             return recent;

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::output::{size, with_commas};
 use super::{Context, cluster, fields, json};
 
-/// Show the members, or the endpoints that are named, and assess the cluster; exit code 1 if something is down
+/// Show the members, or the endpoints that are named, and assess the cluster; exit code 1 if something is
+/// down
 #[derive(Debug, Clone, clap::Args)]
 pub struct Status {
     /// List every keyspace, bucket and volume with its state, instead of the members

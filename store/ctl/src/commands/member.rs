@@ -1,7 +1,7 @@
 //! `quorate member` and `quorate move-leader`: lists and changes the members, and transfers the leadership.
 //!
-//! A member is given by its name, or by its id in hexadecimal. A change is sent to one endpoint only. If its answer is lost, `member list` shows
-//! whether it happened.
+//! A member is given by its name, or by its id in hexadecimal. A change is sent to one endpoint only. If its
+//! answer is lost, `member list` shows whether it happened.
 
 use std::fmt::Write;
 

@@ -67,8 +67,9 @@ fn names<'a>(groups: impl Iterator<Item = &'a Value>) -> BTreeSet<String> {
 
 #[test]
 fn an_outage_is_predicted_named_and_not_made_permanent() {
-    let Store { mut cluster } = five_members();
-    let before = await_health(&cluster, 1);
+    let mut store = five_members();
+    let cluster = &mut store.cluster;
+    let before = await_health(cluster, 1);
     let findings = || said(&cluster.run(&[0], &["status"]));
     let advice = "loss of 1 member; the default keyspace survives that of 2. `quorate replicas 5`";
     wait_until!(findings().contains(advice), TIMEOUT, "{}", findings());
@@ -93,7 +94,7 @@ fn an_outage_is_predicted_named_and_not_made_permanent() {
     cluster.kill(b);
     cluster.await_write(&[left]);
     let is_unavailable = |group: &&Value| group["state"].as_str().is_some_and(|it| it.starts_with("no-"));
-    let unavailable = || names(groups(&status(&cluster, left)).filter(is_unavailable));
+    let unavailable = || names(groups(&status(cluster, left)).filter(is_unavailable));
     wait_until!(unavailable() == lost, TIMEOUT, "{:?} instead of {lost:?}", unavailable());
     let output = cluster.run(&[left], &["status"]);
     assert!(output.status.code() == Some(1) && said(&output).contains("keyspace k0"), "{output:?}");

@@ -167,6 +167,15 @@ fn load(writer: usize, mut roaming: Roaming, rounds: &AtomicUsize, is_enough: &A
     objects
 }
 
+/// Waits until `quorate status` succeeds, and names the last member as one that is not upgraded yet.
+fn await_status_of_mixed_releases(cluster: &Cluster) {
+    let is_right = || {
+        let output = cluster.run(&[0], &["status"]);
+        output.status.success() && String::from_utf8_lossy(&output.stderr).contains("without a report: m2.")
+    };
+    wait_until!(is_right(), TIMEOUT, "{:?}", cluster.run(&[0], &["status"]));
+}
+
 #[test]
 fn members_of_release_0_3_are_upgraded_and_go_back_while_clients_write() {
     const WRITERS: usize = 2;
@@ -195,6 +204,9 @@ fn members_of_release_0_3_are_upgraded_and_go_back_while_clients_write() {
             store.cluster.set_binary(at, program);
             store.cluster.restart(at);
             let_work();
+            if at == 1 {
+                await_status_of_mixed_releases(&store.cluster);
+            }
         }
         let table = |store: &Store| store.cluster.retry(&[0, 1, 2], &["upgrade"], TIMEOUT);
         assert_eq!(levels(&table(&store)), ["5"; 3]);

@@ -127,8 +127,8 @@ impl Caller<'_> {
         Ok((id, self.as_node().change_members(change).await?))
     }
 
-    /// Waits until no group needs the vote of a removed member, so that the operator may switch it off as soon
-    /// as the removal is answered.
+    /// Waits until no group needs the vote of a removed member, so that the operator may switch it off as
+    /// soon as the removal is answered.
     ///
     /// # Errors
     /// The request times out. The member has been removed from the cluster nonetheless.

@@ -74,7 +74,8 @@ impl Guard {
 
     fn reason(self, survey: &Survey, groups: &[Health]) -> String {
         let names = names(groups);
-        // A volume also counts members as absent that merely have not counted their blocks, and hold up nothing.
+        // A volume also counts members as absent that merely have not counted their blocks, and hold up
+        // nothing.
         let is_cause =
             |group: &Health, id: &u64| group.kind.has_consensus() || !survey.answers.contains_key(id);
         let causes =

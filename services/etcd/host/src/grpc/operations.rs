@@ -13,8 +13,8 @@ use tonic::{Request, Response, Status, async_trait};
 use super::admission::Service;
 use super::guards::{Guard, is_forced};
 
-/// How long the status waits for a linearizable read. After that it uses this member's directory, which may be
-/// stale, so that it works without a quorum.
+/// How long the status waits for a linearizable read. After that it uses this member's directory, which may
+/// be stale, so that it works without a quorum.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The fewest replicas with which a group survives the loss of a member.
