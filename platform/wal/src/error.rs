@@ -83,11 +83,11 @@ pub enum WalError {
         /// The defect, and why it is not a torn tail.
         why: String,
     },
-    /// The device fails to read entries that no other member has. Nothing was changed.
+    /// Entries that no other member has are damaged, or the device fails to read them. Nothing was changed.
     #[error(
-        "the device cannot read {file} at byte {offset}, and no other member has these entries. The log is left as it is: check the \
-         disk, and start again. If the error stays, restore a backup, or start once with --force-new-cluster, which gives up these \
-         entries and all later ones"
+        "{file} is damaged or cannot be read at byte {offset}, and no other member has these entries. The \
+         log is left as it is: check the disk, and start again. If the error stays, restore a backup, or \
+         start once with --force-new-cluster, which gives up these entries and all later ones"
     )]
     Unreadable { file: String, offset: u64 },
     /// No copy of the superblock can be read, or both are missing although there is a log. Nothing was

@@ -6,8 +6,8 @@
 //! summary records the recovered state of each group, if the segment has room for that.
 //!
 //! Recovery overwrites the tail of the log only after it has read the tail and found it torn. It removes only
-//! segments that the superblock does not know. Entries that the device cannot read are given up only if other
-//! members can send them: see [`RecoveredLog::refuse_read_errors`].
+//! segments that the superblock does not know. Entries that cannot be read are given up only if other members
+//! can send them: see [`RecoveredLog::refuse_losses`].
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -39,10 +39,10 @@ pub struct RecoveredLog<D: Disk> {
 }
 
 impl<D: Disk> RecoveredLog<D> {
-    /// Fails if entries are missing and the device has failed to read a frame. The read error may be
-    /// transient, but the seal that recovery writes next would record the loss permanently.
-    pub fn refuse_read_errors(&self) -> Result<(), WalError> {
-        match self.damage.iter().find(|damage| damage.why.contains(UNREADABLE)) {
+    /// Fails if damage has cost entries. Without other members, the replica would wait for them forever. A
+    /// read error may also be transient, but the seal that recovery writes next would make the loss permanent.
+    pub fn refuse_losses(&self) -> Result<(), WalError> {
+        match self.damage.iter().find(|damage| damage.why.contains(UNREADABLE)).or(self.damage.first()) {
             Some(Damage { file, offset, .. }) if !self.missing.is_empty() => {
                 Err(WalError::Unreadable { file: file.clone(), offset: *offset })
             }

@@ -140,7 +140,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Like [`open_at`](Self::open_at). If `is_only_copy` (no other member has the entries), it fails with
-    /// [`WalError::Unreadable`] rather than give up entries that the device cannot read.
+    /// [`WalError::Unreadable`] rather than give up entries that are damaged or cannot be read.
     pub fn open_copy(
         disk: D,
         options: Options,
@@ -152,7 +152,7 @@ impl<D: Disk> Wal<D> {
         let salt = identity.salt();
         let superblock = Superblock::open(&disk, identity)?;
         let found = recover(&disk, salt, superblock.newest(), superblock.doubtful, applied)?;
-        found.iter().filter(|_| is_only_copy).try_for_each(|found| found.refuse_read_errors())?;
+        found.iter().filter(|_| is_only_copy).try_for_each(|found| found.refuse_losses())?;
         let next = found.as_ref().map_or(1, |found| found.tip.segment + 1);
         let pool = Preparer::new(disk.clone(), segment_bytes, options.spares, next);
         let (found, fresh) = match found {

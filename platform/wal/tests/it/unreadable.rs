@@ -139,3 +139,16 @@ fn the_only_copy_is_left_as_it_is_while_entries_cannot_be_read() {
     assert!(contents() == before);
     open_only(14).unwrap();
 }
+
+#[test]
+fn the_only_copy_is_refused_if_damage_has_cost_entries() {
+    let (disk, _) = log(true);
+    let open_only = |applied| {
+        let states = BTreeMap::from([(1, id(1, applied))]);
+        Wal::open_copy(disk.duplicate(), OPTIONS, &identity(), &states, true).map(drop)
+    };
+    assert!(disk.flip(FIRST, 2048, 0));
+    let refusal = open_only(1).unwrap_err();
+    assert!(matches!(refusal, WalError::Unreadable { offset: 2048, .. }), "{refusal}");
+    open_only(14).unwrap();
+}
