@@ -190,6 +190,8 @@ pub struct Config {
     pub replace_lost_disk: bool,
     /// Keep the data, and become the only member of the cluster.
     pub force_new_cluster: bool,
+    /// With `force_new_cluster`: the names or ids of the members that are not lost, and stay members.
+    pub surviving_members: Vec<String>,
     /// New peer URLs, by member id, that replace the stored ones. For a cluster whose addresses change while
     /// all its members are stopped.
     pub moved_members: BTreeMap<u64, Vec<Url>>,
@@ -268,6 +270,7 @@ impl Default for Config {
             snapshot_rate_bytes: 64 << 20,
             replace_lost_disk: false,
             force_new_cluster: false,
+            surviving_members: Vec::new(),
             moved_members: BTreeMap::new(),
             client_tls: Tls::default(),
             peer_tls: Tls::default(),

@@ -5,13 +5,18 @@
 use quorate_protocol::codec::{Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
-use crate::{DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings, Placement};
+use crate::{
+    DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings, Placement, Rebuild,
+    Recovery,
+};
 
 layout!(struct DirectoryEntry { id, founders, write_quorum, settings, replicas, joining, leaving, generation in apart });
 layout!(struct GroupSettings { port in wide_port, quota_bytes, replicas, writes_per_second });
 layout!(struct NodeSettings { zone, is_drained });
 layout!(struct Placement { id, replicas });
 layout!(struct Move { id, generation });
+layout!(struct Rebuild { member, index });
+layout!(struct Recovery { lost, rebuilds });
 layout!(enum DirectoryChange "keyspace: unknown change" {
     1 => Create { name, settings, write_quorum, replicas },
     2 => Set { name, settings },
@@ -24,6 +29,7 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     9 => Remove { id },
     10 => IdentifyStore { id },
     11 => DefaultReplicas(replicas),
+    13 => Recover(recovery),
 });
 layout!(enum GroupKind "group: unknown kind" { 0 => Keyspace, 1 => Bucket, 2 => Volume });
 

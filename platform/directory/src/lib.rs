@@ -25,10 +25,10 @@ mod entry;
 mod error;
 mod kind;
 mod layout;
+mod recovery;
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
-use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Bound;
@@ -36,6 +36,7 @@ use core::ops::Bound;
 pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
 pub use error::Error;
 pub use kind::{GroupKind, is_system_group};
+pub use recovery::{Rebuild, Recovery};
 
 /// The name of the keyspace that is always there: the first group's store.
 pub const DEFAULT_KEYSPACE: &str = "default";
@@ -98,6 +99,8 @@ pub enum DirectoryChange {
     },
     /// Sets the number of replicas of the entries whose settings have none. Requires level 6.
     DefaultReplicas(u32),
+    /// See [`Directory::recover`]. The lost members also leave the members table. Requires level 6.
+    Recover(Recovery),
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -109,10 +112,11 @@ pub struct Directory {
     store_id: Option<u64>,
     /// The cluster's number of replicas, if it has been set.
     replicas: Option<u32>,
+    recovery: Recovery,
 }
 
-/// Omits the fields that are `None`. Tests compare this `Debug` output with recordings from cluster levels
-/// below 6, which did not have them.
+/// Omits the fields that are not in use. Tests compare this `Debug` output with recordings from cluster
+/// levels below 6, which did not have them.
 impl fmt::Debug for Directory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Directory");
@@ -122,6 +126,9 @@ impl fmt::Debug for Directory {
         }
         if let Some(replicas) = &self.replicas {
             out.field("replicas", replicas);
+        }
+        if !self.recovery.is_empty() {
+            out.field("recovery", &self.recovery);
         }
         out.finish()
     }
@@ -135,6 +142,7 @@ impl Default for Directory {
             nodes: BTreeMap::new(),
             store_id: None,
             replicas: None,
+            recovery: Recovery::default(),
         }
     }
 }
@@ -152,7 +160,7 @@ impl Directory {
         let is_sound = ids.first().is_none_or(|&first| first > FIRST_GROUP)
             && ids.last().is_none_or(|&last| last <= last_id)
             && ids.is_sorted_by(|a, b| a < b);
-        is_sound.then_some(Directory { last_id, keyspaces, nodes, store_id: None, replicas: None })
+        is_sound.then_some(Directory { last_id, keyspaces, nodes, ..Directory::default() })
     }
 
     /// Returns the greatest id that any entry has had.
@@ -256,6 +264,7 @@ impl Directory {
             DirectoryChange::Remove { id } => self.keyspaces.retain(|_, group| group.id != *id),
             DirectoryChange::IdentifyStore { id } => self.identify_store(*id),
             DirectoryChange::DefaultReplicas(replicas) => self.set_default_replicas(*replicas),
+            DirectoryChange::Recover(recovery) => self.recover(recovery),
             DirectoryChange::Set { name, .. } | DirectoryChange::Delete { name }
                 if self.get(name).is_some() && self.keyspace(name).is_none() =>
             {
@@ -358,17 +367,11 @@ impl Directory {
         self.keyspaces.values().any(|keyspace| keyspace.serving().eq([member]))
     }
 
-    /// Reduces the directory to one member, which continues alone with all volumes and with the groups for
-    /// which `has` returns true. Removes the other groups, which are lost, and returns their names.
+    /// Like [`continue_alone`](Self::continue_alone), but removes the groups that are lost, and returns their
+    /// names.
     pub fn reduce_to(&mut self, member: u64, has: impl Fn(u32) -> bool) -> Vec<String> {
-        self.nodes.clear();
-        let is_lost =
-            |name: &String, group: &mut DirectoryEntry| GroupKind::of(name).has_consensus() && !has(group.id);
-        let lost: Vec<String> = self.keyspaces.extract_if(.., is_lost).map(|(name, _)| name).collect();
-        for keyspace in self.keyspaces.values_mut() {
-            (keyspace.replicas, keyspace.joining, keyspace.leaving) = (vec![member], Vec::new(), Vec::new());
-        }
-        lost
+        self.continue_alone(member, has);
+        self.keyspaces.extract_if(.., |_, entry| entry.replicas.is_empty()).map(|(name, _)| name).collect()
     }
 
     /// Removes a member that has left the cluster from all placements.

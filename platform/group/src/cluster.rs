@@ -13,6 +13,7 @@ pub mod assessment;
 mod balancer;
 pub mod guards;
 pub mod placement;
+pub mod recovery;
 mod replicas;
 pub mod report;
 

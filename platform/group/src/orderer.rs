@@ -19,6 +19,7 @@
 mod contract;
 mod quiescence;
 mod reads;
+mod rebuild;
 mod reconciler;
 mod retention;
 

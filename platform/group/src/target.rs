@@ -60,7 +60,8 @@ impl Target {
     }
 
     /// Returns the membership for a leader's next step. New voters stay learners until all of them have
-    /// caught up, so a group never waits for a voter without data.
+    /// caught up, so a group never waits for a voter without data. Nor does it change to voters of which
+    /// too few answer.
     pub(crate) fn next_membership(&self, status: &Status) -> Membership {
         let present = &status.membership;
         let is_new = |node: &NodeId| self.learners_first && !present.is_voter(*node);
@@ -70,7 +71,10 @@ impl Target {
             present.learners().contains(node)
                 && status.peers.iter().any(|peer| peer.node == *node && peer.matched.0 > 0 && enough(peer))
         };
+        let answers = |node| !status.peers.iter().any(|peer| peer.node == node && !peer.active);
+        let would_stall = self.learners_first && self.membership(present).tolerance(answers).is_none();
         match new.iter().all(has_caught_up) {
+            true if would_stall => present.clone(),
             true => self.membership(present),
             false => with_quorum_of(Membership::new(present.voters().nodes().iter().copied(), new), present),
         }
@@ -144,6 +148,14 @@ pub(crate) mod tests {
             members(&[2, 3], &[]),
             "nobody has to learn"
         );
+    }
+
+    #[test]
+    fn the_voters_stay_while_the_new_ones_would_have_no_quorum() {
+        let mut status = leader(&[], &[500, 500]);
+        status.peers[1].active = false;
+        assert_eq!(target(&[1, 3]).next_membership(&status), status.membership);
+        assert_eq!(target(&[1, 2]).next_membership(&status), members(&[1, 2], &[]));
     }
 
     #[test]

@@ -1,12 +1,15 @@
-//! The assessment of a cluster and the guards, compared with what a few members really can serve.
+//! The assessment of a cluster, the guards and the plan of recovery, compared with what a few members really can serve.
 
 use std::sync::Arc;
 
 use quorate_group::FIRST_GROUP;
 use quorate_group::cluster::assessment::{Health, State, Survey, tolerance};
 use quorate_group::cluster::placement;
+use quorate_group::cluster::recovery::{Fate, Obstacle};
 use quorate_group::cluster::report::{BlocksReport, DiskSpace, MemberReport, ReplicaReport};
-use quorate_kv::{Directory, DirectoryChange, GroupKind, Member, Members, NodeSettings, Placement};
+use quorate_kv::{
+    Directory, DirectoryChange, GroupKind, Member, Members, NodeSettings, Placement, Rebuild, Recovery,
+};
 use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::{Index, Membership, NodeId, PeerStatus, Random};
 
@@ -310,6 +313,52 @@ fn placement_follows_the_clusters_number_and_puts_system_groups_everywhere() {
         cluster.change(&DirectoryChange::DefaultReplicas(replicas));
         assert_eq!(sizes(&cluster), [5, expected]);
     }
+}
+
+#[test]
+fn a_recovery_rebuilds_only_groups_without_a_majority_and_takes_the_most_advanced_replica() {
+    let mut cluster = Cluster::of(5);
+    cluster.create(GroupKind::Keyspace, "unharmed", &[1, 2, 4]);
+    let halved = cluster.create(GroupKind::Keyspace, "halved", &[1, 2, 4, 5]);
+    let gone = cluster.create(GroupKind::Bucket, "gone", &[4, 5]);
+    let volume = cluster.create(GroupKind::Volume, "0", &[3, 4, 5]);
+    cluster.replica(1, halved).last.index = Index(9);
+    cluster.replica(2, halved).last.index = Index(8);
+    assert_eq!(cluster.0.plan_recovery(&[4]), Err(Obstacle::Running(4)));
+    [4, 5].into_iter().for_each(|member| cluster.stop(member));
+    assert_eq!(cluster.0.plan_recovery(&[4]), Err(Obstacle::Silent(5)));
+
+    let fates = |cluster: &Cluster| {
+        let plan = cluster.0.plan_recovery(&[4, 5]).expect("a plan");
+        Vec::from_iter(plan.affected.iter().map(|group| (group.id, group.fate)))
+    };
+    let from = |member| (halved, Fate::Rebuilt(Rebuild { member, index: 1 << 40 }));
+    assert_eq!(fates(&cluster), [from(1), (gone, Fate::Lost), (volume, Fate::Incomplete)]);
+    cluster.replica(2, halved).chosen = Index(8);
+    assert_eq!(fates(&cluster)[0], from(2), "in a log with holes, the commit index decides");
+}
+
+#[test]
+fn two_recoveries_at_once_do_not_split_a_group() {
+    let mut cluster = Cluster::of(5);
+    let id = cluster.create(GroupKind::Keyspace, "k", &[1, 2, 4, 5]);
+    let mut order = |lost: &[u64], member, last| {
+        let rebuilds = [(id, Rebuild::after(member, last))].into();
+        cluster.directory().recover(&Recovery { lost: lost.iter().copied().collect(), rebuilds });
+        Vec::from_iter(cluster.directory().get("k").expect("it stays").serving())
+    };
+    assert_eq!(order(&[4, 5], 1, 9), [1]);
+    assert_eq!(order(&[], 2, 8), [1], "member 1 may have begun");
+    assert_eq!(order(&[], 3, 1 << 40), [1], "member 3 has no replica");
+    assert_eq!(order(&[1], 2, 8), [2]);
+}
+
+#[test]
+fn a_group_without_a_replica_is_not_placed() {
+    let mut cluster = Cluster::of(5);
+    cluster.create(GroupKind::Keyspace, "k", &[5]);
+    cluster.directory().remove_member(5);
+    assert_eq!(placement::plan(&cluster.0.members, &cluster.0.directory, GroupKind::Keyspace, |_| false), []);
 }
 
 /// Members of later releases must go on reading these bytes.

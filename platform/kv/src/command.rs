@@ -256,7 +256,9 @@ impl Command {
                 | DirectoryChange::Remove { .. },
             ) => 5,
             Command::Keyspace(
-                DirectoryChange::IdentifyStore { .. } | DirectoryChange::DefaultReplicas(_),
+                DirectoryChange::IdentifyStore { .. }
+                | DirectoryChange::DefaultReplicas(_)
+                | DirectoryChange::Recover(_),
             ) => 6,
             _ => 3,
         }

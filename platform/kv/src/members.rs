@@ -173,6 +173,16 @@ impl Members {
         Ok(())
     }
 
+    /// Returns the table after the removal of these members. Ids that are not in it are ignored.
+    ///
+    /// # Errors
+    /// No voter would be left.
+    pub fn without(&self, ids: &BTreeSet<u64>) -> Result<Members, Error> {
+        let mut rest = self.clone();
+        ids.iter().filter(|id| self.get(**id).is_some()).try_for_each(|id| rest.remove(*id).map(drop))?;
+        Ok(rest)
+    }
+
     /// Applies a member's name and client URLs. Fails if the member is unknown: it was removed, or never
     /// existed.
     pub(crate) fn publish(&mut self, publish: &Publish) -> Result<(), Error> {

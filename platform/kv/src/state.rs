@@ -249,6 +249,9 @@ impl<S: Storage> State<S> {
         let mut directory = self.meta.directory.as_deref().map_or_else(Directory::default, Directory::clone);
         let voters: Vec<u64> = self.meta.members.voters().collect();
         directory.change(change, &voters)?;
+        if let DirectoryChange::Recover(recovery) = change {
+            self.meta.members = Arc::new(self.meta.members.without(&recovery.lost)?);
+        }
         self.meta.directory = Some(Arc::new(directory));
         self.begin_generations();
         Ok(Outcome::Keyspace)

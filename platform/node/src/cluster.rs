@@ -6,6 +6,7 @@
 mod announcement;
 mod levels;
 mod members;
+mod recovery;
 mod room;
 mod search;
 mod service;
@@ -26,6 +27,7 @@ use crate::node::rpc::Rpc;
 use crate::node::workers::Worker;
 use crate::node::{NodeContext, Task};
 use crate::replica::Replica;
+pub use recovery::NotRecovered;
 pub use room::NoRoom;
 pub use search::by_preference;
 pub use service::{Hosted, Job, NewReplica, Service, ServiceBuilder};
@@ -123,7 +125,7 @@ impl Cluster {
     }
 
     /// Answers another member's question about the cluster.
-    pub fn answer(&self, request: &PeerRequest) -> PeerResponse {
+    pub fn answer(self: &Arc<Self>, request: &PeerRequest) -> PeerResponse {
         match request {
             PeerRequest::Members => PeerResponse::Members(self.first.roster()),
             PeerRequest::InSync { id } => self.in_sync_here(*id),
@@ -132,6 +134,7 @@ impl Cluster {
             }
             PeerRequest::Levels => PeerResponse::Levels(self.levels()),
             PeerRequest::Room => self.room_here(),
+            PeerRequest::Progress => self.progress_here(),
             _ => PeerResponse::Unsupported,
         }
     }

@@ -147,6 +147,7 @@ const LEVEL: u8 = 5;
 const GENERATIONS: u8 = 6;
 const STORE_ID: u8 = 7;
 const REPLICAS: u8 = 8;
+const RECOVERY: u8 = 10;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -193,6 +194,10 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
         out.u8(REPLICAS);
         out.u32(replicas);
     }
+    if let Some(recovery) = meta.directory.as_deref().map(Directory::recovery).filter(|it| !it.is_empty()) {
+        out.u8(RECOVERY);
+        recovery.encode(&mut out);
+    }
     out.into_bytes()
 }
 
@@ -224,6 +229,8 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             REPLICAS => {
                 Arc::make_mut(meta.directory.get_or_insert_default()).set_default_replicas(input.u32()?)
             }
+            RECOVERY => Arc::make_mut(meta.directory.get_or_insert_default())
+                .set_recovery(Decode::decode(&mut input)?),
             _ => return Err(Malformed("metadata: unknown part")),
         }
         last = tag;

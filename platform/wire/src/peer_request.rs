@@ -67,6 +67,8 @@ pub enum PeerRequest {
     Levels,
     /// Asks whether the member could start the replica of a new group. Needs level 6.
     Room,
+    /// Asks how advanced the member's replica of the first group is. Needs level 6.
+    Progress,
     /// A question to a group other than the first. It cannot be nested.
     InGroup {
         group: u32,
@@ -77,7 +79,13 @@ pub enum PeerRequest {
 impl PeerRequest {
     /// Returns true if this request is also answered for a process that is not a member.
     pub fn is_for_strangers(&self) -> bool {
-        matches!(self, PeerRequest::Probe | PeerRequest::Members | PeerRequest::ReplaceLost { .. })
+        matches!(
+            self,
+            PeerRequest::Probe
+                | PeerRequest::Members
+                | PeerRequest::ReplaceLost { .. }
+                | PeerRequest::Progress
+        )
     }
 
     /// Returns true if the answer takes so long that the peer's other messages must not wait for it.
@@ -134,6 +142,18 @@ pub enum PeerResponse {
     Levels(Levels),
     /// The answer to [`PeerRequest::Room`].
     Room { lacks_descriptors: bool, lacks_threads: bool },
+    /// The answer to [`PeerRequest::Progress`].
+    Progress {
+        cluster: u64,
+        member: u64,
+        /// The commit index if the log can have holes, and otherwise 0.
+        chosen: u64,
+        /// The round of the last entry.
+        round: u64,
+        /// The index of the last entry.
+        last: u64,
+        has_leader: bool,
+    },
     /// The request is refused.
     Refused {
         /// The reason, as a message for the operator.
@@ -181,6 +201,7 @@ layout!(enum PeerRequest "question: unknown kind" {
     11 => HashKv { applied, revision },
     12 => Levels,
     13 => Room,
+    14 => Progress,
 });
 
 fn take_inner(input: &mut Reader) -> Result<Box<PeerRequest>, Malformed> {
@@ -202,6 +223,7 @@ layout!(enum PeerResponse "answer: unknown kind" {
     12 => HashKv(hash),
     13 => Levels(levels),
     14 => Room { lacks_descriptors, lacks_threads },
+    15 => Progress { cluster, member, chosen, round, last, has_leader },
 });
 layout!(struct StateHash { applied, revision, compact_revision, hash });
 layout!(struct Roster { cluster, protocol, leader, members, removed });

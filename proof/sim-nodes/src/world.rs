@@ -1,6 +1,6 @@
 //! Worlds whose nodes are replicas of a log.
 //!
-//! The two worlds in the table are built on a [`Cluster`](cluster::Cluster): groups of replicas, each with an
+//! The worlds in the table are built on a [`Cluster`](cluster::Cluster): groups of replicas, each with an
 //! operator, and the faults that need a disk or an operator. The worlds differ in their load and in what is
 //! checked at the end.
 //!
@@ -8,6 +8,7 @@
 //! |---|---|
 //! | one group that serves a store, and on request keyspaces on the same nodes | `consensus` |
 //! | several groups or single processes that commit transactions together | `commit` |
+//! | keyspaces under an operator's random commands | `operations` |
 //!
 //! The world of files is built on a cluster too, in `quorate-sim-files`. The nodes of [`crate::chord`] have a
 //! world of their own.
@@ -18,5 +19,6 @@ pub mod consensus;
 mod disks;
 mod files;
 mod keyspaces;
+pub mod operations;
 mod operator;
 mod recovery;

@@ -15,6 +15,7 @@ use crate::story::trace::{Sink, Trace};
 use crate::verdict::report::Report;
 use crate::world::commit::CommitWorld;
 use crate::world::consensus::ConsensusWorld;
+use crate::world::operations::OperationsWorld;
 use crate::{label, panics, plant};
 
 /// Runs one world. `sink` receives every event.
@@ -48,6 +49,9 @@ fn run_core<C: Consensus>(options: &Options, sink: Option<Sink<'_>>) -> Report {
             simulate(quorate_sim_files::FilesWorld::<C>::new(options, trace), options, sink)
         }
         Some(_) => simulate(CommitWorld::<C>::new(options, trace), options, sink),
+        None if options.swarm().operations > 0 => {
+            simulate(OperationsWorld::<C>::new(options, trace), options, sink)
+        }
         None => simulate(ConsensusWorld::<C>::new(options, trace), options, sink),
     }
 }

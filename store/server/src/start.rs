@@ -21,6 +21,7 @@ mod replica_manager;
 pub mod restore;
 pub mod running;
 pub mod services;
+mod survivors;
 mod tls;
 mod waiting;
 

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use quorate_kv::{Directory, GroupKind, Members, Placement};
+use quorate_kv::{Directory, DirectoryEntry, GroupKind, Members, Placement};
 use quorate_protocol::NodeId;
 
 use super::placement;
@@ -22,6 +22,12 @@ const MAX_TRANSFERS: usize = 4;
 /// balancer pass the leadership back and forth.
 pub fn election_priority(group: GroupId, configured: u8) -> u8 {
     if group == FIRST_GROUP { configured } else { 0 }
+}
+
+/// Returns true if a move is in progress. The move of an entry that has lost all its replicas may never end,
+/// so it must not hold up the others.
+fn is_moving(entry: &DirectoryEntry) -> bool {
+    !entry.is_settled() && entry.serving().next().is_some()
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -90,7 +96,7 @@ impl Balancer {
 
     /// Returns the moves to start now. `now` is in ticks since the member started.
     pub fn balance(&mut self, cluster: &Cluster<'_>, now: u64) -> Moves {
-        let moving = cluster.directory.iter().filter(|(_, group)| !group.is_settled()).count();
+        let moving = cluster.directory.iter().filter(|(_, group)| is_moving(group)).count();
         let replicas = self.place(cluster, now);
         let mut leaderships = Vec::new();
         let may_transfer = now >= self.transferred_at + self.timing.transfer_ticks;
@@ -118,7 +124,7 @@ impl Balancer {
         let is_dead =
             |member| self.silent.get(&member).is_some_and(|since| now - since >= self.timing.dead_ticks);
         let plan = |kind| {
-            let moving = cluster.directory.of_kind(kind).filter(|(_, group)| !group.is_settled()).count();
+            let moving = cluster.directory.of_kind(kind).filter(|(_, group)| is_moving(group)).count();
             let planned = placement::plan(cluster.members, cluster.directory, kind, is_dead);
             planned.into_iter().take(MAX_MOVING.saturating_sub(moving))
         };

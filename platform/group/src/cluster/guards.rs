@@ -3,12 +3,33 @@
 //! Each function returns the groups that stand in the command's way. If there are none, the command leaves
 //! every group that serves with a quorum, and makes no outage permanent.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use quorate_kv::GroupKind;
 
-use super::assessment::{Health, Survey};
+use super::assessment::{Health, State, Survey};
 use crate::{FIRST_GROUP, GroupId};
+
+/// The number of groups that a refusal names.
+const MAX_NAMED: usize = 10;
+
+/// Lists groups for a refusal. Volumes are only counted, since their names mean nothing to users.
+pub fn names<'a>(groups: impl Iterator<Item = (GroupKind, &'a str)>) -> String {
+    let (volumes, named): (Vec<_>, Vec<_>) = groups.partition(|(kind, _)| *kind == GroupKind::Volume);
+    let name = |(kind, name): &(GroupKind, &str)| format!("{} {name}", kind.noun());
+    let mut parts: Vec<String> = named.iter().take(MAX_NAMED).map(name).collect();
+    if named.len() > MAX_NAMED {
+        parts.push(format!("{} more", named.len() - MAX_NAMED));
+    }
+    match volumes.len() {
+        0 => {}
+        1 => parts.push("1 volume".into()),
+        volumes => parts.push(format!("{volumes} volumes")),
+    }
+    parts.join(", ")
+}
 
 impl Survey {
     /// Returns the groups and volumes that need one of these members, and so keep them from being stopped
@@ -37,6 +58,13 @@ impl Survey {
             true => group.id != FIRST_GROUP && !shrinking.contains(&group.id),
             false => !self.answers.contains_key(&member) && group.state.is_unavailable(),
         });
+        groups
+    }
+
+    /// Returns the groups that could not take in a new member in the place of one that has lost its disk.
+    pub fn against_replacement(&self, member: u64) -> Vec<Health> {
+        let mut groups = self.awaiting_removal(member);
+        groups.retain(|group| group.state >= State::NoQuorum);
         groups
     }
 

@@ -92,7 +92,7 @@ fn begin(
 }
 
 /// Returns the replica moves that balance the directory entries of a kind. Entries that are already
-/// moving are skipped.
+/// moving are skipped, and so are groups that have lost all their replicas.
 pub fn plan(
     members: &Members,
     directory: &Directory,
@@ -107,7 +107,8 @@ pub fn plan(
     let planned = directory.of_kind(kind).zip(groups).filter_map(|((_, keyspace), group)| {
         let replicas: Vec<u64> = group.replicas.iter().map(|node| node.0).collect();
         let is_move = keyspace.is_settled() && replicas != keyspace.replicas && !replicas.is_empty();
-        is_move.then_some(Placement { id: keyspace.id, replicas })
+        let is_lost = kind.has_consensus() && keyspace.replicas.is_empty();
+        (is_move && !is_lost).then_some(Placement { id: keyspace.id, replicas })
     });
     planned.collect()
 }

@@ -5,7 +5,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use quorate_protocol::{Index, LogId, Membership, NodeId, PeerStatus, layout};
+use quorate_protocol::{Caps, Index, LogId, Membership, NodeId, PeerStatus, Role, Status, layout};
 
 use crate::GroupId;
 
@@ -29,6 +29,8 @@ pub struct ReplicaReport {
     pub membership: Membership,
     /// The last entry of the replica's log.
     pub last: LogId,
+    /// The commit index if the log can have holes, and otherwise 0. See [`Progress`].
+    pub chosen: Index,
     /// The followers that are far behind, if this replica leads.
     pub lagging: Vec<NodeId>,
     pub is_leader: bool,
@@ -36,7 +38,48 @@ pub struct ReplicaReport {
     pub is_repairing: bool,
 }
 
+/// How advanced a replica is. Of several replicas, the most advanced has every entry that any of them knows
+/// to be committed.
+///
+/// In a log without holes the last entry decides, as in an election. With holes it says nothing about the
+/// entries before it, so the commit index comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Progress {
+    pub chosen: u64,
+    pub round: u64,
+    pub last: u64,
+}
+
+impl Progress {
+    pub fn new(chosen: Index, last: LogId) -> Self {
+        Progress { chosen: chosen.0, round: last.ballot.round, last: last.index.0 }
+    }
+}
+
 impl ReplicaReport {
+    /// Returns the report of a core with this status and these capabilities.
+    pub fn of(status: &Status, caps: Caps) -> Self {
+        let is_leader = status.role == Role::Leader;
+        let followers = if is_leader { &status.peers[..] } else { &[] };
+        ReplicaReport {
+            membership: status.membership.clone(),
+            last: status.last,
+            chosen: Self::chosen(status.commit, caps),
+            lagging: Self::lagging(followers, status.base.index, status.last.index),
+            is_leader,
+            is_repairing: status.repairing,
+        }
+    }
+
+    /// Returns the value of the field `chosen` for a core with this commit index.
+    pub fn chosen(commit: Index, caps: Caps) -> Index {
+        if caps.sparse_log { commit } else { Index(0) }
+    }
+
+    pub fn progress(&self) -> Progress {
+        Progress::new(self.chosen, self.last)
+    }
+
     /// Returns the followers that are far behind, or need a snapshot. The leader's log begins after `base`,
     /// and ends at `last`.
     pub fn lagging(followers: &[PeerStatus], base: Index, last: Index) -> Vec<NodeId> {
@@ -68,6 +111,6 @@ pub struct DiskSpace {
 }
 
 layout!(struct MemberReport { replicas, blocks, data_disk, files_disk });
-layout!(struct ReplicaReport { membership, last, lagging; flags is_leader, is_repairing });
+layout!(struct ReplicaReport { membership, last, chosen, lagging; flags is_leader, is_repairing });
 layout!(struct BlocksReport { missing, left_out; flags is_counted, is_usable, is_full });
 layout!(struct DiskSpace { used_bytes, free_bytes });

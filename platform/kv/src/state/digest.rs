@@ -263,6 +263,10 @@ impl Fnv {
         if let Some(replicas) = directory.chosen_replicas() {
             self.number(i64::from(replicas));
         }
+        directory.recovery().lost.iter().for_each(|member| self.number(*member as i64));
+        for (id, rebuild) in &directory.recovery().rebuilds {
+            [u64::from(*id), rebuild.member, rebuild.index].into_iter().for_each(|it| self.number(it as i64));
+        }
     }
 
     fn record(&mut self, revision: Revision, record: &Record) {

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_config::{Url, same_urls};
+use quorate_group::cluster::guards::names;
 use quorate_kv::{Command, Member, MemberChange};
 use quorate_protocol::NodeId;
 use quorate_wire::PeerResponse;
 
-use super::Cluster;
+use super::{Cluster, recovery};
 use crate::node::identity::{member_id, unix_seconds};
 use crate::node::workers::report_failure;
 use crate::replica::RequestError;
@@ -55,14 +56,14 @@ impl Cluster {
     }
 
     /// Gives a member that lost its disk a new identity.
-    pub async fn replace_lost(&self, old: u64, peer_urls: &[String]) -> PeerResponse {
+    pub async fn replace_lost(self: &Arc<Self>, old: u64, peer_urls: &[String]) -> PeerResponse {
         match self.try_replace_lost(old, peer_urls).await {
             Ok(id) => PeerResponse::Replaced { cluster: self.node.identity.cluster, id },
             Err(why) => PeerResponse::Refused { why },
         }
     }
 
-    async fn try_replace_lost(&self, old: u64, peer_urls: &[String]) -> Result<u64, String> {
+    async fn try_replace_lost(self: &Arc<Self>, old: u64, peer_urls: &[String]) -> Result<u64, String> {
         self.first.confirm_read().await.map_err(no_quorum)?;
         let table = self.first.view.table();
         let has_urls = |member: &&Member| same_urls(&member.peer_urls, peer_urls);
@@ -71,6 +72,7 @@ impl Cluster {
         if lost == self.member() || self.node.peers.is_connected(NodeId(lost)) {
             return Err(format!("member {} is up and connected: stop it first", table.name_of(lost)));
         }
+        self.guard_replacement(lost).await?;
         let urls: Vec<Url> = peer_urls.iter().filter_map(|url| url.parse::<Url>().ok()).collect();
         let is_taken = |id: u64| table.get(id).is_some() || table.is_removed(id);
         let new = (unix_seconds()..).map(|time| member_id(&urls, "", Some(time))).find(|&id| !is_taken(id));
@@ -80,6 +82,24 @@ impl Cluster {
         outcome.map_err(|error| error.to_string())?;
         tracing::warn!("member {} lost its disk and comes back as {new:x}", table.name_of(lost));
         Ok(new)
+    }
+
+    /// Refuses a replacement that would leave groups without a majority for good.
+    async fn guard_replacement(self: &Arc<Self>, lost: u64) -> Result<(), String> {
+        let has_remedy = self.node.level.get() >= recovery::LEVEL;
+        if !has_remedy || !self.node.config.strict_reconfig_check || self.directory().is_empty() {
+            return Ok(());
+        }
+        let survey = &self.survey(Duration::ZERO).await.survey;
+        match &survey.against_replacement(lost)[..] {
+            [] => Ok(()),
+            groups => Err(format!(
+                "without member {} there is no majority for {}: start the members that are down, or, if \
+                 their data are lost, see `quorate recover`",
+                survey.members.name_of(lost),
+                names(groups.iter().map(|group| (group.kind, &*group.name)))
+            )),
+        }
     }
 
     async fn promote(&self, id: u64) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {

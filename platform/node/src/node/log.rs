@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_group::cluster::DELETED;
-use quorate_protocol::{Entry, Outbox, Seq, WriteOp};
+use quorate_protocol::{Entry, LogId, Outbox, Seq, WriteOp};
 use quorate_wal::{RealDisk, Wal, WalError};
 
 use super::NodeContext;
@@ -124,11 +124,8 @@ impl LogWriter {
                 // No receiver waits when the member is stopping.
                 let _ = kept.send(promises);
             }
-            LogInput::Forget(group) => {
-                self.wal.append(group, &[WriteOp::Reset { id: DELETED }])?;
-                self.wal.commit()?;
-                self.pending.remove(&group);
-            }
+            LogInput::Restart { group, id } => self.reset(group, id)?,
+            LogInput::Forget(group) => self.reset(group, DELETED)?,
             LogInput::Level(level) if level <= self.node.level.get() => {}
             LogInput::Level(level) => {
                 self.wal.raise_level(level)?;
@@ -141,6 +138,14 @@ impl LogWriter {
             LogInput::Stop => return Ok(true),
         }
         Ok(false)
+    }
+
+    /// Resets a group's log durably, and forgets the numbers of its writes.
+    fn reset(&mut self, group: GroupId, id: LogId) -> Result<(), WalError> {
+        self.wal.append(group, &[WriteOp::Reset { id }])?;
+        self.wal.commit()?;
+        self.pending.remove(&group);
+        Ok(())
     }
 
     fn commit(&mut self) -> Result<(), WalError> {

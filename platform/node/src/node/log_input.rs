@@ -1,6 +1,6 @@
 //! Requests from the groups to the log thread.
 
-use quorate_protocol::{Entry, NodeId, Recovered, Seq, WriteOp};
+use quorate_protocol::{Entry, LogId, NodeId, Recovered, Seq, WriteOp};
 
 use super::groups::GroupId;
 use super::peers::registry::GroupMessage;
@@ -30,6 +30,11 @@ pub enum LogInput {
     Leave {
         group: GroupId,
         kept: crossbeam_channel::Sender<Recovered>,
+    },
+    /// The group's replica has been rebuilt. Its log is reset to `id`, and it numbers its writes anew.
+    Restart {
+        group: GroupId,
+        id: LogId,
     },
     /// The cluster has reached this level.
     Level(u32),

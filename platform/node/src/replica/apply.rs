@@ -18,6 +18,7 @@ use quorate_protocol::{Entry, NodeId};
 use quorate_storage::{Image, StorageError, Store};
 use quorate_wire::{PeerRequest, PeerResponse};
 
+use super::checkpoint::checkpoint;
 use super::handles::{AnyMachine, ApplyInput};
 use super::proposals::{Origin, Proposer};
 use super::{Replica, ticks};
@@ -212,6 +213,10 @@ impl<H: KindHost> Applier<H> {
                 Ok(()) => _ = done.send(()),
                 Err(error) => self.host.replica().node.stop_signal.fail(error.to_string()),
             },
+            ApplyInput::Checkpoint(done) => {
+                checkpoint(self.host.replica()).map_err(|error| error.to_string())?;
+                _ = done.send(());
+            }
             ApplyInput::Stop => {}
         }
         Ok(())

@@ -15,7 +15,7 @@ use parking_lot::RwLock;
 use quorate_group::cluster::report::ReplicaReport;
 use quorate_group::{Target, membership};
 use quorate_kv::{Member, Members, Meta};
-use quorate_protocol::{Index, LogId, Membership, NodeId, PeerStatus, Role, Status};
+use quorate_protocol::{Caps, Index, LogId, Membership, NodeId, PeerStatus, Role, Status};
 use quorate_wire::Roster;
 use tokio::sync::watch;
 
@@ -47,6 +47,8 @@ struct View {
     last: LogId,
     /// The index after which this member's log begins.
     base: Index,
+    /// See [`ReplicaReport::chosen`].
+    chosen: Index,
     unconfirmed_peers: PeerAddresses,
 }
 
@@ -118,7 +120,7 @@ impl ClusterView {
     }
 
     /// Records the core's status. Returns true if the membership in force has changed.
-    pub fn set_status(&self, status: &Status, settled: Option<u64>) -> bool {
+    pub fn set_status(&self, status: &Status, caps: Caps, settled: Option<u64>) -> bool {
         self.repairing.store(status.repairing, Ordering::Relaxed);
         let mut known = self.known.write();
         let is_new = known.in_force != status.membership;
@@ -127,6 +129,7 @@ impl ClusterView {
         }
         (known.last, known.settled) = (status.last, settled);
         known.base = status.base.index;
+        known.chosen = ReplicaReport::chosen(status.commit, caps);
         known.progress.clear();
         if status.role == Role::Leader {
             known.progress.extend_from_slice(&status.peers);
@@ -199,6 +202,7 @@ impl ClusterView {
         (!known.in_force.is_empty()).then(|| ReplicaReport {
             membership: known.in_force.clone(),
             last: known.last,
+            chosen: known.chosen,
             lagging: ReplicaReport::lagging(&known.progress, known.base, known.last.index),
             is_leader,
             is_repairing: self.is_repairing(),

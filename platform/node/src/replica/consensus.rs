@@ -3,8 +3,8 @@
 //! The thread that has an input runs the orderer (see [`combiner`](crate::node::combiner)): a peer's receiver
 //! thread for a message, the log thread for a completed write, a client's thread for a proposal. A run takes
 //! everything that has arrived, merges the proposals into one batch and the reads into another, and never
-//! waits for a disk or a socket. The one exception is the installation of a snapshot, during which the
-//! replica has nothing else to do.
+//! waits for a disk or a socket. The exceptions are the installation of a snapshot and a rebuild, during
+//! which the replica has nothing else to do.
 //!
 //! While a log write or a round of reads is in progress, clients only queue their requests. The run that
 //! handles its completion then takes all of them together. So requests are batched all the way from the
@@ -16,13 +16,14 @@ use std::time::Instant;
 
 use quorate_group::Orderer;
 use quorate_group::orderer::{Input, Output};
-use quorate_protocol::{Consensus, Effect, Event, Index, LogId, NodeId, Role, Seq};
+use quorate_protocol::{Consensus, Effect, Event, Index, LogId, NodeId, Random, Role, Seq};
 use quorate_storage::Image;
 use quorate_wire::PeerRequest;
 
 use super::handles::{AnyMachine, ApplyInput};
 use super::ticks::{TICK, TICKS_OF_KEYSPACE, Ticks};
 use super::{Replica, snapshots};
+use crate::entropy;
 use crate::node::combiner::{Combiner, Work};
 use crate::node::log_input::LogInput;
 use crate::node::peers::registry::GroupMessage;
@@ -54,6 +55,8 @@ pub enum ConsensusInput<M> {
     Silent(NodeId),
     /// The log thread asks for all entries of this group, in order to rewrite them and reuse old segments.
     RewriteLog,
+    /// See [`Orderer::rebuild`]. It is ignored unless the replica needs it.
+    Rebuild(Index),
     Stop,
 }
 
@@ -74,6 +77,8 @@ pub struct Driver<C: Core> {
     /// A buffer for the orderer's outputs, reused to avoid allocations.
     outputs: Vec<Output<C::Message>>,
     ticks: Ticks,
+    /// A rebuild that waits for the write in progress.
+    rebuild: Option<Index>,
 }
 
 /// Runs the core's own thread, which takes over work that other threads leave to it. It also generates the
@@ -131,8 +136,15 @@ impl<C: Core> Work for Driver<C> {
                 }
                 ConsensusInput::Clock | ConsensusInput::Silent(_) => {}
                 ConsensusInput::RewriteLog => self.rewrite_log(),
+                ConsensusInput::Rebuild(index) => self.rebuild = Some(index),
                 ConsensusInput::Stop => return false,
             }
+        }
+        if let Some(index) = self.rebuild.take_if(|_| !self.orderer.is_writing())
+            && self.orderer.needs_rebuild(index)
+            && !self.rebuild(index)
+        {
+            return false;
         }
         if !proposals.is_empty() {
             self.step(Event::Propose(proposals).into());
@@ -147,7 +159,7 @@ impl<C: Core> Work for Driver<C> {
         }
         let peers = &self.replica.node.peers;
         if let Some(status) = self.orderer.reconcile(|peer| peers.is_connected(peer), &mut self.outputs) {
-            self.replica.update_status(&status, self.orderer.settled());
+            self.replica.update_status(&status, C::CAPS, self.orderer.settled());
             self.carry_out();
         }
         self.replica.orderer_needs_ticks.store(self.orderer.needs_ticks(), Ordering::Relaxed);
@@ -165,7 +177,16 @@ impl<C: Core> Driver<C> {
         in_progress: Arc<InProgress>,
     ) -> Self {
         let ticks = Ticks::begin(replica.node.config.read_lease_drift_percent.is_some(), !replica.is_first());
-        Driver { replica, orderer, machine, in_progress, staged: None, outputs: Vec::new(), ticks }
+        Driver {
+            replica,
+            orderer,
+            machine,
+            in_progress,
+            staged: None,
+            outputs: Vec::new(),
+            ticks,
+            rebuild: None,
+        }
     }
 
     fn tick(&mut self, woken: bool) {
@@ -223,6 +244,26 @@ impl<C: Core> Driver<C> {
         let bytes = entries.iter().map(|entry| entry.data.len()).sum::<usize>();
         let entries = (bytes <= MAX_REWRITTEN_BYTES).then_some(entries);
         self.replica.node.log.send(LogInput::Rewrite { group: self.replica.id, entries });
+    }
+
+    /// Makes this replica the only voter, and waits until its state is durable. Returns false if the replica
+    /// or the member has stopped meanwhile.
+    fn rebuild(&mut self, index: Index) -> bool {
+        let (replica, before) = (&self.replica, self.orderer.core().status());
+        let entries = self.orderer.rebuild(index, Random::new(entropy()));
+        let (done, saved) = crossbeam_channel::bounded(1);
+        set_role(replica, Role::Follower, before.promised.round, None);
+        replica.committed.store(index.0, Ordering::SeqCst);
+        self.machine.submit(ApplyInput::Role { role: Role::Follower, round: before.promised.round });
+        self.machine.submit(ApplyInput::Entries(entries));
+        self.machine.submit(ApplyInput::Checkpoint(done));
+        if saved.recv().is_err() {
+            return false;
+        }
+        replica.node.log.send(LogInput::Restart { group: replica.id, id: self.orderer.core().status().base });
+        let last = before.last.index.0;
+        tracing::warn!(group = replica.id, last, "the group is rebuilt from this member's replica");
+        true
     }
 
     fn step(&mut self, input: Input<C::Message>) {

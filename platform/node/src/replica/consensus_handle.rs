@@ -95,6 +95,9 @@ impl<C: Core> AnyOrderer for ConsensusHandle<C> {
     fn suspend(&self, is_suspended: bool) {
         self.submit(ConsensusInput::Orderer(Input::Suspend(is_suspended)));
     }
+    fn rebuild(&self, index: Index) {
+        self.defer(ConsensusInput::Rebuild(index));
+    }
     fn tick(&self) {
         self.submit(ConsensusInput::Clock);
     }

@@ -22,6 +22,9 @@ pub trait AnyOrderer: Send + Sync {
 
     fn suspend(&self, is_suspended: bool);
 
+    /// See [`Orderer::rebuild`](quorate_group::Orderer::rebuild). It does nothing unless the replica needs it.
+    fn rebuild(&self, index: Index);
+
     /// Tells the orderer that ticks may be due.
     fn tick(&self);
 
@@ -44,6 +47,8 @@ pub enum ApplyInput {
     Ticks(u32),
     /// Replace the state with this snapshot, and then signal the sender.
     Install(Image, crossbeam_channel::Sender<()>),
+    /// Make all that has been applied durable, and then signal the sender.
+    Checkpoint(crossbeam_channel::Sender<()>),
     Stop,
 }
 

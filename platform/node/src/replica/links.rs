@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_group::Target;
 use quorate_kv::Members;
-use quorate_protocol::{Index, Membership, NodeId, Status};
+use quorate_protocol::{Caps, Index, Membership, NodeId, Status};
 use quorate_wire::Roster;
 
 use super::Replica;
@@ -69,8 +69,8 @@ impl Replica {
     }
 
     /// Records the status that the consensus core reports.
-    pub fn update_status(&self, status: &Status, settled: Option<u64>) {
-        if !self.view.set_status(status, settled) {
+    pub fn update_status(&self, status: &Status, caps: Caps, settled: Option<u64>) {
+        if !self.view.set_status(status, caps, settled) {
             return;
         }
         let membership = &status.membership;

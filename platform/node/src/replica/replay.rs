@@ -3,7 +3,7 @@
 use quorate_group::machine::{UnknownEntry, decode};
 use quorate_group::{Kind, Machine, Now, Replicated, applied_id};
 use quorate_kv::State;
-use quorate_protocol::{Ballot, Index, Levels, LogId, Recovered};
+use quorate_protocol::{Ballot, Index, Levels, Recovered};
 use quorate_storage::{StorageError, Store};
 
 use super::StateFiles;
@@ -22,8 +22,8 @@ pub struct Replayed(());
 
 pub type ReplayResult = Result<Replayed, ReplayError>;
 
-/// A callback that receives the state after a replay, and the id of its last entry.
-pub type Finish<'a> = &'a mut dyn FnMut(&mut State<Store>, LogId) -> Result<(), StorageError>;
+/// A callback that receives the state after a replay.
+pub type Finish<'a> = &'a mut dyn FnMut(&mut State<Store>);
 
 /// The state and the log of a group.
 pub struct Replay<'a> {
@@ -39,15 +39,14 @@ impl Replay<'_> {
     /// The state or an entry is not one of this kind, or the disk fails.
     pub fn run<K: Kind<State: Replicated<Storage = Store>>>(self, kind: K) -> ReplayResult {
         let mut state: K::State = self.files.restore(self.store)?;
-        let end = apply_log(kind, &mut state, self.recovered)?;
-        (self.finish)(state.store_mut(), end)?;
+        apply_log(kind, &mut state, self.recovered)?;
+        (self.finish)(state.store_mut());
         Ok(Replayed(()))
     }
 }
 
 /// Applies the entries in the log, and then a no-op whose index is above any that the log has ever held.
-/// Returns the id of that no-op.
-fn apply_log<K: Kind>(kind: K, state: &mut K::State, recovered: Recovered) -> Result<LogId, UnknownEntry> {
+fn apply_log<K: Kind>(kind: K, state: &mut K::State, recovered: Recovered) -> Result<(), UnknownEntry> {
     let applied = applied_id(state.store().meta());
     let ids = recovered.entries.iter().map(|entry| entry.id).chain([recovered.held, applied]);
     let (ballot, last) = ids.fold((Ballot::default(), Index(0)), |(ballot, index), id| {
@@ -62,8 +61,7 @@ fn apply_log<K: Kind>(kind: K, state: &mut K::State, recovered: Recovered) -> Re
         }
         machine.apply(state, [decode::<K>(entry, Levels::OWN.max)?], Now::default(), &mut Vec::new());
     }
-    let end = LogId { ballot, index: last.next() };
-    state.store_mut().apply_noop(end.index.0, (ballot.round, ballot.node.0));
+    state.store_mut().apply_noop(last.next().0, (ballot.round, ballot.node.0));
     state.save();
-    Ok(end)
+    Ok(())
 }

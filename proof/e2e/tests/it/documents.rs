@@ -241,6 +241,49 @@ fn operating() {
 }
 
 #[test]
+fn recovery() {
+    let lose_two = r#"
+        members=a=http://127.0.0.1:2380,b=http://127.0.0.1:2390,c=http://127.0.0.1:2400
+        members+=,d=http://127.0.0.1:2410,e=http://127.0.0.1:2420
+        start() {
+            quorate serve --name "$1" --data-dir "data/$1" --initial-cluster "$members" \
+                --listen-client-urls "http://127.0.0.1:$2" --advertise-client-urls "http://127.0.0.1:$2" \
+                --listen-peer-urls "http://127.0.0.1:$(($2 + 1))" \
+                --initial-advertise-peer-urls "http://127.0.0.1:$(($2 + 1))" "${@:3}" &
+        }
+        lose() {
+            for name in "$@"; do
+                pid=$(grep -- "--name $name " ~/servers | tail -1 | cut -d ' ' -f 1)
+                kill -9 "$pid"
+                while kill -0 "$pid" 2>/dev/null; do sleep 0.1; done
+            done
+        }
+        five() {
+            start a 2379; start b 2389; start c 2399; start d 2409; start e 2419; wait
+            until quorate replicas 3; do sleep 0.1; done
+            quorate keyspace create orders
+            quorate keyspace move orders b d e
+            quorate put --keyspace orders apples 5
+            quorate get --keyspace orders apples --endpoints 127.0.0.1:2389
+            quorate endpoint health --cluster
+        }
+        five
+        lose d e
+        until quorate put leader elected; do sleep 0.1; done
+    "#;
+    let lose_three = r#"
+        [ "$(quorate get --keyspace orders apples --print-value-only)" = 5 ]
+        lose a b c
+        rm -r data
+        five
+        lose c d e a
+        until curl --silent 127.0.0.1:2389/metrics | grep -x 'etcd_server_has_leader 0'; do sleep 0.1; done
+    "#;
+    let meanwhile = [("recover d e\n", lose_two), ("--surviving-members", lose_three)];
+    run_page("docs/operate/recovery.md", &meanwhile);
+}
+
+#[test]
 fn keyspaces() {
     run_page("docs/etcd/keyspaces.md", &[]);
 }

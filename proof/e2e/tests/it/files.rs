@@ -12,6 +12,7 @@ mod folders;
 mod histories;
 mod lifecycle;
 mod listings;
+mod lost_members;
 mod moves;
 mod outages;
 mod packs;

@@ -86,13 +86,18 @@ fn keyspaces_that_the_member_has_go_on_with_it() {
     }
     (0..3).for_each(|at| cluster.kill(at));
     cluster.launch_with(1, &["--force-new-cluster"]);
+    cluster.member_mut(1).ends_with(1, &["no replica of keyspace elsewhere", "--surviving-members=m1"]);
+    cluster.bury(1);
+    cluster.launch_with(1, &["--force-new-cluster", "--surviving-members=m1"]);
     cluster.await_ready(1);
     assert!(cluster.log(1).contains("it is lost"), "{}", cluster.post_mortem());
     for (name, value) in [("everywhere", "v"), ("here", "here")] {
         assert_eq!(cluster.ok(1, &["get", "k", "--print-value-only", "--keyspace", name]).trim(), value);
         cluster.ok(1, &["put", "k", "more", "--keyspace", name]);
     }
-    assert!(!cluster.ok(1, &["keyspace", "list"]).contains("elsewhere"));
+    assert!(cluster.ok(1, &["recover"]).contains("needs a backup: keyspace elsewhere"));
+    cluster.ok(1, &["keyspace", "delete", "elsewhere"]);
+    cluster.retry(&[1], &["status"], TIMEOUT);
 }
 
 /// As in etcd, a member that has not run yet starts as its other flags say.

@@ -266,6 +266,18 @@ bugs! {
     RestsThroughCampaign: "rests-through-campaign", ANY,
         "docs/etcd/keyspaces.md: quiescence",
         "a member stays without a leader";
+    /// The guards of an operator's commands consider only the first group.
+    GuardSeesDefaultOnly: "guard-sees-default-only", ANY,
+        "docs/operate/members.md: guards",
+        "a command that was not forced stops a keyspace";
+    /// The last report of a member that does not answer is taken for its present one.
+    UnknownTakenForHealthy: "unknown-taken-for-healthy", ANY,
+        "docs/operate/monitoring.md: the whole cluster",
+        "the status is better than the truth";
+    /// A group is rebuilt from its least advanced replica.
+    RecoveredFromStaleReplica: "recovered-from-stale-replica", ANY,
+        "docs/operate/recovery.md: the most advanced replica",
+        "a write that a survivor had is lost";
     /// A participant sends its Yes before it is durable.
     YesForgotten: "yes-forgotten", ATOMIC,
         "Bernstein, Hadzilacos and Goodman 1987 §7.4, DT log rule 2",
@@ -398,6 +410,11 @@ impl Plant {
             self,
             Plant::RangeUnlocked | Plant::LocksReleasedEarly | Plant::BelowClosed | Plant::AttemptJoinedLate
         )
+    }
+
+    /// Returns true if only a world of operations can have the bug. These bugs are adjacent in the table.
+    pub fn needs_operations(self) -> bool {
+        (Plant::GuardSeesDefaultOnly..=Plant::RecoveredFromStaleReplica).contains(&self)
     }
 
     /// Returns true if only a world with keyspaces can have the bug. These bugs are adjacent in the table.

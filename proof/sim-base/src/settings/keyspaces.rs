@@ -1,12 +1,12 @@
-//! Runs with keyspaces: `--set keyspaces=3`.
+//! Runs with keyspaces: `--set keyspaces=3`, and `--set operations=30`.
 //!
 //! They can have every fault of a run with one group. They are short, a few dozen election timeouts, and have
 //! enough nodes for replicas to move.
 
 use quorate_protocol::Random;
 
-use super::swarm::Swarm;
-use crate::faults::FaultClass;
+use super::swarm::{QueueLimits, Swarm, Timing};
+use crate::faults::{FaultClass, Faults};
 
 const DAMAGE: [FaultClass; 6] = [
     FaultClass::LostWrite,
@@ -45,6 +45,26 @@ impl Swarm {
             DAMAGE.into_iter().for_each(|class| swarm.faults.set(class, random.below(16)));
             (swarm.faults.every_us, swarm.load.move_percent) = (swarm.election_us(), 20);
         }
+        swarm
+    }
+
+    /// Draws the settings of a world of operations. Its only faults are members that stop or are lost, so
+    /// that every group with a majority serves within a few election timeouts.
+    pub fn with_operations(random: Random, operations: usize, nodes: Option<usize>) -> Self {
+        let drawn = Swarm::with_keyspaces(random, 4, nodes.or(Some(5)));
+        let mut swarm = Swarm {
+            operations,
+            mixed: false,
+            priorities: false,
+            write_quorum: 0,
+            max_message_bytes: 1 << 20,
+            limits: QueueLimits::ample(),
+            timing: Timing::quick(),
+            faults: Faults::default(),
+            ..drawn
+        };
+        // The run ends with its last step. This value only bounds the number of events.
+        swarm.chaos_us = 20 * (operations as u64 + 10) * swarm.election_us();
         swarm
     }
 }

@@ -59,9 +59,13 @@ impl Options {
             swarm = swarm.with_sites(&mut Random::new(!self.seed).fork(), sites, self.nodes);
         }
         swarm.keyspaces = if self.plant.is_some_and(Plant::needs_keyspaces) { 3 } else { 0 };
+        swarm.operations = if self.plant.is_some_and(Plant::needs_operations) { 30 } else { 0 };
         self.plan.apply(&mut swarm);
         if !Protocol::CONSENSUS.contains(&self.protocol) {
-            swarm.keyspaces = 0;
+            (swarm.keyspaces, swarm.operations) = (0, 0);
+        } else if swarm.operations > 0 {
+            swarm = Swarm::with_operations(Random::new(!self.seed), swarm.operations, self.nodes);
+            self.plan.apply(&mut swarm);
         } else if swarm.keyspaces > 0 {
             swarm = Swarm::with_keyspaces(Random::new(!self.seed), swarm.keyspaces, self.nodes);
             self.plan.apply(&mut swarm);

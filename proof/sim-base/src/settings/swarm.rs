@@ -31,6 +31,8 @@ pub struct Swarm {
     pub groups: usize,
     /// The number of keyspaces besides the default one. Their replicas are on the same nodes.
     pub keyspaces: usize,
+    /// The number of steps in a world of operations; 0 in all other worlds.
+    pub operations: usize,
     /// The length of the fault phase, which is the first phase of a run.
     pub chaos_us: u64,
     /// The length of a tick of an accurate clock.
@@ -212,6 +214,7 @@ impl Swarm {
             nodes,
             groups: 1,
             keyspaces: 0,
+            operations: 0,
             chaos_us,
             tick_us,
             skew: random.percent(40) || lease_drift.is_some() && random.percent(60),

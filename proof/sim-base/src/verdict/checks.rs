@@ -254,6 +254,13 @@ impl Checks {
         self.group(log).chosen_first.restarted(node, found, |entry| recorded_entry(entry).digest);
     }
 
+    /// Records that a group has been rebuilt, and continues after `found.base`. Its earlier log has no bearing
+    /// on the new one, since a rebuild may give up committed entries.
+    pub fn rebuilt(&mut self, id: ReplicaId, found: &Recovered) {
+        self.groups.insert(id.log, Group { applied: found.base.index.0, ..Group::new(self.sparse) });
+        self.restarted(id, found);
+    }
+
     /// Records that all writes of a node up to this one are durable.
     pub fn durable(&mut self, ReplicaId { log, node }: ReplicaId, upto: Seq) {
         self.group(log).chosen_first.durable(node, upto);

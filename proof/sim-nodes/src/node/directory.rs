@@ -105,6 +105,7 @@ impl<C: Consensus> Host<C> {
             self.rewrite_idle_logs(env);
         }
         self.follow_directory(env);
+        self.rebuild_replicas(env);
         if self.directory.reading.is_none()
             && (self.directory.replicas.begin_read() || self.directory.waiting.is_some())
         {
@@ -171,6 +172,22 @@ impl<C: Consensus> Host<C> {
             if self.replicas.contains_key(&group) {
                 self.request_target(group);
             }
+        }
+    }
+
+    /// Carries out the directory's orders to rebuild groups from this node's replicas.
+    fn rebuild_replicas(&mut self, env: &mut Env) {
+        let (Some(directory), own) = (self.first().meta().directory.clone(), self.process.id().0) else {
+            return;
+        };
+        for (&group, rebuild) in directory.recovery().rebuilds.iter().filter(|(_, it)| it.member == own) {
+            self.with(group, env, |replica, cx| {
+                let is_idle = !cx.process.is_writing() && !replica.orderer.is_writing();
+                if is_idle && replica.orderer.needs_rebuild(Index(rebuild.index)) {
+                    log!(cx.env, "node {own} rebuilds group {group}");
+                    replica.rebuild(Index(rebuild.index), cx);
+                }
+            });
         }
     }
 

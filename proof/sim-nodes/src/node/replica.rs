@@ -10,7 +10,7 @@ use quorate_group::orderer::{Input, Output};
 use quorate_group::{FIRST_GROUP, Orderer, applied_id, membership};
 use quorate_kv::{MemoryStorage, Meta, Storage};
 use quorate_protocol::{
-    Consensus, Effect, Entry, Event, Index, LogId, NodeId, Outbox, Recovered, Role, Seq, Status,
+    Consensus, Effect, Entry, Event, Index, LogId, NodeId, Outbox, Recovered, Role, Seq, Status, WriteOp,
 };
 use quorate_wire::PeerRequest;
 
@@ -276,6 +276,27 @@ impl<C: Consensus> Replica<C> {
             *cx.checkpoint() = storage;
             self.step(Event::Compact(Index(index)).into(), cx);
         }
+    }
+
+    /// Makes this replica the only voter of its group. No frame of the log may be in progress.
+    pub fn rebuild(&mut self, index: Index, cx: &mut Cx<'_>) {
+        self.apply(cx);
+        let entries = self.orderer.rebuild(index, cx.env.random.host.fork());
+        let Status { promised, base, membership, .. } = self.status();
+        let found = Recovered { promised, base, applied: base, membership, ..Recovered::default() };
+        cx.env.checks.rebuilt(cx.id(), &found);
+        cx.process.end_group(cx.group);
+        cx.process.durable.logs.remove(&cx.group);
+        let journal = Journal::new(cx.process.next_number(), &found);
+        cx.process.journals.insert(cx.group, journal);
+        (self.outbox, self.is_checkpointing) = (Outbox::default(), false);
+        self.role_changed(Role::Follower, promised.round, None, cx);
+        for work in entries.into_iter().map(Work::Apply).chain([Work::Applied]) {
+            self.service.work(work, cx);
+        }
+        *cx.checkpoint() = self.service.saved().storage().clone();
+        let (group, reset) = (cx.group, [WriteOp::Reset { id: base }]);
+        cx.process.commit(|wal| wal.append(group, &reset).and_then(|()| wal.commit()), cx.env);
     }
 
     /// Replaces the state with the staged snapshot, durably.

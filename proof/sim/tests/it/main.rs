@@ -5,6 +5,7 @@ mod documented;
 mod files;
 mod keyspaces;
 mod live;
+mod operations;
 mod planted;
 mod planted_commit;
 mod recorded;

@@ -90,6 +90,8 @@ const DEPOSED: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,ti
 
 const KEYSPACES: &str = "keyspaces=3";
 
+const OPERATIONS: &str = "operations=30";
+
 /// Keyspaces without clients, on a network that loses messages and keeps its connections.
 const IDLE: &str = "keyspaces=3,faults.loss=150,faults.every_us=0,faults.strike=0,load.clients=0,\
                     load.move_percent=0,lease_drift=0";
@@ -193,6 +195,9 @@ finds! {
     deleted_data_revived: Raft DeletedDataRevived, STATES, 13, KEYSPACES;
     rests_through_reset: Raft RestsThroughReset, &["Liveness"], 0, KEYSPACES;
     rests_through_campaign: Raft RestsThroughCampaign, &["Liveness"], 12, IDLE;
+    guard_sees_default_only: Raft GuardSeesDefaultOnly, &["StaysAvailable"], 0, OPERATIONS;
+    unknown_taken_for_healthy: Raft UnknownTakenForHealthy, &["StatusTrue"], 0, OPERATIONS;
+    recovered_from_stale_replica: Raft RecoveredFromStaleReplica, &["NothingLost"], 0, OPERATIONS;
 
     paxos_forget_promise_on_restart: Paxos ForgetPromiseOnRestart, LOGS, 5;
     paxos_promise_any_ballot: Paxos PromiseAnyBallot, LOGS, 1;

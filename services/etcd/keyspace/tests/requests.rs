@@ -160,6 +160,10 @@ fn keyspace_change() -> impl Strategy<Value = DirectoryChange> {
         strategy!(DirectoryChange::Remove { id }),
         strategy!(DirectoryChange::IdentifyStore { id }),
         (0u32..9).prop_map(DirectoryChange::DefaultReplicas),
+        any::<(u64, u32, u64, u64)>().prop_map(|(lost, id, member, index)| {
+            let rebuilds = [(id, quorate_kv::Rebuild { member, index })].into();
+            DirectoryChange::Recover(quorate_kv::Recovery { lost: [lost].into(), rebuilds })
+        }),
         strategy!(DirectoryChange::Node {
             member,
             settings: strategy!(NodeSettings { zone: name(), is_drained })

@@ -1,7 +1,8 @@
 //! The cluster as a whole: the findings of `quorate status`, `quorate status --groups`,
-//! `quorate node can-stop` and `quorate replicas`.
+//! `quorate node can-stop`, `quorate replicas` and `quorate recover`.
 
 mod findings;
+mod recover;
 
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,7 @@ use super::output::with_commas;
 use super::{Context, Force};
 pub(super) use findings::member_state;
 use findings::{Findings, state_name};
+pub use recover::Recover;
 
 /// How long a failure must last before `quorate status` reports it.
 const SETTLE_TIME: Duration = Duration::from_secs(2);

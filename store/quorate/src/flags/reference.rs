@@ -79,6 +79,7 @@ const SECTIONS: [(&str, &[&str]); 12] = [
             "replace-lost-files",
             "adopt-files-dir",
             "force-new-cluster",
+            "surviving-members",
             "corrupt-check-time",
             "experimental-initial-corrupt-check",
             "feature-gates",

@@ -139,8 +139,18 @@ impl Values {
             snapshot_rate_bytes: self.number("snapshot-rate-bytes")?,
             replace_lost_disk: self.truth("replace-lost-disk"),
             force_new_cluster: self.truth("force-new-cluster"),
+            surviving_members: self.surviving_members()?,
             ..self.http()?
         })
+    }
+
+    fn surviving_members(&self) -> Result<Vec<String>, FlagError> {
+        let names = self.get("surviving-members").split(',').map(str::trim);
+        let names: Vec<String> = names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        match names.is_empty() || self.truth("force-new-cluster") {
+            true => Ok(names),
+            false => Err(self.value_error("surviving-members", "it needs --force-new-cluster")),
+        }
     }
 
     /// Returns a configuration with only the settings of HTTP and metrics.

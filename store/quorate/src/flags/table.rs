@@ -236,6 +236,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "false",
         "once, when most members are lost for good: keep the data, and be the only member",
     ),
+    honoured(
+        "surviving-members",
+        Text,
+        "",
+        "with --force-new-cluster: the names of the members that are left, which stay with their data",
+    ),
     honoured("max-txn-ops", Number, "128", "operations in a transaction, at most"),
     honoured("max-request-bytes", Number, "1572864", "bytes of a client's request, at most"),
     honoured("max-concurrent-streams", Number, "4294967295", "calls at a time on one connection, at most"),

@@ -211,7 +211,7 @@ fn open_data(
         return Ok(opened);
     }
     let identity = opened.identity;
-    force_new::make_only_member(config, services, opened)?;
+    force_new::force(config, services, opened)?;
     data_dir::open(config, protocol, Bootstrap::Restart(identity))
 }
 

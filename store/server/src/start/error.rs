@@ -116,6 +116,9 @@ pub enum StartError {
          member that has the most recent data"
     )]
     NothingToKeep { directory: PathBuf },
+    /// `--force-new-cluster` would give up more than it must.
+    #[error("--force-new-cluster is refused, and nothing has changed: {why}")]
+    NotForced { why: String },
     /// `--replace-lost-disk` is set, but the disk is not lost.
     #[error(
         "{directory} is in order, so there is no lost disk to replace: start without --replace-lost-disk. (To replace the \

@@ -1,100 +1,134 @@
-//! `--force-new-cluster`: a member keeps its data and continues alone.
+//! `--force-new-cluster`: a member keeps its data and continues without the cluster's majority.
 //!
 //! This is for a cluster that has lost its majority permanently. No quorum is left to say what was chosen, so
 //! the member decides alone, as the only voter of its protocol would. It applies the log entries that its
-//! state has not applied yet, up to the first hole in the log. Then it removes the other members from its
-//! members table, and resets the log to an index above any that the log has ever held.
-//!
-//! Data that only the others had is lost, including keyspaces without a replica here. A write that was in
+//! state has not applied yet, up to the first hole in the log. Then it removes the lost members from its
+//! members table, and resets the log to an index above any that the log has ever held. A write that was in
 //! progress may be kept, although it was never acknowledged.
 //!
+//! | other [survivors](super::survivors) | what is rewritten |
+//! |---|---|
+//! | none | every group that has a replica here. The others stay in the directory, without a replica |
+//! | some | only the first group. The survivors get it as a snapshot, and `quorate recover` does the rest |
+//!
 //! The state is durable before the log is changed. After a crash between these two steps, the state already
-//! contains the old log's entries, and the next start with the flag completes the work. The ids stay, as in
-//! etcd; a former member that comes back is told that it was removed.
+//! contains the old log's entries, and the next start completes the work. The ids stay, as in etcd; a former
+//! member that comes back is told that it was removed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_group::FIRST_GROUP;
-use quorate_kv::{Directory, GroupKind, Member, Members, Meta, State, Storage};
+use quorate_config::Config;
+use quorate_group::{FIRST_GROUP, applied_id, position};
+use quorate_kv::{DEFAULT_KEYSPACE, GroupKind, Member, Members, Meta, Rebuild, Recovery, State, Storage};
+use quorate_node::groups::GroupId;
 use quorate_node::replica::replay::Replay;
-use quorate_protocol::{LogId, Membership, NodeId, WriteOp};
+use quorate_protocol::{Index, LogId, Membership, NodeId, WriteOp};
 use quorate_storage::Store;
 
 use super::data_dir::{Opened, OpenedGroup};
 use super::error::StartError;
 use super::services::Services;
-use quorate_config::Config;
-use quorate_node::groups::GroupId;
+use super::survivors::{self, Own};
 
-/// Makes this member the only one, on disk. The directory must then be opened again.
+/// Makes this member the only voter, on disk. The directory must then be opened again.
 ///
 /// # Errors
-/// The member has no data yet, or its disk fails.
-pub fn make_only_member(config: &Config, services: &Services, opened: Opened) -> Result<(), StartError> {
+/// The member has no data yet, more would be lost than necessary, or the disk fails.
+pub fn force(config: &Config, services: &Services, opened: Opened) -> Result<(), StartError> {
     let Opened { identity, mut wal, groups, .. } = opened;
-    if groups[0].state.meta().applied_index == 0 {
+    let has_data = |group: &OpenedGroup| group.state.meta().applied_index > 0;
+    if !has_data(&groups[0]) {
         return Err(StartError::NothingToKeep { directory: config.data_dir.clone() });
     }
-    let has_data = |group: &OpenedGroup| group.state.meta().applied_index > 0;
-    let here: BTreeSet<GroupId> =
-        groups.iter().filter(|group| has_data(group)).map(|group| group.id).collect();
-    // The first group comes first, and its directory says which kind each other group has.
-    let mut directory: Option<Arc<Directory>> = None;
-    for OpenedGroup { id, state, files, recovered, .. } in groups {
-        let listed =
-            directory.iter().flat_map(|directory| directory.iter()).find(|(_, group)| group.id == id);
-        let kind = match listed {
-            Some((name, _)) => GroupKind::of(name),
-            None if id == FIRST_GROUP => GroupKind::Keyspace,
-            // The directory no longer lists this group, so it was deleted. Its files are removed at startup.
-            None => continue,
+    let here: BTreeSet<GroupId> = groups.iter().filter(|group| has_data(group)).map(|it| it.id).collect();
+    let own = Own::new(config, identity, &groups[0].recovered, &here);
+    let mut groups = groups.into_iter();
+    let first = groups.next().expect("the first group is always there");
+    let (last, meta) = replay(services, GroupKind::Keyspace, first, |state| {
+        let others = survivors::find(&own, state.meta())?;
+        let meta = match others.is_empty() {
+            true => alone(config, state.meta(), identity.member, &here),
+            false => with_survivors(state, identity.member, &others),
         };
-        let Some(service) = services.of(kind) else { continue };
-        let mut last = LogId::default();
-        let mut former = 0;
-        let mut revision = 0;
-        let mut finish = |state: &mut State<Store>, end| {
-            last = end;
-            directory = directory.take().or_else(|| state.meta().directory.clone());
-            let only = Membership::new([NodeId(identity.member)], []);
-            revision = state.meta().revision;
-            former = state.members().len().saturating_sub(1);
-            let meta = Meta {
-                members: Arc::new(without_others(config, state.members(), identity.member)),
-                membership: only.to_bytes(),
-                directory: state
-                    .meta()
-                    .directory
-                    .as_deref()
-                    .map(|found| reduced(found, identity.member, &here)),
-                ..state.meta().clone()
-            };
-            let store = state.storage_mut();
-            store.set_meta(&meta);
-            store.checkpoint(true)?;
-            Ok(())
-        };
-        service.replay(Replay { group: id, store: state, files, recovered, finish: &mut finish })?;
+        save(state, identity.member, meta)
+    })?;
+    let mut reset = |name: &str, id, last| {
         wal.append(id, &[WriteOp::Reset { id: last }])?;
-        wal.commit()?;
-        tracing::warn!(
-            group = id,
-            former,
-            revision,
-            "this member is the only one now, with the data it had; start it without --force-new-cluster from now on"
-        );
+        tracing::warn!(group = name, "it continues from this member's replica");
+        wal.commit()
+    };
+    reset(DEFAULT_KEYSPACE, FIRST_GROUP, last)?;
+    let directory = meta.directory.unwrap_or_default();
+    for group in groups.filter(|group| meta.members.len() == 1 && here.contains(&group.id)) {
+        // A group that the directory does not list was deleted. Its files are removed at startup.
+        let Some((name, entry)) = directory.iter().find(|(_, entry)| entry.id == group.id) else { continue };
+        let continue_alone = |state: &mut State<Store>| {
+            let members = Arc::new(without_others(config, state.members(), identity.member));
+            save(state, identity.member, Meta { members, ..state.meta().clone() })
+        };
+        reset(name, entry.id, replay(services, GroupKind::of(name), group, continue_alone)?.0)?;
+    }
+    for (group, _) in directory.iter().filter(|(_, entry)| entry.replicas.is_empty()) {
+        tracing::warn!(group, "no member that is left has a replica of it, so it is lost");
+    }
+    match meta.members.len() {
+        1 => tracing::warn!(
+            "this member is the only one now; start it without --force-new-cluster from now on"
+        ),
+        _ => tracing::warn!(
+            "now run `quorate recover`, and start this member without --force-new-cluster next time"
+        ),
     }
     Ok(wal.seal()?)
 }
 
-/// Returns the directory reduced to the keyspaces that have a replica here.
-fn reduced(directory: &Directory, own: u64, here: &BTreeSet<GroupId>) -> Arc<Directory> {
-    let mut directory = directory.clone();
-    for keyspace in directory.reduce_to(own, |id| here.contains(&id)) {
-        tracing::warn!(keyspace, "this member had no replica of it, so it is lost");
+/// Applies a group's log to its state in memory, and calls `finish`, which may make the state durable.
+/// Returns the state's last entry and its metadata.
+fn replay(
+    services: &Services,
+    kind: GroupKind,
+    OpenedGroup { id, state, files, recovered, .. }: OpenedGroup,
+    mut finish: impl FnMut(&mut State<Store>) -> Result<(), StartError>,
+) -> Result<(LogId, Meta), StartError> {
+    let service = services.of(kind).expect("a kind with consensus has a service");
+    let mut result = None;
+    let mut finish = |state: &mut State<Store>| {
+        result = Some(finish(state).map(|()| (applied_id(state.meta()), state.meta().clone())));
+    };
+    service.replay(Replay { group: id, store: state, files, recovered, finish: &mut finish })?;
+    result.expect("a replay calls `finish`")
+}
+
+/// Makes a state durable with this metadata, and with this member as the only voter.
+fn save(state: &mut State<Store>, own: u64, meta: Meta) -> Result<(), StartError> {
+    let store = state.storage_mut();
+    store.set_meta(&Meta { membership: Membership::new([NodeId(own)], []).to_bytes(), ..meta });
+    store.checkpoint(true)?;
+    Ok(())
+}
+
+/// Returns the first group's metadata for a member that continues alone with the groups in `here`.
+fn alone(config: &Config, meta: &Meta, own: u64, here: &BTreeSet<GroupId>) -> Meta {
+    let mut meta = Meta { members: Arc::new(without_others(config, &meta.members, own)), ..meta.clone() };
+    if let Some(directory) = &mut meta.directory {
+        Arc::make_mut(directory).continue_alone(own, |id| here.contains(&id));
     }
-    Arc::new(directory)
+    meta
+}
+
+/// Declares all members lost but this one and `others`, and returns the first group's metadata. The log
+/// continues at an index that none of the others has reached, so that they take this state as a snapshot.
+fn with_survivors(state: &mut State<Store>, own: u64, others: &BTreeSet<u64>) -> Meta {
+    let last = applied_id(state.meta());
+    let (index, ballot) = position(LogId { index: Index(Rebuild::after(own, last.index.0).index), ..last });
+    state.apply_noop(index, ballot);
+    let mut meta = state.meta().clone();
+    let ids = meta.members.iter().map(|member| member.id);
+    let lost: BTreeSet<u64> = ids.filter(|id| *id != own && !others.contains(id)).collect();
+    meta.members = Arc::new(meta.members.without(&lost).expect("this member votes"));
+    Arc::make_mut(meta.directory.get_or_insert_default()).recover(&Recovery { lost, ..Recovery::default() });
+    meta
 }
 
 fn without_others(config: &Config, members: &Members, own: u64) -> Members {

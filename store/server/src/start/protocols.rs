@@ -5,6 +5,7 @@
 //! two protocols.
 
 use quorate_paxos::Paxos;
+use quorate_protocol::{Caps, Consensus};
 use quorate_raft::Raft;
 use quorate_zab::Zab;
 
@@ -29,10 +30,24 @@ impl Node {
     }
 }
 
+pub(super) fn name(protocol: Protocol) -> &'static str {
+    match protocol {
+        Protocol::Raft => <Raft>::NAME,
+        Protocol::Paxos => <Paxos>::NAME,
+        Protocol::Zab => <Zab>::NAME,
+    }
+}
+
+pub(super) fn caps(protocol: Protocol) -> Caps {
+    match protocol {
+        Protocol::Raft => <Raft>::CAPS,
+        Protocol::Paxos => <Paxos>::CAPS,
+        Protocol::Zab => <Zab>::CAPS,
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use quorate_protocol::Consensus;
-
     use super::*;
 
     #[test]

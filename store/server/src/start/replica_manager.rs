@@ -28,6 +28,7 @@ use quorate_node::cluster::NewReplica;
 use quorate_node::groups::GroupId;
 use quorate_node::log_input::LogInput;
 use quorate_node::mailbox::Receiver;
+use quorate_node::replica::Replica;
 use quorate_node::replica::consensus::run_clock;
 use quorate_node::replica::ticks::TICK;
 use quorate_node::{ManagerInput, Shortage};
@@ -138,6 +139,7 @@ impl ReplicaManager {
         let Some(meta) = cluster.read_meta(Clone::clone) else { return Ok(()) };
         let Some(directory) = meta.directory else { return Ok(()) };
         self.directory = Arc::clone(&directory);
+        cluster.node.peers.fence(directory.recovery().lost.iter().copied().map(NodeId));
         let services = cluster.services();
         services.iter().for_each(|service| service.before_replicas_change(&directory));
         let names: BTreeMap<GroupId, _> =
@@ -157,6 +159,11 @@ impl ReplicaManager {
             }
         }
         self.start_waiting(&names)?;
+        for (id, rebuild) in directory.recovery().rebuilds.iter().filter(|(_, it)| it.member == own) {
+            let is_behind = |replica: &Arc<Replica>| replica.view.last_index().0 < rebuild.index;
+            let replica = cluster.first.other(*id).filter(is_behind);
+            replica.inspect(|replica| replica.orderer().rebuild(Index(rebuild.index)));
+        }
         services
             .iter()
             .for_each(|service| service.after_replicas_change(&directory, &|id| self.waiting.contains(id)));

@@ -84,6 +84,8 @@ pub struct Peers {
     pub(super) wanted: Mutex<BTreeMap<GroupId, PeerAddresses>>,
     /// Former members; their connections are refused.
     removed: Mutex<BTreeSet<NodeId>>,
+    /// The former members that are declared lost. No group gets a link to them.
+    pub(super) lost: Mutex<BTreeSet<NodeId>>,
     /// The last id by which a peer has mistakenly called this member; 0 for none.
     pub(super) mistaken_for: AtomicU64,
     pub(super) threads: Mutex<Vec<JoinHandle<()>>>,
@@ -123,6 +125,7 @@ impl Peers {
             links: RwLock::default(),
             wanted: Mutex::default(),
             removed: Mutex::default(),
+            lost: Mutex::default(),
             mistaken_for: AtomicU64::new(0),
             threads: Mutex::default(),
             questions: Mutex::default(),

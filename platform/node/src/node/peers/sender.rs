@@ -44,7 +44,8 @@ impl Peers {
     pub fn follow(self: &Arc<Self>, group: GroupId, choose: impl FnOnce(PeerAddresses) -> PeerAddresses) {
         let mut by_group = self.wanted.lock();
         let (linked, before) = (self.linked(), by_group.remove(&group).unwrap_or_default());
-        let chosen = choose(linked.clone());
+        let mut chosen = choose(linked.clone());
+        chosen.retain(|node, _| !self.lost.lock().contains(node));
         // Fast path: if this group changes no link, the other groups need not be examined. There may
         // be thousands.
         let is_same = before.keys().all(|node| chosen.contains_key(node))
@@ -52,9 +53,25 @@ impl Peers {
                 .iter()
                 .all(|(node, addresses)| *node == self.local.node || linked.get(node) == Some(addresses));
         by_group.extend((!chosen.is_empty()).then_some((group, chosen)));
-        if is_same {
-            return;
+        if !is_same {
+            self.relink(&by_group);
         }
+    }
+
+    /// Closes the links to members that are declared lost, and refuses them from now on, even if a group
+    /// still counts them among its voters.
+    pub fn fence(self: &Arc<Self>, members: impl Iterator<Item = NodeId>) {
+        let mut by_group = self.wanted.lock();
+        let new: Vec<NodeId> = members.filter(|node| self.lost.lock().insert(*node)).collect();
+        if !new.is_empty() {
+            by_group.values_mut().for_each(|wanted| wanted.retain(|node, _| !new.contains(node)));
+            self.ban(new);
+            self.relink(&by_group);
+        }
+    }
+
+    /// Opens and closes links, so that there is one to each peer that any group wants.
+    fn relink(self: &Arc<Self>, by_group: &BTreeMap<GroupId, PeerAddresses>) {
         let mut wanted = BTreeMap::new();
         for addresses in by_group.values().rev() {
             wanted.extend(addresses.iter());

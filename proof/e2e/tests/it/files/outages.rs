@@ -18,22 +18,22 @@ fn five_members() -> Store {
     store
 }
 
-fn said(output: &Output) -> String {
+pub fn said(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 /// Returns the output of `quorate status --groups`, whatever its exit code.
-fn status(cluster: &Cluster, at: usize) -> Value {
+pub fn status(cluster: &Cluster, at: usize) -> Value {
     let output = cluster.run(&[at], &["status", "--groups", "-w", "json"]);
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }
 
-fn groups(status: &Value) -> impl Iterator<Item = &Value> {
+pub fn groups(status: &Value) -> impl Iterator<Item = &Value> {
     status["groups"].as_array().into_iter().flatten()
 }
 
 /// Waits until all groups are healthy and none moves, and returns the status.
-fn await_health(cluster: &Cluster, tolerance: i64) -> Value {
+pub fn await_health(cluster: &Cluster, tolerance: i64) -> Value {
     let is_healthy = |status: &Value| {
         let is_settled = |group: &Value| {
             group["current"].as_array().map(Vec::len) == group["wanted"].as_u64().map(|it| it as usize)
@@ -51,7 +51,7 @@ fn await_health(cluster: &Cluster, tolerance: i64) -> Value {
 }
 
 /// Returns the indexes of the members that have the current replicas of a group.
-fn holders(status: &Value, group: &Value) -> Vec<usize> {
+pub fn holders(status: &Value, group: &Value) -> Vec<usize> {
     let members = status["members"].as_array().expect("members");
     let index = |id: &Value| {
         let member = members.iter().find(|member| member["id"] == *id).expect("a member");
@@ -60,7 +60,7 @@ fn holders(status: &Value, group: &Value) -> Vec<usize> {
     group["current"].as_array().expect("replicas").iter().map(index).collect()
 }
 
-fn names<'a>(groups: impl Iterator<Item = &'a Value>) -> BTreeSet<String> {
+pub fn names<'a>(groups: impl Iterator<Item = &'a Value>) -> BTreeSet<String> {
     let named = groups.filter(|group| group["kind"] != "volume");
     named.map(|group| group["name"].as_str().expect("a name").to_owned()).collect()
 }

@@ -600,6 +600,80 @@ pub struct ReplicasSetRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicasSetResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoverRequest {
+    /// Ids of the members that are lost. Members that have been removed already need not be named.
+    #[prost(uint64, repeated, tag = "1")]
+    pub lost: ::prost::alloc::vec::Vec<u64>,
+    /// Carries out the plan. The groups are rebuilt shortly after the answer.
+    #[prost(bool, tag = "2")]
+    pub apply: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecoverResponse {
+    /// The members that are declared lost, former ones included.
+    #[prost(uint64, repeated, tag = "1")]
+    pub lost: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<AffectedGroup>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AffectedGroup {
+    /// `keyspace`, `bucket` or `volume`.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "affected_group::Fate", tag = "3")]
+    pub fate: i32,
+    #[prost(uint64, tag = "4")]
+    pub member: u64,
+}
+/// Nested message and enum types in `AffectedGroup`.
+pub mod affected_group {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Fate {
+        /// No replica is left.
+        Lost = 0,
+        /// It continues from the replica on `member`, without the writes that only lost members had.
+        Rebuilt = 1,
+        /// A volume that may lack the blocks that only lost members had.
+        Incomplete = 2,
+    }
+    impl Fate {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Lost => "LOST",
+                Self::Rebuilt => "REBUILT",
+                Self::Incomplete => "INCOMPLETE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "LOST" => Some(Self::Lost),
+                "REBUILT" => Some(Self::Rebuilt),
+                "INCOMPLETE" => Some(Self::Incomplete),
+                _ => None,
+            }
+        }
+    }
+}
 /// What is to be done in one keyspace. Puts cannot have a lease nor keep a value, ranges read the newest revision, and transactions
 /// do not nest.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -813,6 +887,7 @@ pub mod operations_server {
 
     rpc!(Unary, "/quorate.v1.Operations/ClusterStatus", ClusterStatusRequest => ClusterStatusResponse);
     rpc!(Unary, "/quorate.v1.Operations/ReplicasSet", ReplicasSetRequest => ReplicasSetResponse);
+    rpc!(Unary, "/quorate.v1.Operations/Recover", RecoverRequest => RecoverResponse);
 
     #[tonic::async_trait]
     pub trait Operations: Send + Sync + 'static {
@@ -820,12 +895,15 @@ pub mod operations_server {
         async fn cluster_status(&self, request: Request<ClusterStatusRequest>) -> RpcResult<ClusterStatusResponse>;
         /// Sets the number of replicas of all buckets and volumes, and of the keyspaces without a number of their own.
         async fn replicas_set(&self, request: Request<ReplicasSetRequest>) -> RpcResult<ReplicasSetResponse>;
+        /// Plans, and on request carries out, the recovery from members that are lost for good. The default keyspace must have a quorum.
+        async fn recover(&self, request: Request<RecoverRequest>) -> RpcResult<RecoverResponse>;
     }
 
     pub fn dispatch(service: std::sync::Arc<impl Operations>, call: Call) -> ResponseFuture {
         match call.method() {
             "ClusterStatus" => call.unary(|request| async move { service.cluster_status(request).await }),
             "ReplicasSet" => call.unary(|request| async move { service.replicas_set(request).await }),
+            "Recover" => call.unary(|request| async move { service.recover(request).await }),
             _ => call.unknown(),
         }
     }

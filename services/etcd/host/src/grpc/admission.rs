@@ -111,7 +111,7 @@ unary! {
     others: KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, TransactionListRequest,
         AccessKeyListRequest, AccessKeyDeleteRequest, BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
-        FilesStatusRequest, ReplicasSetRequest,
+        FilesStatusRequest, ReplicasSetRequest, RecoverRequest,
 }
 
 impl UnaryRequest for pb::RangeRequest {

@@ -9,14 +9,11 @@ use std::time::Duration;
 use quorate_api::ApiError;
 use quorate_api::metadata::{FORCE, REASON};
 use quorate_group::cluster::assessment::{Health, Survey};
-use quorate_kv::GroupKind;
+use quorate_group::cluster::guards::names;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Status};
 
 use super::admission::Caller;
-
-/// The number of groups that a refusal names.
-const MAX_NAMED: usize = 10;
 
 #[derive(Clone, Copy)]
 pub enum Guard {
@@ -73,7 +70,7 @@ impl Guard {
     }
 
     fn reason(self, survey: &Survey, groups: &[Health]) -> String {
-        let names = names(groups);
+        let names = names(groups.iter().map(|group| (group.kind, &*group.name)));
         // A volume also counts members as absent that merely have not counted their blocks, and hold up
         // nothing.
         let is_cause =
@@ -92,7 +89,8 @@ impl Guard {
             }
             Guard::Removal => format!(
                 "without the replicas on {absent} there is no majority for {names}: start the members that \
-                 are down, or, if all run, drain the member first"
+                 are down, or, if all run, drain the member first. For members that are lost, see `quorate \
+                 recover`"
             ),
             Guard::Drain => format!(
                 "no other member that runs can take this member's replica of {names}: add or start one first"
@@ -106,20 +104,4 @@ impl Guard {
             ),
         }
     }
-}
-
-/// Lists groups by their kinds and names. Volumes are only counted, since their names mean nothing to users.
-fn names(groups: &[Health]) -> String {
-    let named: Vec<&Health> = groups.iter().filter(|group| group.kind != GroupKind::Volume).collect();
-    let name = |group: &&Health| format!("{} {}", group.kind.noun(), group.name);
-    let mut parts: Vec<String> = named.iter().take(MAX_NAMED).map(name).collect();
-    if named.len() > MAX_NAMED {
-        parts.push(format!("{} more", named.len() - MAX_NAMED));
-    }
-    match groups.len() - named.len() {
-        0 => {}
-        1 => parts.push("1 volume".into()),
-        volumes => parts.push(format!("{volumes} volumes")),
-    }
-    parts.join(", ")
 }

@@ -64,7 +64,7 @@ needs! {
     Root: quorate {
         KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, ClusterStatusRequest, ReplicasSetRequest,
-        TransactionCommitRequest, TransactionListRequest,
+        RecoverRequest, TransactionCommitRequest, TransactionListRequest,
         AccessKeyCreateRequest, AccessKeyListRequest, AccessKeyDeleteRequest,
         BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
         FilesRenameRequest, FilesStatusRequest, FilesSweepRequest, FilesScrubRequest

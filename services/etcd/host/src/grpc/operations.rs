@@ -1,13 +1,14 @@
-//! Operations: the status of the whole cluster, and its number of replicas.
+//! Operations: the status of the whole cluster, its number of replicas, and recovery.
 
 use std::time::Duration;
 
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_group::cluster::assessment::{self, Health, State, Survey};
+use quorate_group::cluster::recovery::{Affected, Fate};
 use quorate_group::cluster::report::DiskSpace;
 use quorate_kv::{Command, DirectoryChange, GroupKind, Member};
-use quorate_node::cluster::Assessed;
+use quorate_node::cluster::{Assessed, NotRecovered};
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::Service;
@@ -56,6 +57,16 @@ fn group_message(group: Health) -> pb::GroupHealth {
         current: group.current,
         absent: group.absent,
     }
+}
+
+fn affected_message(group: Affected) -> pb::AffectedGroup {
+    use pb::affected_group::Fate as Message;
+    let (fate, member) = match group.fate {
+        Fate::Rebuilt(rebuild) => (Message::Rebuilt, rebuild.member),
+        Fate::Incomplete => (Message::Incomplete, 0),
+        Fate::Lost => (Message::Lost, 0),
+    };
+    pb::AffectedGroup { kind: group.kind.noun().into(), name: group.name, fate: fate.into(), member }
 }
 
 fn status(assessed: &Assessed, request: &pb::ClusterStatusRequest) -> pb::ClusterStatusResponse {
@@ -124,5 +135,25 @@ impl pb::operations_server::Operations for Service {
         let change = Command::Keyspace(DirectoryChange::DefaultReplicas(replicas));
         caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
         Ok(Response::new(pb::ReplicasSetResponse {}))
+    }
+
+    async fn recover(
+        &self,
+        request: Request<pb::RecoverRequest>,
+    ) -> Result<Response<pb::RecoverResponse>, Status> {
+        let (caller, pb::RecoverRequest { lost, apply }) = self.admit(request)?;
+        caller.check_cluster()?;
+        let cluster = &caller.as_node().cluster;
+        let members = cluster.members();
+        if lost.iter().any(|id| members.get(*id).is_none() && !members.is_removed(*id)) {
+            return Err(ApiError::MemberNotFound.into());
+        }
+        let plan = if apply { cluster.recover(&lost).await } else { cluster.plan_recovery(&lost).await };
+        let plan = plan.map_err(|error| match error {
+            NotRecovered::Refused(error) => ApiError::from(error).into(),
+            error => Status::failed_precondition(format!("quorate: {error}")),
+        })?;
+        let groups = plan.affected.into_iter().map(affected_message).collect();
+        Ok(Response::new(pb::RecoverResponse { lost: Vec::from_iter(plan.lost), groups }))
     }
 }

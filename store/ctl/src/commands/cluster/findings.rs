@@ -25,7 +25,14 @@ pub(in crate::commands) fn member_state(member: &pb::MemberHealth) -> String {
     member.state().as_str_name().to_lowercase().replace('_', "-")
 }
 
-fn is_unavailable(group: &pb::GroupHealth) -> bool {
+pub(super) fn group_name(kind: &str, name: &str) -> String {
+    match (kind, name) {
+        ("bucket", ".keys") => "the access keys of S3".to_owned(),
+        _ => format!("{kind} {name}"),
+    }
+}
+
+pub(super) fn is_unavailable(group: &pb::GroupHealth) -> bool {
     matches!(group.state(), State::NoLeader | State::NoQuorum | State::NoCopy)
 }
 
@@ -49,6 +56,10 @@ impl<'a> Findings<'a> {
             let members = self.members_in(state);
             sentences
                 .extend((!members.is_empty()).then(|| format!("{what}: {}.", self.names.list(&members))));
+        }
+        if self.status.groups.iter().any(|group| matches!(group.state(), State::NoQuorum | State::NoCopy)) {
+            sentences
+                .push("If members are lost for good, `quorate recover` brings back what is left.".into());
         }
         sentences.extend(self.status.members.iter().filter_map(|member| self.of_disks(member)));
         sentences.extend(self.of_tolerance());
@@ -128,10 +139,7 @@ impl<'a> Findings<'a> {
 /// Lists groups by their kinds and names. Volumes are only counted, since their names mean nothing to users.
 fn list(groups: &[&pb::GroupHealth]) -> String {
     let named: Vec<&&pb::GroupHealth> = groups.iter().filter(|group| group.kind != "volume").collect();
-    let name = |group: &&&pb::GroupHealth| match (&*group.kind, &*group.name) {
-        ("bucket", ".keys") => "the access keys of S3".to_owned(),
-        (kind, name) => format!("{kind} {name}"),
-    };
+    let name = |group: &&&pb::GroupHealth| group_name(&group.kind, &group.name);
     let mut parts: Vec<String> = named.iter().take(MAX_NAMED).map(name).collect();
     if named.len() > MAX_NAMED {
         parts.push(format!("{} more (see `quorate status --groups`)", named.len() - MAX_NAMED));

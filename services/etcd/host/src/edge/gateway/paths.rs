@@ -70,6 +70,7 @@ const PATHS: &[(&str, &str, &str)] = &[
     ("node/set", "quorate.v1.Keyspaces", "NodeSet"),
     ("cluster/status", "quorate.v1.Operations", "ClusterStatus"),
     ("cluster/replicas", "quorate.v1.Operations", "ReplicasSet"),
+    ("cluster/recover", "quorate.v1.Operations", "Recover"),
     ("transaction/commit", "quorate.v1.Transactions", "TransactionCommit"),
     ("transaction/list", "quorate.v1.Transactions", "TransactionList"),
     ("files/key/create", "quorate.v1.Files", "AccessKeyCreate"),

@@ -1,0 +1,101 @@
+//! What the directory records when members are lost for good.
+//!
+//! A group that has lost its majority is *rebuilt*: one replica makes itself the only voter, and the others
+//! join it again. The directory names that replica, so that there is never a second one.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use crate::{Directory, DirectoryEntry};
+
+/// A rebuilt log continues at the next multiple of this number, far above any index that a replica holds.
+const INDEX_STEP: u64 = 1 << 40;
+
+/// The order to rebuild a group from the replica on one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rebuild {
+    pub member: u64,
+    /// The index of the entry that makes the replica the only voter. Because of the gap before it, every
+    /// other replica needs a snapshot, and so drops whatever it has that this one does not. The index also
+    /// shows whether the order has been carried out.
+    pub index: u64,
+}
+
+impl Rebuild {
+    /// Returns the order for a replica whose log ends at `last`.
+    pub fn after(member: u64, last: u64) -> Self {
+        Rebuild { member, index: (last / INDEX_STEP + 1).saturating_mul(INDEX_STEP) }
+    }
+}
+
+/// One recovery as a command, or all recoveries so far in the directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Recovery {
+    /// The members that are declared lost. Unlike other former members, they may not even vote on their own
+    /// removal from a group: together they could continue a group that has been rebuilt without them.
+    pub lost: BTreeSet<u64>,
+    /// The latest order for each group, by its id.
+    pub rebuilds: BTreeMap<u32, Rebuild>,
+}
+
+impl Recovery {
+    pub fn is_empty(&self) -> bool {
+        self.lost.is_empty() && self.rebuilds.is_empty()
+    }
+}
+
+impl Directory {
+    pub fn recovery(&self) -> &Recovery {
+        &self.recovery
+    }
+
+    /// Restores the record of recoveries from its stored form.
+    pub fn set_recovery(&mut self, recovery: Recovery) {
+        self.recovery = recovery;
+    }
+
+    /// Removes the lost members, and records the orders to rebuild groups.
+    ///
+    /// An order is ignored if its member has no replica. It is also ignored if a member that is not lost has
+    /// an order for the same index or a later one. So two recoveries at once cannot split a group.
+    pub fn recover(&mut self, recovery: &Recovery) {
+        recovery.lost.iter().for_each(|member| self.remove_member(*member));
+        self.recovery.lost.extend(&recovery.lost);
+        let mut rebuilds = BTreeMap::new();
+        for entry in self.keyspaces.values_mut() {
+            let known = self.recovery.rebuilds.get(&entry.id);
+            let is_due = |new: &&Rebuild| {
+                entry.is_held_by(new.member)
+                    && known.is_none_or(|known| known.index < new.index || !entry.is_held_by(known.member))
+            };
+            let new = recovery.rebuilds.get(&entry.id).filter(is_due);
+            new.inspect(|new| entry.continue_from(new.member));
+            rebuilds.extend(new.or(known).map(|rebuild| (entry.id, *rebuild)));
+        }
+        self.recovery.rebuilds = rebuilds;
+    }
+
+    /// Reduces the directory to one member, which continues alone with all volumes and with the groups for
+    /// which `has` returns true. The other groups stay without a replica, so that their blocks are kept.
+    pub fn continue_alone(&mut self, member: u64, has: impl Fn(u32) -> bool) {
+        self.nodes.clear();
+        self.recovery.rebuilds.clear();
+        for (name, entry) in &mut self.keyspaces {
+            let is_kept = !crate::GroupKind::of(name).has_consensus() || has(entry.id);
+            entry.replicas = is_kept.then_some(member).into_iter().collect();
+            entry.joining.clear();
+            entry.leaving.clear();
+        }
+    }
+}
+
+impl DirectoryEntry {
+    /// Starts a move in which all other replicas get their data from the one on `member`.
+    fn continue_from(&mut self, member: u64) {
+        self.leaving.retain(|id| *id != member);
+        self.replicas.retain(|id| *id != member);
+        self.joining = self.replicas.clone();
+        self.replicas.push(member);
+        self.replicas.sort_unstable();
+        self.generation += u64::from(self.generation > 0);
+    }
+}

@@ -1,0 +1,134 @@
+//! Plans the recovery from members that are lost for good: which groups must be rebuilt, from which replica,
+//! and what cannot be brought back.
+//!
+//! A rebuild gives up the writes that only lost members had, so it needs positive knowledge that the group
+//! cannot elect a leader. Hence all other members must report, and only a member that is gone or has no
+//! replica counts against a quorum. CockroachDB's loss-of-quorum recovery and TiKV's online unsafe recovery
+//! make the same choice of replica.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use quorate_kv::{DirectoryEntry, GroupKind, Rebuild, Recovery};
+use quorate_protocol::NodeId;
+
+use super::assessment::Survey;
+use super::report::ReplicaReport;
+use crate::GroupId;
+
+/// Why no plan can be made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// This member is declared lost, but answers.
+    Running(u64),
+    /// This member is not declared lost, and has not reported.
+    Silent(u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// The group continues from one replica.
+    Rebuilt(Rebuild),
+    /// The volume continues, but may lack blocks that only the lost members had.
+    Incomplete,
+    /// No replica is left. The entry stays in the directory until the operator deletes it.
+    Lost,
+}
+
+/// A group or a volume that the loss of the members has harmed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Affected {
+    pub id: GroupId,
+    pub kind: GroupKind,
+    /// The name without the prefix of its kind.
+    pub name: String,
+    pub fate: Fate,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The members that were declared lost, and former members whose votes a group to be rebuilt needed.
+    pub lost: BTreeSet<u64>,
+    pub affected: Vec<Affected>,
+}
+
+impl Plan {
+    /// Returns the command that carries out the plan.
+    pub fn recovery(&self) -> Recovery {
+        let rebuild = |group: &Affected| match group.fate {
+            Fate::Rebuilt(rebuild) => Some((group.id, rebuild)),
+            Fate::Incomplete | Fate::Lost => None,
+        };
+        Recovery { lost: self.lost.clone(), rebuilds: self.affected.iter().filter_map(rebuild).collect() }
+    }
+}
+
+impl Survey {
+    /// Plans the recovery from the loss of these members, and of those that have been removed already. The
+    /// first group is not planned for: it must have a quorum.
+    pub fn plan_recovery(&self, declared: &[u64]) -> Result<Plan, Obstacle> {
+        if let Some(member) = declared.iter().find(|member| self.answers.contains_key(member)) {
+            return Err(Obstacle::Running(*member));
+        }
+        let holds_any = |member| self.directory.iter().any(|(_, entry)| entry.is_held_by(member));
+        let mut others = self.members.iter().map(|member| member.id).filter(|id| !declared.contains(id));
+        if let Some(member) = others.find(|id| self.report(*id).is_none() && holds_any(*id)) {
+            return Err(Obstacle::Silent(member));
+        }
+        let mut plan = Plan { lost: declared.iter().copied().collect(), affected: Vec::new() };
+        for kind in GroupKind::ALL {
+            for (name, entry) in self.directory.of_kind(kind) {
+                let fate = match kind.has_consensus() {
+                    true => self.fate_of_group(entry, &mut plan.lost),
+                    false => self.fate_of_volume(entry),
+                };
+                plan.affected.extend(fate.map(|fate| Affected {
+                    id: entry.id,
+                    kind,
+                    name: name.into(),
+                    fate,
+                }));
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Returns `None` if the group can elect a leader. Otherwise adds its former members to `lost`.
+    fn fate_of_group(&self, entry: &DirectoryEntry, lost: &mut BTreeSet<u64>) -> Option<Fate> {
+        let holders = entry.replicas.iter().chain(&entry.leaving);
+        let reported = |member: &u64| Some((*member, self.report(*member)?.replicas.get(&entry.id)?));
+        let left: BTreeMap<u64, &ReplicaReport> = holders.filter_map(reported).collect();
+        let Some((&member, best)) = left.iter().max_by_key(|(_, replica)| replica.progress()) else {
+            return Some(Fate::Lost);
+        };
+        let can_be_elected = |candidate: &&ReplicaReport| {
+            let grants = |NodeId(voter)| match left.get(&voter) {
+                Some(replica) => replica.progress() <= candidate.progress(),
+                // A replica that waits for its member's resources does not report, but will vote.
+                None => {
+                    self.report(voter).is_some() && entry.is_held_by(voter) && !entry.joining.contains(&voter)
+                }
+            };
+            candidate.membership.tolerance(grants).is_some()
+        };
+        if left.values().any(can_be_elected) {
+            return None;
+        }
+        let nodes = left.values().flat_map(|replica| replica.membership.nodes());
+        lost.extend(nodes.map(|node| node.0).filter(|id| self.members.is_removed(*id)));
+        Some(Fate::Rebuilt(Rebuild::after(member, best.last.index.0)))
+    }
+
+    /// Every acknowledged block is on a majority of a volume's replicas. A minority can lack the blocks of
+    /// uploads that it has missed.
+    fn fate_of_volume(&self, entry: &DirectoryEntry) -> Option<Fate> {
+        let holders = entry.replicas.iter().chain(&entry.leaving).filter(|id| !entry.joining.contains(id));
+        let left: Vec<_> = holders.clone().filter_map(|member| self.report(*member)).collect();
+        match left.len() {
+            0 => Some(Fate::Lost),
+            count if 2 * count > holders.count() => None,
+            _ => Some(Fate::Incomplete),
+        }
+    }
+}

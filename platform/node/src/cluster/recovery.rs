@@ -1,0 +1,103 @@
+//! Carries out the [recovery](quorate_group::cluster::recovery) from members that are lost for good.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_group::cluster::recovery::{Obstacle, Plan};
+use quorate_group::cluster::report::Progress;
+use quorate_kv::{Command, DirectoryChange, Recovery};
+use quorate_protocol::NodeId;
+use quorate_wire::PeerResponse;
+use tokio::time::timeout;
+
+use super::{Cluster, NotApplied};
+
+/// The cluster level that introduced recoveries.
+pub(super) const LEVEL: u32 = 6;
+
+/// How long a plan waits for a majority of the first group. It is less than clients wait, so that they learn
+/// the reason.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
+
+#[derive(Debug, thiserror::Error)]
+pub enum NotRecovered {
+    #[error("recovery needs all members at release 0.4 or a later one: see `quorate upgrade status`")]
+    Level,
+    #[error(
+        "the default keyspace has no majority. If most members are lost for good, start the most advanced \
+         one that is left with --force-new-cluster and --surviving-members first"
+    )]
+    NoMajority,
+    #[error("member {0} runs, so it is not lost: stop it first, or use `quorate member remove`")]
+    Running(String),
+    #[error("member {0} does not answer: start it, or name it too if it is lost")]
+    Silent(String),
+    #[error("{0}: it is safe to repeat the command")]
+    Interrupted(#[from] NotApplied),
+    #[error(transparent)]
+    Refused(#[from] quorate_kv::Error),
+}
+
+impl Cluster {
+    /// Plans the recovery from the loss of these members. Changes nothing.
+    ///
+    /// # Errors
+    /// It is not certain which replicas are left.
+    pub async fn plan_recovery(self: &Arc<Self>, lost: &[u64]) -> Result<Plan, NotRecovered> {
+        if self.node.level.get() < LEVEL {
+            return Err(NotRecovered::Level);
+        }
+        let confirmed = timeout(CONFIRM_TIMEOUT, self.first.confirm_read()).await;
+        confirmed.ok().and_then(Result::ok).ok_or(NotRecovered::NoMajority)?;
+        let survey = &self.survey(Duration::ZERO).await.survey;
+        let name = |member| survey.members.name_of(member);
+        let plan = survey.plan_recovery(lost).map_err(|obstacle| match obstacle {
+            Obstacle::Running(member) => NotRecovered::Running(name(member)),
+            Obstacle::Silent(member) => NotRecovered::Silent(name(member)),
+        })?;
+        // The survey does not ask former members, and may have missed one that is starting.
+        let peers = &self.node.peers;
+        let is_running = |id: &&u64| peers.is_connected(NodeId(**id)) && !peers.is_silent(NodeId(**id));
+        plan.lost.iter().find(is_running).map_or(Ok(()), |id| Err(NotRecovered::Running(name(*id))))?;
+        Ok(plan)
+    }
+
+    /// Declares members lost, and orders the rebuild of the groups that have no majority without them.
+    /// Returns the plan that it has followed.
+    ///
+    /// The replicas are chosen only after the members have been shut out. Otherwise one of them could return
+    /// meanwhile, and commit entries with a replica that is not the chosen one.
+    ///
+    /// # Errors
+    /// No plan can be made, or the first group does not commit it.
+    pub async fn recover(self: &Arc<Self>, lost: &[u64]) -> Result<Plan, NotRecovered> {
+        let mut plan = self.plan_recovery(lost).await?;
+        let names = Vec::from_iter(plan.lost.iter().map(|id| self.members().name_of(*id)));
+        if !plan.lost.is_subset(&self.directory().recovery().lost) {
+            self.commit(Recovery { lost: plan.lost.clone(), rebuilds: BTreeMap::new() }).await?;
+            tracing::warn!(members = names.join(","), "these members are declared lost");
+        }
+        let last = self.plan_recovery(&[]).await?;
+        if !last.recovery().is_empty() {
+            self.commit(last.recovery()).await?;
+        }
+        // Only the first plan knows which volumes the lost members had.
+        plan.affected.retain(|group| !group.kind.has_consensus());
+        plan.affected.splice(..0, last.affected.into_iter().filter(|group| group.kind.has_consensus()));
+        Ok(plan)
+    }
+
+    async fn commit(&self, recovery: Recovery) -> Result<(), NotRecovered> {
+        self.propose(&Command::Keyspace(DirectoryChange::Recover(recovery))).await?.outcome?;
+        Ok(())
+    }
+
+    /// Answers [`Progress`](quorate_wire::PeerRequest::Progress).
+    pub(super) fn progress_here(&self) -> PeerResponse {
+        let Progress { chosen, round, last } = self.first.report().unwrap_or_default().progress();
+        let has_leader = self.first.leadership.leader().is_some();
+        let (cluster, member) = (self.node.identity.cluster, self.member());
+        PeerResponse::Progress { cluster, member, chosen, round, last, has_leader }
+    }
+}

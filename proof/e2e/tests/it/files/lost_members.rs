@@ -1,0 +1,169 @@
+//! Five members, of which two or three are lost for good: the plan, and what the recovery brings back.
+
+use std::collections::BTreeSet;
+
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use serde_json::Value;
+
+use super::outages::{await_health, groups, holders, names, said, status};
+use super::store::{BUCKET, Objects, Store, content, small_blobs};
+
+quorate_harness::under_each_protocol!(two_disks_are_lost, three_disks_are_lost);
+
+const KEYSPACES: [&str; 4] = ["k0", "k1", "k2", "k3"];
+
+/// Returns a cluster in which every replica has all data, its objects, and its status.
+fn filled(protocol: &str) -> (Store, Objects, Value) {
+    let store = Store::of(Cluster::start(Store::setup(5, protocol)));
+    let objects = small_blobs("object", 40);
+    store.fill(BUCKET, &objects);
+    for name in KEYSPACES {
+        store.cluster.ok(0, &["keyspace", "create", name]);
+        store.cluster.retry(&[0], &["put", "k", name, "--keyspace", name], TIMEOUT);
+    }
+    let before = await_health(&store.cluster, 1);
+    let copies = || (0..5).map(|at| store.blocks(at).len()).sum::<usize>();
+    wait_until!(copies() >= 3 * objects.len(), TIMEOUT, "{} copies", copies());
+    // A linearizable read ensures that the member's replica has all that was written.
+    for at in 0..5 {
+        KEYSPACES
+            .iter()
+            .for_each(|name| _ = store.cluster.retry(&[at], &["get", "k", "--keyspace", name], TIMEOUT));
+        store.verify(at, BUCKET, &objects);
+    }
+    (store, objects, before)
+}
+
+fn holders_of(status: &Value, name: &str) -> Vec<usize> {
+    holders(status, groups(status).find(|group| group["name"] == name).expect("it is listed"))
+}
+
+/// Returns the keyspaces and buckets of three replicas that have this many on the members in `left`.
+fn with_replicas(status: &Value, left: &[usize], count: usize) -> BTreeSet<String> {
+    names(groups(status).filter(|group| {
+        let holders = holders(status, group);
+        holders.len() == 3 && holders.iter().filter(|at| left.contains(at)).count() == count
+    }))
+}
+
+fn planned(plan: &Value, fate: &str) -> BTreeSet<String> {
+    names(groups(plan).filter(|group| group["fate"] == fate))
+}
+
+fn recover(cluster: &Cluster, at: usize, words: &[&str]) -> Value {
+    let words = [&["recover", "-w", "json"], words].concat();
+    serde_json::from_str(&cluster.retry(&[at], &words, TIMEOUT)).expect("JSON")
+}
+
+fn assert_keyspaces_serve(cluster: &Cluster, at: usize, lost: &BTreeSet<String>) {
+    for name in KEYSPACES.into_iter().filter(|name| !lost.contains(*name)) {
+        let value = cluster.retry(&[at], &["get", "k", "--print-value-only", "--keyspace", name], TIMEOUT);
+        assert_eq!(value.trim(), name);
+        cluster.retry(&[at], &["put", "later", "1", "--keyspace", name], TIMEOUT);
+    }
+}
+
+fn two_disks_are_lost(protocol: &str) {
+    let (mut store, mut objects, before) = filled(protocol);
+    let lost = holders_of(&before, BUCKET)[..2].to_vec();
+    let left: Vec<usize> = (0..5).filter(|at| !lost.contains(at)).collect();
+    let [a, b] = [0, 1].map(|at| format!("m{}", lost[at]));
+    let cluster = &mut store.cluster;
+    assert!(said(&cluster.run(&left[..1], &["recover", &a, "--apply"])).contains("runs, so it is not lost"));
+    lost.iter().for_each(|at| cluster.kill(*at));
+    cluster.await_write(&left[..1]);
+    let refusal = || said(&cluster.run(&left[..1], &["recover", &a, "--apply"]));
+    wait_until!(refusal().contains(&format!("member {b} does not answer")), TIMEOUT, "{}", refusal());
+
+    std::fs::remove_dir_all(cluster.data_dir(lost[0])).expect("removed");
+    cluster.launch_with(lost[0], &["--replace-lost-disk"]);
+    cluster.member_mut(lost[0]).ends_with(1, &[&format!("bucket {BUCKET}"), "quorate recover"]);
+    cluster.bury(lost[0]);
+    assert!(said(&cluster.run(&left[..1], &["status"])).contains("quorate recover"));
+
+    let plan = recover(cluster, left[0], &[&a, &b]);
+    assert_eq!(planned(&plan, "rebuilt"), with_replicas(&before, &left, 1));
+    assert_eq!(planned(&plan, "lost"), BTreeSet::new());
+    assert_eq!(
+        status(cluster, left[0])["members"].as_array().map(Vec::len),
+        Some(5),
+        "a plan changes nothing"
+    );
+    assert_eq!(recover(cluster, left[0], &[&a, &b, "--apply"])["groups"], plan["groups"]);
+    assert_keyspaces_serve(cluster, left[1], &BTreeSet::new());
+    cluster.launch(lost[1]);
+    cluster.ends_as_removed(lost[1]);
+
+    let later = small_blobs("later", 10);
+    store.fill(BUCKET, &later);
+    objects.extend(later);
+    store.verify(left[2], BUCKET, &objects);
+    let is_redundant = || status(&store.cluster, left[0])["tolerance"] == 1;
+    wait_until!(is_redundant(), TIMEOUT, "{}", status(&store.cluster, left[0]));
+
+    // The rebuilt groups are on the disks, and are not rebuilt again.
+    left.iter().for_each(|at| store.cluster.kill(*at));
+    left.iter().for_each(|at| store.cluster.launch(*at));
+    left.iter().for_each(|at| store.cluster.await_ready(*at));
+    assert_keyspaces_serve(&store.cluster, left[0], &BTreeSet::new());
+    store.verify(left[0], BUCKET, &objects);
+    assert_eq!(recover(&store.cluster, left[0], &[])["groups"], Value::Array(Vec::new()));
+}
+
+/// Starts a member with `--force-new-cluster` and these survivors.
+fn force(cluster: &mut Cluster, at: usize, survivors: &[usize]) {
+    let names = Vec::from_iter(survivors.iter().map(|at| format!("m{at}"))).join(",");
+    cluster.launch_with(at, &["--force-new-cluster", "--surviving-members", &names]);
+}
+
+fn assert_refused(cluster: &mut Cluster, at: usize, why: &str) {
+    cluster.member_mut(at).ends_with(1, &["nothing has changed", why]);
+    cluster.bury(at);
+}
+
+fn three_disks_are_lost(protocol: &str) {
+    let (mut store, objects, before) = filled(protocol);
+    // The bucket is not on the member that is forced.
+    let stale = holders_of(&before, BUCKET)[0];
+    let forced = (0..5).find(|at| !holders_of(&before, BUCKET).contains(at)).expect("two have none");
+    let left = [forced, stale];
+    let blocks: BTreeSet<_> = left.iter().flat_map(|at| store.blocks(*at)).collect();
+    let cluster = &mut store.cluster;
+    cluster.stop(stale);
+    cluster.await_write(&[forced]);
+    cluster.retry(&[forced], &["put", "last", "1"], TIMEOUT);
+    (0..5).filter(|at| !left.contains(at)).for_each(|at| cluster.kill(at));
+    cluster.shows(forced, "etcd_server_has_leader 0");
+    assert!(said(&cluster.run(&[forced], &["recover"])).contains("--surviving-members"));
+
+    force(cluster, stale, &left);
+    assert_refused(cluster, stale, &format!("member m{forced} has a later log"));
+    force(cluster, stale, &[stale]);
+    assert_refused(cluster, stale, &format!("member m{forced} runs"));
+    cluster.stop(forced);
+    cluster.launch_with(forced, &["--force-new-cluster"]);
+    assert_refused(cluster, forced, &format!("bucket {BUCKET}"));
+    force(cluster, forced, &left);
+    assert_refused(cluster, forced, &format!("member m{stale} does not answer"));
+    cluster.launch(stale);
+    let answers = || std::net::TcpStream::connect(("127.0.0.1", cluster.peer_port(stale))).is_ok();
+    wait_until!(answers(), TIMEOUT, "{}", cluster.post_mortem());
+    force(cluster, forced, &left);
+    left.iter().for_each(|at| cluster.await_ready(*at));
+    assert_eq!(cluster.retry(&[stale], &["get", "last", "--print-value-only"], TIMEOUT).trim(), "1");
+
+    let plan = recover(cluster, forced, &[]);
+    let lost = with_replicas(&before, &left, 0);
+    assert_eq!(planned(&plan, "lost"), lost);
+    assert!(planned(&plan, "rebuilt").is_superset(&with_replicas(&before, &left, 1)), "{plan}");
+    recover(cluster, forced, &["--apply"]);
+    assert_keyspaces_serve(cluster, stale, &lost);
+
+    let mut client = store.roaming(0);
+    client.retry(|client| client.put(BUCKET, "later", b"inline"));
+    let is_whole = |(key, size): &(&String, &usize)| {
+        let read = client.once(|client| client.get(BUCKET, key));
+        read.is_ok_and(|read| read.is_some_and(|read| read.body == content(key, **size)))
+    };
+    assert_eq!(objects.iter().filter(is_whole).count(), blocks.len(), "each object has one block");
+}

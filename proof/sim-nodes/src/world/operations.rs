@@ -1,0 +1,202 @@
+//! The world of operations: members stop and lose their disks, and an operator gives random commands, none of
+//! them forced. Only the product's guards and its plan of recovery keep the operator from doing harm.
+//!
+//! After most steps the world waits, and then probes which groups take writes.
+//!
+//! | property | |
+//! |---|---|
+//! | StaysAvailable | a group that served still does, unless a member has failed since |
+//! | StatusTrue | no group is assessed as serving that does not |
+//! | PlanComplete | once all members run and the lost ones are recovered from, all serves that the plan did not call lost |
+//! | NothingLost | every acknowledged write is there, unless a rebuild found it on no survivor. Only a group that has lost a disk needs a rebuild |
+
+mod commands;
+mod writer;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_group::cluster::assessment::{State, Survey};
+use quorate_group::cluster::report::{MemberReport, ReplicaReport};
+use quorate_group::{FIRST_GROUP, GroupId};
+use quorate_protocol::{Consensus, NodeId, Random};
+
+use super::cluster::Cluster;
+use crate::base::Base;
+use crate::base::event::{Event, NodeEvent};
+use crate::base::simulation::World;
+use crate::node::Node;
+use crate::node::host::Host;
+use crate::node::ids::place_of;
+use crate::plant::Plant;
+use crate::settings::options::Options;
+use crate::story::trace::{Trace, log};
+use writer::Writer;
+
+/// The world acts in rounds of half an election timeout. These are the rounds that it waits before a probe,
+/// and the rounds that a probe lasts.
+const SETTLE_ROUNDS: u64 = 20;
+const PROBE_ROUNDS: u64 = 10;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Next {
+    Step,
+    BeginProbe,
+    EndProbe,
+}
+
+/// See the [module](self).
+pub struct OperationsWorld<C: Consensus> {
+    cluster: Cluster<C>,
+    writer: Writer,
+    random: Random,
+    /// The number of steps taken. After the random ones, one step starts all members, and one recovers.
+    steps: usize,
+    next: Next,
+    wait_rounds: u64,
+    /// The groups that served at the last probe, unless a member has failed since.
+    must_serve: BTreeSet<GroupId>,
+    /// The groups that were assessed as serving when the probe began.
+    said_to_serve: BTreeSet<GroupId>,
+    /// The groups that had a replica on a lost disk, and those that a plan has called lost.
+    harmed: BTreeSet<GroupId>,
+    given_up: BTreeSet<GroupId>,
+    /// The last report of each member, for [`Plant::UnknownTakenForHealthy`].
+    reports: BTreeMap<u64, MemberReport>,
+    is_over: bool,
+}
+
+impl<C: Consensus> OperationsWorld<C> {
+    pub fn new(options: &Options, trace: Trace) -> Self {
+        let mut cluster = Cluster::new(options, trace);
+        let env = &mut cluster.base.env;
+        (0..env.node_count).for_each(|place| env.schedule_node(1, place, 0, NodeEvent::Start));
+        env.schedule(env.swarm.election_us(), Event::Timer);
+        OperationsWorld {
+            random: env.random.clients.fork(),
+            cluster,
+            writer: Writer::default(),
+            steps: 0,
+            next: Next::BeginProbe,
+            wait_rounds: SETTLE_ROUNDS,
+            must_serve: BTreeSet::new(),
+            said_to_serve: BTreeSet::new(),
+            harmed: BTreeSet::new(),
+            given_up: BTreeSet::new(),
+            reports: BTreeMap::new(),
+            is_over: false,
+        }
+    }
+
+    fn round(&mut self) {
+        self.complete_cluster();
+        self.writer.round(&mut self.cluster);
+        self.wait_rounds -= 1;
+        if self.wait_rounds == 0 {
+            (self.next, self.wait_rounds) = match self.next {
+                Next::Step => match self.step() {
+                    true => (Next::Step, self.random.between(1, 4)),
+                    false => (Next::BeginProbe, SETTLE_ROUNDS),
+                },
+                Next::BeginProbe => {
+                    self.cluster.stop_removed(0);
+                    self.said_to_serve = self.assessed_as_serving();
+                    self.writer.served.clear();
+                    (Next::EndProbe, PROBE_ROUNDS)
+                }
+                Next::EndProbe => {
+                    self.judge();
+                    (Next::Step, 1)
+                }
+            };
+        }
+        let env = &mut self.cluster.base.env;
+        env.schedule(env.swarm.election_us() / 2, Event::Timer);
+    }
+
+    /// Collects the reports of the members that are up, as the most advanced of them would.
+    fn survey(&mut self) -> Survey {
+        let Some(meta) = self.cluster.most_advanced(0).map(|host| host.first().meta().clone()) else {
+            return Survey::default();
+        };
+        let mut answers = BTreeMap::new();
+        for id in meta.members.iter().map(|member| member.id) {
+            let now = self.cluster.base.nodes[place_of(NodeId(id))].host().map(report);
+            self.reports.extend(now.clone().map(|report| (id, report)));
+            let is_planted = self.cluster.base.env.plant == Some(Plant::UnknownTakenForHealthy);
+            let earlier = self.reports.get(&id).filter(|_| is_planted).cloned();
+            answers.extend(now.or(earlier).map(|report| (id, Some(report))));
+        }
+        Survey { members: meta.members, directory: meta.directory.unwrap_or_default(), answers }
+    }
+
+    fn assessed_as_serving(&mut self) -> BTreeSet<GroupId> {
+        let groups = self.survey().assess(&[]).into_iter();
+        groups.filter(|group| group.state <= State::UnderReplicated).map(|group| group.id).collect()
+    }
+
+    fn judge(&mut self) {
+        let served = std::mem::take(&mut self.writer.served);
+        log!(self.cluster.base.env, "the groups {served:?} serve");
+        let assessed = &self.assessed_as_serving() & &self.said_to_serve;
+        self.expect("StatusTrue", &assessed - &served, "are assessed as serving, but do not");
+        self.expect("StaysAvailable", &self.must_serve - &served, "no longer serve");
+        if let Some((group, key)) = self.writer.first_missing(&self.cluster, &served) {
+            self.cluster.base.env.checks.fail("NothingLost", format!("group {group} has lost {key:?}"));
+        }
+        self.is_over = self.steps >= self.cluster.base.env.swarm.operations + 2;
+        if self.is_over {
+            let directory = &self.cluster.base.env.directory;
+            let all: BTreeSet<GroupId> = directory.iter().map(|(_, it)| it.id).chain([FIRST_GROUP]).collect();
+            self.expect("PlanComplete", &(&all - &served) - &self.given_up, "do not serve in the end");
+        }
+        self.must_serve = served;
+    }
+
+    /// Reports a violation unless `groups` is empty.
+    fn expect(&mut self, property: &str, groups: BTreeSet<GroupId>, what: &str) {
+        if groups.is_empty() {
+            return;
+        }
+        let (survey, mut detail) = (self.survey(), format!("the groups {groups:?} {what}"));
+        for (_, entry) in survey.directory.iter().filter(|(_, entry)| groups.contains(&entry.id)) {
+            detail += &format!("\n{entry:?}");
+        }
+        for &group in &groups {
+            for (node, replica) in self.cluster.replicas(0, group) {
+                detail += &format!("\nnode {node}, group {group}: {:?}", replica.status());
+            }
+        }
+        self.cluster.base.env.checks.fail(property, detail);
+    }
+}
+
+fn report<C: Consensus>(host: &Host<C>) -> MemberReport {
+    let replicas =
+        host.replicas.iter().map(|(id, replica)| (*id, ReplicaReport::of(&replica.status(), C::CAPS)));
+    let replicas = replicas.filter(|(_, report)| !report.membership.is_empty()).collect();
+    MemberReport { replicas, ..MemberReport::default() }
+}
+
+impl<C: Consensus> World for OperationsWorld<C> {
+    type Node = Node<C>;
+
+    fn base(&mut self) -> &mut Base<Node<C>> {
+        &mut self.cluster.base
+    }
+
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::Node { node, life, event } => self.cluster.base.deliver(node, life, event),
+            Event::Timer => self.round(),
+            _ => {}
+        }
+    }
+
+    fn has_recovered(&self) -> bool {
+        self.is_over
+    }
+
+    fn complete_stats(&mut self) {
+        self.cluster.complete_stats();
+    }
+}

@@ -1,0 +1,64 @@
+//! Writes a new key to every group in every round, and remembers which writes were acknowledged.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorate_group::{FIRST_GROUP, GroupId};
+use quorate_kv::{Command, KeyRange, Put, Range};
+use quorate_protocol::Consensus;
+
+use crate::node::replica::Replica;
+use crate::world::cluster::Cluster;
+
+#[derive(Default)]
+pub struct Writer {
+    rounds: u64,
+    /// The keys that a replica has applied, and whose client would thus have been answered.
+    acknowledged: BTreeMap<GroupId, Vec<Bytes>>,
+    /// The groups that have acknowledged a write since this was last cleared.
+    pub served: BTreeSet<GroupId>,
+}
+
+fn has<C: Consensus>(replica: &Replica<C>, key: &Bytes) -> bool {
+    let range = Range { range: KeyRange { key: key.clone(), ..KeyRange::default() }, ..Range::default() };
+    replica.service.store().range(&range).is_ok_and(|found| found.count > 0)
+}
+
+fn any_has<C: Consensus>(cluster: &Cluster<C>, group: GroupId, key: &Bytes) -> bool {
+    cluster.replicas(0, group).any(|(_, replica)| has(replica, key))
+}
+
+impl Writer {
+    /// Notes the writes of the last round that have been applied, and proposes the next ones.
+    pub fn round<C: Consensus>(&mut self, cluster: &mut Cluster<C>) {
+        let [last, key] = [self.rounds, self.rounds + 1].map(|round| Bytes::from(round.to_string()));
+        self.rounds += 1;
+        let listed = cluster.base.env.directory.iter().map(|(_, entry)| entry.id);
+        for group in Vec::from_iter(listed.chain([FIRST_GROUP])) {
+            if any_has(cluster, group, &last) {
+                self.acknowledged.entry(group).or_default().push(last.clone());
+                self.served.insert(group);
+            }
+            cluster.propose(0, group, &Command::Put(Put { key: key.clone(), ..Put::default() }));
+        }
+    }
+
+    /// Forgets the writes of a group that no running replica has, since a rebuild cannot bring them back.
+    pub fn keep_surviving<C: Consensus>(&mut self, cluster: &Cluster<C>, group: GroupId) {
+        self.acknowledged.entry(group).or_default().retain(|key| any_has(cluster, group, key));
+    }
+
+    /// Returns an acknowledged write that one of these groups lacks. A rebuilt replica has the highest index,
+    /// so the others, which it has yet to overwrite, cannot hide a loss.
+    pub fn first_missing<C: Consensus>(
+        &self,
+        cluster: &Cluster<C>,
+        groups: &BTreeSet<GroupId>,
+    ) -> Option<(GroupId, Bytes)> {
+        groups.iter().find_map(|group| {
+            let (_, newest) = cluster.replicas(0, *group).max_by_key(|(_, it)| it.meta().applied_index)?;
+            let key = self.acknowledged.get(group)?.iter().find(|key| !has(newest, key))?;
+            Some((*group, key.clone()))
+        })
+    }
+}

@@ -1,0 +1,28 @@
+//! The world of operations: an operator's random commands, and recoveries from lost disks.
+
+use quorate_sim::{Options, Plan, Protocol, explore, run};
+
+fn options(protocol: Protocol, seed: u64) -> Options {
+    let mut plan = Plan::default();
+    plan.set("operations=30").expect("a valid setting");
+    Options { protocol, seed, plan, ..Options::default() }
+}
+
+#[test]
+fn no_property_is_violated() {
+    for protocol in Protocol::CONSENSUS {
+        let mut failures = Vec::new();
+        let stats = explore(0..6, 2, options(protocol, 0), |report| {
+            failures.extend(report.failure.clone());
+            true
+        });
+        assert!(failures.is_empty(), "{}", failures[0]);
+        assert!(stats.moves > 0, "{}\n{stats}", protocol.name());
+    }
+}
+
+#[test]
+fn the_same_seed_is_the_same_run() {
+    let options = options(Protocol::Raft, 1);
+    assert_eq!(run(&options, None), run(&options, None));
+}

@@ -1,0 +1,111 @@
+//! `quorate recover`: prints the plan for members that are lost for good, and carries it out on request.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_api::proto::quorate as pb;
+use quorate_api::proto::quorate::affected_group::Fate;
+use quorate_client::ClientError;
+use serde_json::json;
+
+use super::findings::{group_name, is_unavailable};
+use crate::commands::Context;
+use crate::commands::files::counted;
+use crate::commands::names::{MemberArgument, Names};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Bring back what has lost its majority, after members were lost for good
+///
+/// Without --apply, this only prints the plan. Each keyspace and bucket without a majority continues from its
+/// most advanced replica. Writes that only the lost members had are gone.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Recover {
+    /// The names or ids of the lost members. Those that have been removed already need not be named
+    members: Vec<MemberArgument>,
+    /// Carry out the plan. The lost members are removed, and refused if they come back
+    #[arg(long)]
+    apply: bool,
+}
+
+impl Recover {
+    pub(in crate::commands) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let names = Names::read(context).await?;
+        let request = pb::RecoverRequest { lost: names.resolve_all(&self.members)?, apply: self.apply };
+        let calls = context.without_end();
+        let plan = calls.client.write(&request).await?;
+        let group = |group: &pb::AffectedGroup| {
+            let fate = group.fate().as_str_name().to_lowercase();
+            json!({ "kind": group.kind, "name": group.name, "fate": fate, "member": group.member })
+        };
+        let groups = Vec::from_iter(plan.groups.iter().map(group));
+        let json = json!({ "applied": self.apply, "lost": plan.lost, "groups": groups });
+        context.output.show(&(&plan, json), sentences(&plan, &names).join("\n") + "\n")?;
+        let has_work = !plan.lost.is_empty() || with_fate(&plan, Fate::Rebuilt).next().is_some();
+        match (has_work, self.apply) {
+            (false, _) => {}
+            (true, false) => {
+                eprintln!("Nothing has changed. To carry this out, repeat the command with --apply.")
+            }
+            (true, true) => {
+                context.until_moved(await_rebuilds(&calls, &plan)).await?;
+                eprintln!("Recovered. Add members in the place of the lost ones, and see `quorate status`.");
+            }
+        }
+        Ok(())
+    }
+}
+
+fn with_fate(plan: &pb::RecoverResponse, fate: Fate) -> impl Iterator<Item = &pb::AffectedGroup> {
+    plan.groups.iter().filter(move |group| group.fate() == fate)
+}
+
+fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
+    let mut lines = Vec::new();
+    if !plan.lost.is_empty() {
+        lines.push(format!("Lost members: {}", names.list(&plan.lost)));
+    }
+    for group in with_fate(plan, Fate::Rebuilt) {
+        let (what, member) = (group_name(&group.kind, &group.name), names.of(group.member));
+        lines.push(format!("Continues from {member}, perhaps without its last writes: {what}"));
+    }
+    let (volumes, groups): (Vec<_>, Vec<_>) = with_fate(plan, Fate::Lost).partition(|it| it.kind == "volume");
+    for group in groups {
+        lines.push(format!(
+            "Has no replica left, and needs a backup: {}",
+            group_name(&group.kind, &group.name)
+        ));
+    }
+    if !volumes.is_empty() {
+        let volumes = counted(volumes.len() as u64, "volume");
+        lines.push(format!("No copy is left of {volumes}: their objects, of any bucket, need a backup"));
+    }
+    if let count @ 1.. = with_fate(plan, Fate::Incomplete).count() {
+        let volumes = counted(count as u64, "volume");
+        lines.push(format!("A minority of the copies is left of {volumes}: recent objects may be missing"));
+    }
+    if plan.groups.is_empty() {
+        lines.push("Every keyspace, bucket and volume has a majority".into());
+    }
+    lines
+}
+
+/// Waits until the groups that are rebuilt serve.
+async fn await_rebuilds(context: &Context, plan: &pb::RecoverResponse) -> Result<(), ClientError> {
+    let rebuilt: BTreeSet<_> = with_fate(plan, Fate::Rebuilt).map(|it| (&it.kind, &it.name)).collect();
+    let mut told = rebuilt.len();
+    loop {
+        let status = super::status(context).await?;
+        let is_pending =
+            |it: &&pb::GroupHealth| is_unavailable(it) && rebuilt.contains(&(&it.kind, &it.name));
+        match status.groups.iter().filter(is_pending).count() {
+            0 => return Ok(()),
+            pending if pending < told => {
+                eprintln!("{} of {} serve again", rebuilt.len() - pending, rebuilt.len());
+                told = pending;
+            }
+            _ => {}
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,151 @@
+//! Checks that `--force-new-cluster` gives up no more than it must.
+//!
+//! The members in `--surviving-members` are asked how advanced they are. The one that is forced must be the
+//! most advanced: the others replace their directory by its own, and would remove the replicas that an older
+//! directory does not list.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_config::{Config, Url};
+use quorate_group::cluster::guards::names;
+use quorate_group::cluster::report::{Progress, ReplicaReport};
+use quorate_kv::{GroupKind, Member, Meta};
+use quorate_node::groups::GroupId;
+use quorate_node::identity::Identity;
+use quorate_node::peers::question;
+use quorate_node::peers::stream::PeerTls;
+use quorate_protocol::{LogId, Recovered};
+use quorate_wire::{PeerRequest, PeerResponse};
+
+use super::error::StartError;
+use super::{protocols, tls};
+
+/// The cluster level that can record lost members.
+const LEVEL: u32 = 6;
+
+const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The member that is forced.
+pub struct Own<'a> {
+    config: &'a Config,
+    identity: Identity,
+    progress: Progress,
+    /// The groups that have data here.
+    groups: &'a BTreeSet<GroupId>,
+}
+
+impl<'a> Own<'a> {
+    /// `log` is that of the first group.
+    pub fn new(
+        config: &'a Config,
+        identity: Identity,
+        log: &Recovered,
+        groups: &'a BTreeSet<GroupId>,
+    ) -> Self {
+        let ends = log.entries.last().map(|entry| entry.id).into_iter().chain([log.applied]);
+        let last = ends.max_by_key(|id: &LogId| id.index).unwrap_or_default();
+        let chosen = ReplicaReport::chosen(log.applied.index, protocols::caps(config.protocol));
+        Own { config, identity, progress: Progress::new(chosen, last), groups }
+    }
+
+    /// Returns a member's progress, and whether it knows a leader. Returns `None` if it does not answer.
+    fn ask(&self, tls: &PeerTls, asked: &Member) -> Option<(Progress, bool)> {
+        let protocol = protocols::name(self.config.protocol);
+        asked.peer_urls.iter().filter_map(|url| url.parse::<Url>().ok()).find_map(|url| {
+            match question::ask(tls, protocol, &url.peer_address(), &PeerRequest::Progress, QUESTION_TIMEOUT)
+            {
+                Ok(PeerResponse::Progress { cluster, member, chosen, round, last, has_leader })
+                    if (cluster, member) == (self.identity.cluster, asked.id) =>
+                {
+                    Some((Progress { chosen, round, last }, has_leader))
+                }
+                _ => None,
+            }
+        })
+    }
+}
+
+/// Returns the other members that stay. `meta` is that of the first group, with its whole log applied.
+///
+/// # Errors
+/// The flags do not fit the state of the cluster.
+pub fn find(own: &Own<'_>, meta: &Meta) -> Result<BTreeSet<u64>, StartError> {
+    let refuse = |why| StartError::NotForced { why };
+    if own.config.surviving_members.is_empty() {
+        return check_nothing_is_lost(own, meta).map(|()| BTreeSet::new()).map_err(refuse);
+    }
+    let others = named(own, meta).map_err(refuse)?;
+    check_members(own, meta, &others, &tls::for_peers(own.config)?).map_err(refuse)?;
+    Ok(others)
+}
+
+/// Fails if another member may have a group or a volume that this one lacks.
+fn check_nothing_is_lost(own: &Own<'_>, meta: &Meta) -> Result<(), String> {
+    let directory = meta.directory.clone().unwrap_or_default();
+    let mut elsewhere = Vec::new();
+    for kind in GroupKind::ALL {
+        for (name, entry) in directory.of_kind(kind) {
+            let holders: Vec<u64> = entry.serving().chain(entry.leaving.iter().copied()).collect();
+            let is_here = match kind.has_consensus() {
+                true => own.groups.contains(&entry.id),
+                false => holders.contains(&own.identity.member),
+            };
+            elsewhere.extend((!is_here && !holders.is_empty()).then_some((kind, name)));
+        }
+    }
+    if elsewhere.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "this member has no replica of {}. Name all members that are left in --surviving-members, so that \
+         their replicas are used. If there is no other, add --surviving-members={}",
+        names(elsewhere.into_iter()),
+        own.config.name
+    ))
+}
+
+/// Returns the ids of the other members in `--surviving-members`.
+fn named(own: &Own<'_>, meta: &Meta) -> Result<BTreeSet<u64>, String> {
+    let mut ids = BTreeSet::new();
+    for text in own.config.surviving_members.iter().filter(|text| **text != own.config.name) {
+        let is_meant = |member: &&Member| member.name == *text || format!("{:x}", member.id) == *text;
+        let meant: Vec<&Member> = meta.members.iter().filter(is_meant).collect();
+        let [member] = meant[..] else {
+            let all = Vec::from_iter(meta.members.iter().map(|member| meta.members.name_of(member.id)));
+            return Err(format!("{text} does not name exactly one of the members {}", all.join(", ")));
+        };
+        ids.extend(Some(member.id).filter(|id| *id != own.identity.member));
+    }
+    Ok(ids)
+}
+
+fn check_members(own: &Own<'_>, meta: &Meta, others: &BTreeSet<u64>, tls: &PeerTls) -> Result<(), String> {
+    if !others.is_empty() {
+        if others.len() + 1 == meta.members.len() {
+            return Err("no member is lost: start without this flag and --surviving-members".into());
+        }
+        if meta.level < LEVEL {
+            return Err("other members can stay only once the upgrade to release 0.4 is complete".into());
+        }
+        if !meta.members.voters().any(|id| id == own.identity.member) {
+            return Err("this member does not vote: use the flags with one that does".into());
+        }
+    }
+    for member in meta.members.iter().filter(|member| member.id != own.identity.member) {
+        let name = meta.members.name_of(member.id);
+        return Err(match (own.ask(tls, member), others.contains(&member.id)) {
+            (None, true) => format!("member {name} does not answer: start it as usual first"),
+            (Some((_, true)), _) => {
+                format!("member {name} has a leader: start this member as usual, and see `quorate recover`")
+            }
+            (Some(_), false) => format!("member {name} runs: add it to --surviving-members"),
+            (Some((progress, _)), true) if progress > own.progress && !member.is_learner => format!(
+                "member {name} has a later log than this one: start this member as usual, and use the flags \
+                 with {name}"
+            ),
+            (None, false) | (Some(_), true) => continue,
+        });
+    }
+    Ok(())
+}
