@@ -1,4 +1,5 @@
-//! The assessment of a cluster, the guards and the plan of recovery, compared with what a few members really can serve.
+//! The assessment of a cluster, the guards and the plan of recovery, compared with what a few members really
+//! can serve.
 
 use std::sync::Arc;
 

@@ -40,7 +40,8 @@ pub struct RecoveredLog<D: Disk> {
 
 impl<D: Disk> RecoveredLog<D> {
     /// Fails if damage has cost entries. Without other members, the replica would wait for them forever. A
-    /// read error may also be transient, but the seal that recovery writes next would make the loss permanent.
+    /// read error may also be transient, but the seal that recovery writes next would make the loss
+    /// permanent.
     pub fn refuse_losses(&self) -> Result<(), WalError> {
         match self.damage.iter().find(|damage| damage.why.contains(UNREADABLE)).or(self.damage.first()) {
             Some(Damage { file, offset, .. }) if !self.missing.is_empty() => {

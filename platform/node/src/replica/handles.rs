@@ -22,7 +22,8 @@ pub trait AnyOrderer: Send + Sync {
 
     fn suspend(&self, is_suspended: bool);
 
-    /// See [`Orderer::rebuild`](quorate_group::Orderer::rebuild). It does nothing unless the replica needs it.
+    /// See [`Orderer::rebuild`](quorate_group::Orderer::rebuild). It does nothing unless the replica needs
+    /// it.
     fn rebuild(&self, index: Index);
 
     /// Tells the orderer that ticks may be due.

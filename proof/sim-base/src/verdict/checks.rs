@@ -50,6 +50,8 @@ pub struct Checks {
     /// The group of each node.
     group_of: Vec<usize>,
     last_timestamp: u64,
+    /// The number of indexes that rebuilds have skipped.
+    skipped: u64,
     /// The resolution of a node's clock: a tick. `None` if clocks may jump, since then leases may end early.
     pub(super) clock_us: Option<u64>,
     pub(super) stores: BTreeMap<GroupId, History>,
@@ -141,6 +143,7 @@ impl Checks {
             groups: BTreeMap::new(),
             group_of: Vec::new(),
             last_timestamp: 0,
+            skipped: 0,
             clock_us,
             stores: BTreeMap::new(),
             transactions: Vec::new(),
@@ -254,9 +257,10 @@ impl Checks {
         self.group(log).chosen_first.restarted(node, found, |entry| recorded_entry(entry).digest);
     }
 
-    /// Records that a group has been rebuilt, and continues after `found.base`. Its earlier log has no bearing
-    /// on the new one, since a rebuild may give up committed entries.
+    /// Records that a group has been rebuilt, and continues after `found.base`. Its earlier log has no
+    /// bearing on the new one, since a rebuild may give up committed entries.
     pub fn rebuilt(&mut self, id: ReplicaId, found: &Recovered) {
+        self.skipped += found.base.index.0 - self.group(id.log).applied.min(found.base.index.0);
         self.groups.insert(id.log, Group { applied: found.base.index.0, ..Group::new(self.sparse) });
         self.restarted(id, found);
     }
@@ -354,6 +358,6 @@ impl Checks {
     /// Returns the number of rounds with a leader, and of committed entries.
     pub fn counts(&self) -> (u64, u64) {
         let rounds = self.groups.values().map(|group| group.elections.rounds() as u64).sum();
-        (rounds, self.groups.values().map(|group| group.applied).sum())
+        (rounds, self.groups.values().map(|group| group.applied).sum::<u64>() - self.skipped)
     }
 }

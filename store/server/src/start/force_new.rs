@@ -45,70 +45,59 @@ pub fn force(config: &Config, services: &Services, opened: Opened) -> Result<(),
     let own = Own::new(config, identity, &groups[0].recovered, &here);
     let mut groups = groups.into_iter();
     let first = groups.next().expect("the first group is always there");
-    let (last, meta) = replay(services, GroupKind::Keyspace, first, |state| {
+    let meta = rewrite(services, GroupKind::Keyspace, first, identity.member, |state| {
         let others = survivors::find(&own, state.meta())?;
-        let meta = match others.is_empty() {
+        Ok(match others.is_empty() {
             true => alone(config, state.meta(), identity.member, &here),
             false => with_survivors(state, identity.member, &others),
-        };
-        save(state, identity.member, meta)
+        })
     })?;
-    let mut reset = |name: &str, id, last| {
-        wal.append(id, &[WriteOp::Reset { id: last }])?;
-        tracing::warn!(group = name, "it continues from this member's replica");
+    let mut reset = |name: &str, id, meta: &Meta| {
+        wal.append(id, &[WriteOp::Reset { id: applied_id(meta) }])?;
+        tracing::warn!(group = name, revision = meta.revision, "it continues from this member's replica");
         wal.commit()
     };
-    reset(DEFAULT_KEYSPACE, FIRST_GROUP, last)?;
+    reset(DEFAULT_KEYSPACE, FIRST_GROUP, &meta)?;
     let directory = meta.directory.unwrap_or_default();
-    for group in groups.filter(|group| meta.members.len() == 1 && here.contains(&group.id)) {
+    let is_alone = meta.members.len() == 1;
+    for group in groups.filter(|group| is_alone && here.contains(&group.id)) {
         // A group that the directory does not list was deleted. Its files are removed at startup.
         let Some((name, entry)) = directory.iter().find(|(_, entry)| entry.id == group.id) else { continue };
-        let continue_alone = |state: &mut State<Store>| {
-            let members = Arc::new(without_others(config, state.members(), identity.member));
-            save(state, identity.member, Meta { members, ..state.meta().clone() })
-        };
-        reset(name, entry.id, replay(services, GroupKind::of(name), group, continue_alone)?.0)?;
+        let change = |state: &mut State<Store>| Ok(alone(config, state.meta(), identity.member, &here));
+        reset(name, entry.id, &rewrite(services, GroupKind::of(name), group, identity.member, change)?)?;
     }
     for (group, _) in directory.iter().filter(|(_, entry)| entry.replicas.is_empty()) {
         tracing::warn!(group, "no member that is left has a replica of it, so it is lost");
     }
-    match meta.members.len() {
-        1 => tracing::warn!(
-            "this member is the only one now; start it without --force-new-cluster from now on"
-        ),
-        _ => tracing::warn!(
-            "now run `quorate recover`, and start this member without --force-new-cluster next time"
-        ),
-    }
+    let next = if is_alone { "this member is the only one now" } else { "now run `quorate recover`" };
+    tracing::warn!("{next}; start this member without --force-new-cluster from now on");
     Ok(wal.seal()?)
 }
 
-/// Applies a group's log to its state in memory, and calls `finish`, which may make the state durable.
-/// Returns the state's last entry and its metadata.
-fn replay(
+/// Applies a group's log to its state in memory. Then makes the state durable, with the metadata that
+/// `change` returns and with member `own` as the only voter. Returns that metadata. If `change` fails,
+/// nothing is written.
+fn rewrite(
     services: &Services,
     kind: GroupKind,
     OpenedGroup { id, state, files, recovered, .. }: OpenedGroup,
-    mut finish: impl FnMut(&mut State<Store>) -> Result<(), StartError>,
-) -> Result<(LogId, Meta), StartError> {
-    let service = services.of(kind).expect("a kind with consensus has a service");
-    let mut result = None;
-    let mut finish = |state: &mut State<Store>| {
-        result = Some(finish(state).map(|()| (applied_id(state.meta()), state.meta().clone())));
+    own: u64,
+    change: impl Fn(&mut State<Store>) -> Result<Meta, StartError>,
+) -> Result<Meta, StartError> {
+    let save = |state: &mut State<Store>| {
+        let meta = Meta { membership: Membership::new([NodeId(own)], []).to_bytes(), ..change(state)? };
+        state.storage_mut().set_meta(&meta);
+        state.storage_mut().checkpoint(true)?;
+        Ok(meta)
     };
-    service.replay(Replay { group: id, store: state, files, recovered, finish: &mut finish })?;
-    result.expect("a replay calls `finish`")
+    let mut saved = None;
+    let finish = &mut |state: &mut State<Store>| saved = Some(save(state));
+    let service = services.of(kind).expect("a kind with consensus has a service");
+    service.replay(Replay { group: id, store: state, files, recovered, finish })?;
+    saved.expect("a replay calls `finish`")
 }
 
-/// Makes a state durable with this metadata, and with this member as the only voter.
-fn save(state: &mut State<Store>, own: u64, meta: Meta) -> Result<(), StartError> {
-    let store = state.storage_mut();
-    store.set_meta(&Meta { membership: Membership::new([NodeId(own)], []).to_bytes(), ..meta });
-    store.checkpoint(true)?;
-    Ok(())
-}
-
-/// Returns the first group's metadata for a member that continues alone with the groups in `here`.
+/// Returns a group's metadata for a member that continues alone with the groups in `here`.
 fn alone(config: &Config, meta: &Meta, own: u64, here: &BTreeSet<GroupId>) -> Meta {
     let mut meta = Meta { members: Arc::new(without_others(config, &meta.members, own)), ..meta.clone() };
     if let Some(directory) = &mut meta.directory {
