@@ -223,8 +223,8 @@ fn local(port: u16) -> Vec<Url> {
     vec![Url::http("localhost", port)]
 }
 
+/// The default is a single member named `default` on etcd's ports.
 impl Default for Config {
-    /// Returns the configuration of a single member named `default` on etcd's ports.
     fn default() -> Config {
         Config {
             name: "default".into(),

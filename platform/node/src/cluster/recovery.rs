@@ -12,6 +12,7 @@ use quorate_wire::PeerResponse;
 use tokio::time::timeout;
 
 use super::{Cluster, NotApplied};
+use crate::node::identity::Identity;
 
 /// The cluster level that introduced recoveries.
 pub(super) const LEVEL: u32 = 6;
@@ -97,7 +98,7 @@ impl Cluster {
     pub(super) fn progress_here(&self) -> PeerResponse {
         let Progress { chosen, round, last } = self.first.report().unwrap_or_default().progress();
         let has_leader = self.first.leadership.leader().is_some();
-        let (cluster, member) = (self.node.identity.cluster, self.member());
+        let Identity { cluster, member } = self.node.identity;
         PeerResponse::Progress { cluster, member, chosen, round, last, has_leader }
     }
 }

@@ -249,7 +249,8 @@ impl<C: Core> Driver<C> {
     /// Makes this replica the only voter, and waits until its state is durable. Returns false if the replica
     /// or the member has stopped meanwhile.
     fn rebuild(&mut self, index: Index) -> bool {
-        let (replica, before) = (&self.replica, self.orderer.core().status());
+        let replica = &self.replica;
+        let before = self.orderer.core().status();
         let entries = self.orderer.rebuild(index, Random::new(entropy()));
         let (done, saved) = crossbeam_channel::bounded(1);
         set_role(replica, Role::Follower, before.promised.round, None);

@@ -62,7 +62,8 @@ impl Options {
         swarm.operations = if self.plant.is_some_and(Plant::needs_operations) { 30 } else { 0 };
         self.plan.apply(&mut swarm);
         if !Protocol::CONSENSUS.contains(&self.protocol) {
-            (swarm.keyspaces, swarm.operations) = (0, 0);
+            swarm.keyspaces = 0;
+            swarm.operations = 0;
         } else if swarm.operations > 0 {
             swarm = Swarm::with_operations(Random::new(!self.seed), swarm.operations, self.nodes);
             self.plan.apply(&mut swarm);

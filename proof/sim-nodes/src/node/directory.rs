@@ -177,9 +177,8 @@ impl<C: Consensus> Host<C> {
 
     /// Carries out the directory's orders to rebuild groups from this node's replicas.
     fn rebuild_replicas(&mut self, env: &mut Env) {
-        let (Some(directory), own) = (self.first().meta().directory.clone(), self.process.id().0) else {
-            return;
-        };
+        let Some(directory) = self.first().meta().directory.clone() else { return };
+        let own = self.process.id().0;
         for (&group, rebuild) in directory.recovery().rebuilds.iter().filter(|(_, it)| it.member == own) {
             self.with(group, env, |replica, cx| {
                 let is_idle = !cx.process.is_writing() && !replica.orderer.is_writing();

@@ -295,7 +295,8 @@ impl<C: Consensus> Replica<C> {
             self.service.work(work, cx);
         }
         *cx.checkpoint() = self.service.saved().storage().clone();
-        let (group, reset) = (cx.group, [WriteOp::Reset { id: base }]);
+        let group = cx.group;
+        let reset = [WriteOp::Reset { id: base }];
         cx.process.commit(|wal| wal.append(group, &reset).and_then(|()| wal.commit()), cx.env);
     }
 

@@ -157,7 +157,8 @@ impl<C: Consensus> OperationsWorld<C> {
         if groups.is_empty() {
             return;
         }
-        let (survey, mut detail) = (self.survey(), format!("the groups {groups:?} {what}"));
+        let survey = self.survey();
+        let mut detail = format!("the groups {groups:?} {what}");
         for (_, entry) in survey.directory.iter().filter(|(_, entry)| groups.contains(&entry.id)) {
             detail += &format!("\n{entry:?}");
         }

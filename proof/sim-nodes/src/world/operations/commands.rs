@@ -52,7 +52,8 @@ impl<C: Consensus> OperationsWorld<C> {
 
     /// Takes the next step. Returns true if another may follow without a probe in between.
     pub(super) fn step(&mut self) -> bool {
-        let (survey, operations) = (self.survey(), self.cluster.base.env.swarm.operations);
+        let survey = self.survey();
+        let operations = self.cluster.base.env.swarm.operations;
         self.steps += 1;
         let voters: Vec<u64> = survey.members.voters().collect();
         let has_quorum = survey.assess(&[])[0].tolerance.is_some() && self.has_leader();

@@ -66,7 +66,8 @@ fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
         lines.push(format!("Lost members: {}", names.list(&plan.lost)));
     }
     for group in with_fate(plan, Fate::Rebuilt) {
-        let (what, member) = (group_name(&group.kind, &group.name), names.of(group.member));
+        let what = group_name(&group.kind, &group.name);
+        let member = names.of(group.member);
         lines.push(format!("Continues from {member}, perhaps without its last writes: {what}"));
     }
     let (volumes, groups): (Vec<_>, Vec<_>) = with_fate(plan, Fate::Lost).partition(|it| it.kind == "volume");
