@@ -67,7 +67,8 @@ set -x
 install -d -o quorate -m 0700 /var/backups/quorate
 setpriv --reuid quorate --regid quorate --init-groups \
     "$(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/quorate-backup.service)"
-ls /var/backups/quorate/default-*.db
+ls /var/backups/quorate/runs/*Z/keyspace-default.db
+quorate backup verify /var/backups/quorate
 
 kill -TERM "$service"
 code=0

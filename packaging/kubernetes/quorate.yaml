@@ -125,3 +125,74 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 20Gi}
+---
+# For the backups. It should be on other storage than the members' volumes, and has the size of all data and of what changes in two weeks.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: quorate-backups
+  labels: {app: quorate-backup}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests: {storage: 40Gi}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: quorate-backup
+  labels: {app: quorate-backup}
+spec:
+  schedule: "17 3 * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      template:
+        metadata:
+          # Not `app: quorate`: the services and the disruption budget would take this pod for a member.
+          labels: {app: quorate-backup}
+        spec:
+          restartPolicy: Never
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 65532
+            runAsGroup: 65532
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: {type: RuntimeDefault}
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          # Each step runs only if the one before has succeeded.
+          initContainers:
+            - name: backup
+              image: quorate:latest
+              args: [backup, /backups/quorate, "--endpoints=http://quorate-client:2379"]
+              # With authentication on, create this secret with the key ETCDCTL_USER and the value root:PASSWORD.
+              envFrom:
+                - secretRef: {name: quorate-backup, optional: true}
+              resources: &resources
+                requests: {cpu: 100m, memory: 128Mi}
+                limits: {memory: 512Mi}
+              securityContext: &restricted
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
+              volumeMounts: &mounts
+                - {name: backups, mountPath: /backups}
+            - name: verify
+              image: quorate:latest
+              args: [backup, verify, /backups/quorate, --run=latest]
+              resources: *resources
+              securityContext: *restricted
+              volumeMounts: *mounts
+          containers:
+            - name: prune
+              image: quorate:latest
+              args: [backup, prune, /backups/quorate, --keep-days=14]
+              resources: *resources
+              securityContext: *restricted
+              volumeMounts: *mounts
+          volumes:
+            - name: backups
+              persistentVolumeClaim: {claimName: quorate-backups}

@@ -152,6 +152,16 @@ impl Connection {
         self.raw.with("hasleader", "true").converse(first).await
     }
 
+    /// Returns a connection whose calls go to a keyspace, with this connection's token. Unlike
+    /// [`Client::with_keyspace`], it never logs in there.
+    pub fn to_keyspace(&self, name: &str) -> Result<Connection, ClientError> {
+        let keyspace =
+            name.parse().map_err(|_| ClientError::Input(format!("{name}: no keyspace has this name")))?;
+        let mut connection = self.clone();
+        connection.raw.metadata.insert("quorate-keyspace", keyspace);
+        Ok(connection)
+    }
+
     /// Returns the names and values of the metadata that is sent with each call.
     pub fn metadata(&self) -> Vec<(&'static str, String)> {
         let entry = |name| Some((name, self.raw.metadata.get(name)?.to_str().ok()?.to_owned()));

@@ -16,6 +16,7 @@ use crate::restore::RestoreFn;
 
 mod access;
 mod answer;
+mod backup;
 mod cluster;
 mod del;
 mod elect;
@@ -71,6 +72,8 @@ pub enum Command {
     Defrag(maintenance::Defrag),
     Upgrade(upgrade::Upgrade),
     Downgrade(maintenance::Downgrade),
+    Backup(backup::Backup),
+    Restore(backup::Restore),
     Snapshot(snapshot::Snapshot),
     User(user::User),
     Role(role::Role),
@@ -165,6 +168,8 @@ impl Command {
             Command::Defrag(defrag) => defrag.run(context).await,
             Command::Upgrade(upgrade) => upgrade.run(context).await,
             Command::Downgrade(downgrade) => downgrade.run(context).await,
+            Command::Backup(backup) => backup.run(context).await,
+            Command::Restore(restore) => restore.run(context).await,
             Command::Snapshot(snapshot) => snapshot.run(context).await,
             Command::User(user) => user.run(context).await,
             Command::Role(role) => role.run(context).await,

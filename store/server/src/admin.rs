@@ -45,7 +45,7 @@ pub(super) fn status_of(error: Error) -> Status {
     Status::new(code, format!("quorate: {error}"))
 }
 
-fn check_bucket_name(name: &str) -> Result<(), Status> {
+pub(super) fn check_bucket_name(name: &str) -> Result<(), Status> {
     match quorate_s3::is_bucket_name(name) {
         true => Ok(()),
         false => Err(Status::invalid_argument(
@@ -85,7 +85,7 @@ pub const FILES: AdminService = (pb::files_server::NAME, |keyspace, call| {
 
 struct FilesAdmin(Service);
 
-fn object_store(caller: &Caller<'_>) -> Result<Arc<S3Service>, ApiError> {
+pub(super) fn object_store(caller: &Caller<'_>) -> Result<Arc<S3Service>, ApiError> {
     caller.check_cluster()?;
     let service: Arc<dyn Any + Send + Sync> =
         caller.as_node().cluster.service(GroupKind::Bucket).ok_or(ApiError::Stopped)?;
@@ -93,7 +93,7 @@ fn object_store(caller: &Caller<'_>) -> Result<Arc<S3Service>, ApiError> {
 }
 
 /// [Runs](Caller::run_in) work in the object store's runtime.
-async fn in_object_store<F>(
+pub(super) async fn in_object_store<F>(
     caller: &Caller<'_>,
     work: impl FnOnce(Arc<S3Service>) -> F,
 ) -> Result<F::Output, Status>

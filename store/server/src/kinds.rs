@@ -7,6 +7,7 @@ use quorate_node::cluster::ServiceBuilder;
 use quorate_s3_host::S3Builder;
 
 use crate::admin;
+use crate::backup;
 use crate::start::error::StartError;
 use crate::start::running::Node;
 
@@ -15,7 +16,7 @@ use crate::start::running::Node;
 #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuilder>>, StartError> {
     Ok(match kind {
-        GroupKind::Keyspace => Some(Box::new(EtcdBuilder::new(config, &[admin::FILES])?)),
+        GroupKind::Keyspace => Some(Box::new(EtcdBuilder::new(config, &[admin::FILES, backup::BACKUPS])?)),
         GroupKind::Bucket => Some(Box::new(S3Builder)),
         GroupKind::Volume => None,
     })

@@ -213,8 +213,13 @@ fn install() {
 
 #[test]
 fn backups() {
-    let before = "quorate dev\nquorate keyspace create tenant-7\nquorate put greeting hello";
-    run_page("docs/operate/backups.md", &[("snapshot save backup.db", before)]);
+    let before = "
+        quorate dev
+        quorate keyspace create tenant-7
+        quorate put greeting hello --keyspace tenant-7
+        quorate files bucket create photos
+    ";
+    run_page("docs/operate/backups.md", &[("quorate backup backups", before)]);
 }
 
 #[test]

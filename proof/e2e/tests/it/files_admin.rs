@@ -135,6 +135,12 @@ fn a_snapshot_says_that_it_leaves_buckets_out() {
     assert!(warns());
     files(&cluster, "bucket delete data");
     assert!(!warns());
+    cluster.ok(0, &["keyspace", "create", "tenant"]);
+    let output = cluster.run(&[0], &["snapshot", "save", file.to_str().expect("a path")]);
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("access keys and other keyspaces"),
+        "{output:?}"
+    );
 }
 
 #[test]

@@ -6,10 +6,10 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_harness::{Process, TIMEOUT, ports::free_pairs, process::output, wait_until};
+use quorate_harness::{Cluster, Process, Setup, TIMEOUT, ports::free_pairs, process::output, wait_until};
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::common::{program, quorate, start};
+use crate::common::{ok, program, quorate, start};
 use crate::http::{get, post};
 
 fn folder() -> PathBuf {
@@ -127,12 +127,52 @@ fn the_backup_has_all_keyspaces_and_deletes_old_files_only_after_success() {
     assert!(!back_up("127.0.0.1:1", home) && old.exists(), "a failure must delete nothing");
     assert!(back_up(&cluster.endpoint(0), home));
     assert!(!old.exists() && other.exists());
+    let listed = ok(&["backup", "list", backups.to_str().expect("a path"), "--run=latest"]);
+    assert!(listed.contains("default") && listed.contains("tenant-7"), "{listed}");
+}
+
+#[test]
+fn the_backup_saves_snapshots_until_the_upgrade_has_ended() {
+    let Some(release) = crate::files::released::release() else { return };
+    let directory = tempfile::tempdir().expect("a directory");
+    let old = crate::released::program_of(&release, directory.path());
+    let mut cluster = Cluster::start(Setup::new(old, 1));
+    for name in ["own-users", "tenant-7"] {
+        cluster.retry(&[0], &["keyspace", "create", name], TIMEOUT);
+    }
+    cluster.ok(0, &["user", "add", "root:other", "--keyspace=own-users"]);
+    cluster.ok(0, &["auth", "enable", "--keyspace=own-users"]);
+    cluster.ok(0, &["upgrade", "hold"]);
+    cluster.stop(0);
+    cluster.set_binary(0, program().as_ref());
+    cluster.restart(0);
+    let home = cluster.home();
+    let backups = home.join("backups");
+    let refusal = cluster.run(&[0], &["backup", backups.to_str().expect("a path")]);
+    assert!(String::from_utf8_lossy(&refusal.stderr).contains("release 0.4"), "{refusal:?}");
+    symlink(program(), home.join("quorate")).expect("a link");
+    assert!(!back_up(&cluster.endpoint(0), home), "one keyspace cannot be saved");
     let files = fs::read_dir(&backups).expect("files").flatten();
-    let mut names: Vec<String> = files.map(|file| file.file_name().to_string_lossy().into_owned()).collect();
-    names.sort();
-    let begins = |at: usize, with: &str| names[at].starts_with(with);
-    assert!(
-        names.len() == 3 && begins(0, "default-") && begins(1, "mine") && begins(2, "tenant-7-"),
-        "{names:?}"
-    );
+    let names: Vec<String> = files.map(|file| file.file_name().to_string_lossy().into_owned()).collect();
+    assert!(names.len() == 2 && names.iter().any(|name| name.starts_with("tenant-7-")), "{names:?}");
+}
+
+#[test]
+fn the_steps_of_the_cron_job_work() {
+    let cluster = start(1);
+    let documents = YamlLoader::load_from_str(&read("kubernetes/quorate.yaml")).expect("YAML");
+    let job = documents.iter().find(|document| document["kind"].as_str() == Some("CronJob")).expect("a job");
+    let pod = &job["spec"]["jobTemplate"]["spec"]["template"]["spec"];
+    let mut printed = String::new();
+    for step in ["initContainers", "containers"].iter().flat_map(|list| pod[*list].as_vec().expect("steps")) {
+        let mount = step["volumeMounts"][0]["mountPath"].as_str().expect("a volume");
+        let local = |arg: &str| {
+            let arg = arg.replace(mount, cluster.home().to_str().expect("a path"));
+            arg.replace("http://quorate-client:2379", &cluster.endpoint(0))
+        };
+        let args = step["args"].as_vec().expect("arguments").iter().filter_map(Yaml::as_str);
+        let args: Vec<String> = args.map(local).collect();
+        printed += &ok(&Vec::from_iter(args.iter().map(String::as_str)));
+    }
+    assert!(printed.contains("Verified 1 run") && printed.contains("1 kept"), "{printed}");
 }

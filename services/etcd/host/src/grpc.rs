@@ -7,6 +7,7 @@
 
 pub mod admission;
 mod auth;
+pub mod backup;
 pub mod cluster;
 pub mod connection;
 pub mod consistency;

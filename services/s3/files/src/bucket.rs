@@ -5,10 +5,13 @@
 //! and a listing that is read at a revision shows each command whole or not at all.
 //!
 //! A record is removed or replaced only by a command whose conditions hold when it is applied. History is
-//! compacted only when it is two sweeps old (a sweep is the periodic command that begins the next epoch).
+//! compacted only when it is two sweeps old (a sweep is the periodic command that begins the next epoch), and
+//! no backup holds it.
 
 mod change;
 mod expiry;
+mod export;
+mod import;
 mod keys;
 mod listing;
 mod multipart;
@@ -28,6 +31,7 @@ use crate::command::{Command, Outcome, Proposal};
 use crate::error::Error;
 use crate::object::Versioning;
 use change::Change;
+pub use export::HOLD_EPOCHS;
 pub use read::query;
 
 /// The number of sweeps for which history is kept. A listing can continue at its revision for that long.
@@ -97,6 +101,10 @@ pub fn apply<S: Storage>(
 
 impl Change<'_> {
     fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
+        let is_restoring = self.before.is_restoring();
+        if is_restoring && !command.is_allowed_in_restore() {
+            return Err(Error::Restoring);
+        }
         match command {
             Command::Change(operations) => return self.operate(operations).map(Outcome::Changed),
             Command::DeleteEach(deletes) => return self.delete_each(deletes).map(Outcome::Deleted),
@@ -110,6 +118,10 @@ impl Change<'_> {
                 return self.set_tags(&key, version, tags).map(|changed| Outcome::Changed([changed].into()));
             }
             Command::IndexNullVersions => return self.index_null_versions(),
+            Command::Hold => return self.hold().map(Outcome::Held),
+            Command::Import { origin, step } => return self.import(origin, step).map(Outcome::Imported),
+            Command::RenewHold(revision) => self.renew_hold(revision)?,
+            Command::ReleaseHold(revision) => self.remove(keys::hold(revision)),
             Command::PutPart { key, upload, part } => self.put_part(&key, upload, part)?,
             Command::Abort { key, upload } => _ = self.end_upload(&key, upload)?,
             Command::SetVersioning(versioning) => {
@@ -123,6 +135,8 @@ impl Change<'_> {
             Command::SetDocument { name, text: None } => self.remove(keys::document(&name)),
             Command::Open if self.settings.created_ms == 0 => self.settings.created_ms = self.time_ms,
             Command::Open => {}
+            // An unfinished restore has only copies of what the backup has.
+            Command::Close if is_restoring => self.settings.is_closed = true,
             Command::Close if self.has_any(&[keys::LATEST]) || self.has_any(&[keys::NONCURRENT]) => {
                 return Err(Error::BucketNotEmpty);
             }
@@ -148,8 +162,9 @@ impl Change<'_> {
         }
         let revision = self.revision();
         self.settings.swept_at.push(revision);
+        let oldest_held = self.expire_holds()?.unwrap_or(i64::MAX);
         if self.settings.swept_at.len() > KEPT_SWEEPS {
-            self.compaction = Some(self.settings.swept_at.remove(0));
+            self.compaction = Some(self.settings.swept_at.remove(0).min(oldest_held));
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_protocol::layout;
 use quorate_volumes::BlobId;
 
+use crate::backup::{Import, Imported};
 use crate::error::Error;
 use crate::lifecycle::Rule;
 use crate::object::{Attributes, Checksum, Content, Part, VersionId, Versioning};
@@ -170,6 +171,17 @@ pub enum Command {
     /// Adds the next section of the noncurrent versions to the index of null versions. Yields
     /// [`Outcome::Unfinished`] until the index is complete. Needs level 6.
     IndexNullVersions,
+    /// Keeps the current revision readable for a backup, with its blobs. The hold ends after
+    /// [`HOLD_EPOCHS`](crate::bucket::HOLD_EPOCHS) sweeps without a renewal. This and the following commands
+    /// need level 6.
+    Hold,
+    RenewHold(i64),
+    ReleaseHold(i64),
+    /// A step of the restore of the saved content that `origin` identifies.
+    Import {
+        origin: Bytes,
+        step: Import,
+    },
 }
 
 impl Command {
@@ -199,6 +211,7 @@ impl Command {
                         | Operation::CheckVersioning
                 )
             }),
+            Command::Import { step, .. } => matches!(step, Import::Blob { .. } | Import::Page { .. }),
             command => {
                 matches!(
                     command,
@@ -244,6 +257,9 @@ pub enum Outcome {
     Upload(u64),
     /// The command has done a part of its work, and should be repeated.
     Unfinished,
+    /// The revision that is now held.
+    Held(i64),
+    Imported(Imported),
 }
 
 layout!(enum Condition "condition: unknown kind" {
@@ -285,6 +301,10 @@ layout!(enum Command "command of a bucket: unknown kind" {
     15 => ExpireVersions { candidates, now_ms },
     16 => ExpireUpload { key, upload, now_ms },
     17 => IndexNullVersions,
+    30 => Hold,
+    31 => RenewHold(revision),
+    32 => ReleaseHold(revision),
+    33 => Import { origin, step },
 });
 layout!(struct Proposal { origin, request, time_ms, command });
 layout!(struct Changed { version, is_delete_marker, modified_ms, moved });
@@ -294,4 +314,6 @@ layout!(enum Outcome "outcome: unknown kind" {
     3 => Deleted(changes),
     4 => Upload(id),
     5 => Unfinished,
+    30 => Held(revision),
+    31 => Imported(imported),
 });

@@ -48,6 +48,10 @@ pub enum Error {
     Unconfirmed,
     /// A response does not belong to the kind of its request.
     UnexpectedResponse,
+    /// The bucket is being restored from a backup.
+    Restoring,
+    /// A backup's hold on a revision has ended.
+    HoldExpired,
 }
 
 impl fmt::Display for Error {
@@ -79,6 +83,10 @@ impl fmt::Display for Error {
                      {MAX_RENAMED} objects: divide it"
                 );
             }
+            Error::Restoring => {
+                "the bucket is being restored: let `quorate restore` finish, repeat it, or delete the bucket"
+            }
+            Error::HoldExpired => "the revision that was being saved is no longer kept: repeat the backup",
             Error::Damaged => "a record of the bucket cannot be decoded",
             Error::UploadExpired
             | Error::Full
@@ -149,6 +157,8 @@ impl From<Error> for quorate_volumes::Error {
             | Error::PreconditionFailed
             | Error::Overlap
             | Error::InvalidKey
+            | Error::Restoring
+            | Error::HoldExpired
             | Error::UnexpectedResponse => Self::UnexpectedResponse,
         }
     }
@@ -180,4 +190,6 @@ layout!(enum Error "error: unknown kind" {
     23 => NoThreads,
     25 => Unconfirmed,
     26 => UnexpectedResponse,
+    30 => Restoring,
+    31 => HoldExpired,
 });

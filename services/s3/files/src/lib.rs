@@ -19,6 +19,7 @@
 extern crate alloc;
 
 mod adapter;
+mod backup;
 pub mod bucket;
 mod command;
 mod error;
@@ -30,6 +31,7 @@ mod message;
 mod object;
 mod query;
 
+pub use backup::{Import, Imported, Saved};
 pub use command::{
     Candidate, Changed, Command, Completion, Condition, Delete, NewObject, Operation, Outcome, Proposal,
 };

@@ -6,6 +6,7 @@
 //! | `buckets` | creates, finds and deletes buckets, and takes requests to one of their replicas |
 //! | `catalog` | lists buckets |
 //! | `content` | uploads and downloads the bytes of objects |
+//! | `backup` | saves and restores buckets |
 //! | `owner` | tells the volumes which blobs a bucket has |
 //! | `expiry` | applies lifecycle rules |
 //! | `indexing` | makes buckets build their index of null versions |
@@ -14,6 +15,7 @@
 
 mod admin;
 mod background;
+mod backup;
 mod buckets;
 mod catalog;
 mod content;

@@ -8,6 +8,7 @@ use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 use quorate_volumes::BlobId;
 
+use crate::backup::Saved;
 use crate::lifecycle::Rule;
 use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
 
@@ -74,10 +75,19 @@ pub enum Query {
         volumes: Vec<u32>,
         after: Option<BlobId>,
     },
-    /// Asks which of these blobs are neither named by a record nor reserved.
+    /// Asks which of these blobs are neither named by a record nor reserved, now or at a held revision.
     Unlisted(Vec<BlobId>),
     /// Asks for a counter that rises with every change except a sweep. Needs level 6.
     Changes,
+    /// Reads a page of everything that the bucket had at a [held](crate::Command::Hold) revision. `from` is
+    /// empty for the first page. Needs level 6.
+    Export {
+        revision: i64,
+        from: Bytes,
+    },
+    /// Asks which of a backup's blobs the restore in progress has not [recorded](crate::Import::Blob). Needs
+    /// level 6.
+    Unrestored(Vec<BlobId>),
 }
 
 /// Each variant answers the query of the same name.
@@ -105,6 +115,12 @@ pub enum Answer {
         changes: u64,
         epoch: u32,
     },
+    Export {
+        items: Vec<Saved>,
+        /// Where the next page begins, if there is one.
+        next: Option<Bytes>,
+    },
+    Unrestored(Vec<BlobId>),
 }
 
 layout!(struct List { prefix, delimiter, after, after_version, limit, revision });
@@ -121,6 +137,8 @@ layout!(enum Query "query: unknown kind" {
     9 => Blobs { volumes, after },
     10 => Unlisted(blobs),
     20 => Changes,
+    30 => Export { revision, from },
+    31 => Unrestored(blobs),
 });
 layout!(enum Answer "answer of a bucket: unknown kind" {
     1 => Info(info),
@@ -134,6 +152,8 @@ layout!(enum Answer "answer of a bucket: unknown kind" {
     9 => Blobs(blobs),
     10 => Unlisted { blobs, epoch },
     20 => Changes { changes, epoch },
+    30 => Export { items, next },
+    31 => Unrestored(blobs),
 });
 
 impl<T: Encode> Encode for Page<T> {

@@ -27,9 +27,12 @@ pub fn from_files(error: Error) -> S3Error {
         | Error::Unreadable
         | Error::Unavailable
         | Error::OutcomeUnknown
+        | Error::Restoring
         | Error::NotHere => Code::ServiceUnavailable,
         Error::NotAllUpgraded => Code::NotImplemented,
-        Error::Damaged | Error::Unconfirmed | Error::UnexpectedResponse => Code::InternalError,
+        Error::Damaged | Error::HoldExpired | Error::Unconfirmed | Error::UnexpectedResponse => {
+            Code::InternalError
+        }
     };
     S3Error::with_message(code, error.to_string())
 }

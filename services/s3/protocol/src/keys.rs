@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 
 use crate::cache::Cache;
 
-const BUCKET: &str = ".keys";
+/// The bucket that has the access keys.
+pub const BUCKET: &str = ".keys";
 
 const MAX_GRANTS: usize = 100;
 const MAX_TEXT_BYTES: usize = 128;

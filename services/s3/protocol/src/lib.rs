@@ -32,13 +32,15 @@ mod keys;
 mod operations;
 mod panics;
 mod policy;
+mod renamed;
 mod request;
 mod service;
 mod text;
 mod xml;
 
-pub use keys::{Access, AccessKey, Grant, KeyError};
+pub use keys::{Access, AccessKey, BUCKET as KEYS_BUCKET, Grant, KeyError};
 pub use panics::is_reading_request;
+pub use renamed::document_for;
 pub use s3s::Body;
 pub use s3s::path::check_bucket_name as is_bucket_name;
 pub use service::{Options, Service};

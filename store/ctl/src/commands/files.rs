@@ -83,7 +83,7 @@ pub(super) fn bytes(count: u64) -> String {
 
 /// Formats milliseconds since 1970 as a date in UTC, such as `2025-12-31`. Returns `-` for 0, which means
 /// unknown.
-fn date(ms: u64) -> String {
+pub(super) fn date(ms: u64) -> String {
     // The Gregorian calendar repeats after 400 years.
     const CYCLE_DAYS: u64 = 146_097;
     if ms == 0 {

@@ -29,13 +29,17 @@ impl Progress {
             self.shown = Some((text, Instant::now()));
         }
     }
-}
 
-impl Drop for Progress {
-    /// Clears the line for the result.
-    fn drop(&mut self) {
+    /// Clears the line for other output.
+    pub(super) fn clear(&self) {
         if self.shown.is_some() && std::io::stderr().is_terminal() {
             eprint!("\r\x1b[K");
         }
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.clear();
     }
 }

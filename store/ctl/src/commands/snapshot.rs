@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_api::proto::quorate::BucketListRequest;
+use quorate_api::proto::quorate::{AccessKeyListRequest, BucketListRequest, KeyspaceListRequest};
+use quorate_api::rpc::Rpc;
 use quorate_client::{ClientError, Connection};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -32,7 +33,9 @@ pub struct Snapshot {
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Action {
-    /// Save the store of one member to a file, readable by its owner only
+    /// Save one keyspace to a file, readable by its owner only
+    ///
+    /// Other keyspaces, buckets and access keys are left out: `quorate backup` saves everything.
     ///
     /// This ends with an error if nothing arrives for a minute, or if it takes longer than --command-timeout,
     /// if that is given.
@@ -45,8 +48,8 @@ enum Action {
 
 /// Longest wait for the next part. The whole transfer may take any time, unless `--command-timeout` is given.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest wait for the list of buckets, which is needed only for a warning.
-const BUCKETS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest wait for the lists of buckets and keyspaces, which are needed only for a warning.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The length of the checksum at the end of the file.
 const SUM_BYTES: usize = 32;
 
@@ -71,20 +74,42 @@ impl Snapshot {
         }
         let (bytes, shown) = (saved?, file.display().to_string());
         eprintln!("quorate: {} saved", size(bytes as i64));
-        warn_of_buckets(&connection).await;
+        warn_of_the_rest(&connection).await;
         context.output.show(&json!({ "path": shown, "size": bytes }), format!("Snapshot saved at {shown}\n"))
     }
 }
 
-/// Warns if the cluster has buckets, which a snapshot does not contain. Prints nothing if the server cannot
-/// list its buckets, for example because it is an etcd or cannot reach a majority.
-async fn warn_of_buckets(connection: &Connection) {
-    let listed = tokio::time::timeout(BUCKETS_TIMEOUT, connection.call(&BucketListRequest {})).await;
-    if matches!(listed, Ok(Ok(answer)) if !answer.buckets.is_empty()) {
-        eprintln!(
-            "quorate: the cluster has buckets, and a snapshot contains none of them: copy them with a client of S3"
+/// Says what the cluster has besides the keyspace of the snapshot. Prints nothing about what the server
+/// cannot list, for example because it is an etcd or cannot reach a majority.
+async fn warn_of_the_rest(connection: &Connection) {
+    if connection.metadata().iter().any(|(name, value)| *name == "quorate-keyspace" && value != "default") {
+        return eprintln!(
+            "quorate: a snapshot lacks the keyspace's settings; `quorate backup` saves everything"
         );
     }
+    let (keyspaces, buckets, keys) = tokio::join!(
+        listed(connection, KeyspaceListRequest {}),
+        listed(connection, BucketListRequest {}),
+        listed(connection, AccessKeyListRequest {}),
+    );
+    let counts = [
+        ("buckets", buckets.buckets.len()),
+        ("access keys", keys.keys.len()),
+        ("other keyspaces", keyspaces.keyspaces.len()),
+    ];
+    let rest: Vec<&str> = counts.iter().filter(|(_, count)| *count > 0).map(|(what, _)| *what).collect();
+    if !rest.is_empty() {
+        eprintln!(
+            "quorate: the cluster has {}, and a snapshot contains none of them: `quorate backup` saves everything",
+            rest.join(" and ")
+        );
+    }
+}
+
+/// Returns the answer to a request for a list, or an empty list.
+async fn listed<Q: Rpc>(connection: &Connection, request: Q) -> Q::Response {
+    let answer = tokio::time::timeout(LIST_TIMEOUT, connection.call(&request)).await;
+    answer.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 fn late(time: Duration, what: &str) -> ClientError {

@@ -18,7 +18,7 @@ use crate::released::{program_of, unpack};
 
 const VERSIONED: &str = "versioned";
 
-fn release() -> Option<PathBuf> {
+pub fn release() -> Option<PathBuf> {
     let beside = |root| Path::new(&root).with_file_name("released-0.3");
     let found = std::env::var_os("QUORATE_RELEASED").map(beside).filter(|folder| folder.is_dir());
     if found.is_none() {

@@ -20,6 +20,7 @@ use quorate_kv::DEFAULT_KEYSPACE;
 use super::http::{App, app};
 use super::port_kind::PortKind;
 use super::relay::{Relays, recall_client};
+use crate::grpc::backup;
 use crate::grpc::cluster::AskedHost;
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::routes::{RemoteKeyspace, Route};
@@ -82,6 +83,10 @@ impl KeyspaceRouter {
     /// another member has relayed the request, but this member has no replica of the keyspace.
     pub fn choose<B>(&self, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
         if let Some((name, id)) = &self.own {
+            // These calls bypass the keyspace's users, which its own port never allows.
+            if backup::is_call(request.uri().path()) {
+                return Err(ApiError::OnlyDefaultKeyspace);
+            }
             // A connection to a keyspace's port can outlive that keyspace, and a new keyspace can have the
             // same name. So compare the id, too.
             let target = self.find(name, request)?.filter(|target| match target {

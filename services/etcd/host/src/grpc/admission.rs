@@ -99,6 +99,12 @@ unary! {
         AuthRoleDeleteRequest, AuthRoleRevokePermissionRequest,
 }
 
+unary! {
+    quorate, writes: ;
+    others: BackupPlanRequest, SettingsRestoreRequest, KeyspaceSaveRequest, BucketHoldRequest, BucketSaveRequest,
+        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest,
+}
+
 unary! { v3lockpb, writes: LockRequest, UnlockRequest; others: }
 unary! {
     v3electionpb,
@@ -338,7 +344,7 @@ impl<'s> Caller<'s> {
         self.admission.principal.as_ref().map_err(|error| *error)
     }
 
-    fn check(&self, need: Need) -> Result<(), ApiError> {
+    pub(super) fn check(&self, need: Need) -> Result<(), ApiError> {
         match self.group.authenticator.is_enabled() {
             true => need.check(&self.admission.principal, &self.group.authenticator.auth()),
             false => Ok(()),

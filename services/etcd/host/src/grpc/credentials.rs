@@ -82,7 +82,11 @@ pub async fn wait_for_entry(
     request: Request,
     next: Next,
 ) -> Response {
-    if let Some(entry) = early_entry(&group, request.headers()) {
+    let group = match group.default_keyspace() {
+        Some(default) if super::backup::is_call(request.uri().path()) => default,
+        _ => &group,
+    };
+    if let Some(entry) = early_entry(group, request.headers()) {
         // A timeout is ignored here: the services then refuse the token if it is still invalid.
         let _ = group
             .wait_until(group.replica.deadline(Some(EARLY_TIMEOUT)), || !group.replica.is_ahead(entry))

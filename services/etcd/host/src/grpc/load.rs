@@ -11,6 +11,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_kv::{Command, Load, Principal, Revision};
@@ -21,6 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::admission::Caller;
+use super::backup;
 use crate::keyspace::KeyspaceReplica;
 
 pub type LoadStream = ReceiverStream<Result<pb::KeyspaceLoadResponse, Status>>;
@@ -40,6 +43,17 @@ static RECEIVING: Semaphore = Semaphore::const_new(4);
 /// The allowance for free pages in a snapshot file, on top of the limit that follows from the quota.
 const MAX_FREE_BYTES: u64 = 64 << 20;
 
+/// The parts of a snapshot file.
+pub type Parts = BoxStream<'static, Result<Bytes, Status>>;
+
+/// What a load does in a keyspace that has been written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum IfWritten {
+    Refuse,
+    /// Succeed if the keyspace has the snapshot's content, so that a restore can be repeated.
+    Compare,
+}
+
 struct Loading {
     group: Arc<KeyspaceReplica>,
     principal: Principal,
@@ -57,13 +71,22 @@ fn nothing() -> Load {
 pub fn begin(caller: &Caller<'_>, parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<LoadStream, ApiError> {
     let principal = caller.principal()?.clone();
     caller.as_node().check_permission(&principal, &Command::Load(Box::new(nothing())))?;
+    Ok(spawn(caller.as_node(), principal, parts.map_ok(|part| part.blob).boxed(), IfWritten::Refuse))
+}
+
+pub fn spawn(
+    group: &Arc<KeyspaceReplica>,
+    principal: Principal,
+    parts: Parts,
+    if_written: IfWritten,
+) -> LoadStream {
     let (answers, stream) = mpsc::channel(MAX_UNREAD);
-    let mut loading = Loading { group: Arc::clone(caller.as_node()), principal, answers, records: 0 };
+    let mut loading = Loading { group: Arc::clone(group), principal, answers, records: 0 };
     tokio::spawn(async move {
         let permit = RECEIVING.acquire().await;
         let working = std::thread::Builder::new().name("load".to_owned()).spawn(move || {
             let _permit = permit;
-            let answer = loading.run(parts);
+            let answer = loading.run(parts, if_written);
             let runtime = loading.group.node.runtime.clone();
             let _ = runtime.block_on(loading.answers.send(answer));
         });
@@ -71,7 +94,7 @@ pub fn begin(caller: &Caller<'_>, parts: Streaming<pb::KeyspaceLoadRequest>) -> 
             tracing::warn!("no thread for a client's snapshot: {error}");
         }
     });
-    Ok(ReceiverStream::new(stream))
+    ReceiverStream::new(stream)
 }
 
 fn failed(error: io::Error) -> Status {
@@ -79,13 +102,22 @@ fn failed(error: io::Error) -> Status {
 }
 
 impl Loading {
-    fn run(&mut self, parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<pb::KeyspaceLoadResponse, Status> {
+    fn run(&mut self, parts: Parts, if_written: IfWritten) -> Result<pb::KeyspaceLoadResponse, Status> {
         // Propose an empty load before receiving anything, to fail early if the keyspace is not empty.
         self.group
             .node
             .runtime
             .block_on(self.group.cluster.wait_for_level(&Command::Load(Box::new(nothing()))));
-        self.propose(nothing())?;
+        match self.propose(nothing()) {
+            Err(error)
+                if if_written == IfWritten::Compare
+                    && error == ApiError::from(quorate_kv::Error::NotEmpty) =>
+            {
+                let revision = backup::compare(&self.group, self.receive(parts)?)?;
+                return Ok(pb::KeyspaceLoadResponse { records: 0, revision });
+            }
+            result => result?,
+        }
         let file = self.receive(parts)?;
         let mut refused = None;
         let loaded = quorate_snapshot::commands(file, Path::new("what was sent"), &mut |load| {
@@ -110,12 +142,12 @@ impl Loading {
     }
 
     /// Receives the snapshot into an unnamed file, which disappears when it is closed.
-    fn receive(&self, mut parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<File, Status> {
+    fn receive(&self, mut parts: Parts) -> Result<File, Status> {
         let mut file = tempfile::tempfile_in(&self.group.replica.files.directory).map_err(failed)?;
         let quota = self.group.capacity.get().limit;
         let most = quota.map_or(u64::MAX, |quota| quota.saturating_mul(2).saturating_add(MAX_FREE_BYTES));
         let mut received = 0;
-        while let Some(pb::KeyspaceLoadRequest { blob }) = self.next(&mut parts)? {
+        while let Some(blob) = self.next(&mut parts)? {
             received += blob.len() as u64;
             if received > most {
                 return Err(Status::resource_exhausted(format!(
@@ -128,13 +160,10 @@ impl Loading {
         Ok(file)
     }
 
-    fn next(
-        &self,
-        parts: &mut Streaming<pb::KeyspaceLoadRequest>,
-    ) -> Result<Option<pb::KeyspaceLoadRequest>, Status> {
+    fn next(&self, parts: &mut Parts) -> Result<Option<Bytes>, Status> {
         self.group.node.runtime.block_on(async {
             tokio::select! {
-                part = tokio::time::timeout(STALL_TIMEOUT, parts.message()) => {
+                part = tokio::time::timeout(STALL_TIMEOUT, parts.try_next()) => {
                     part.unwrap_or_else(|_| Err(ApiError::DeadlineExceeded.into()))
                 }
                 () = self.group.replica.shutdown.draining() => Err(ApiError::Stopped.into()),

@@ -62,6 +62,10 @@ needs! {
         AuthRoleListRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest
     }
     Root: quorate {
+        BackupPlanRequest, SettingsRestoreRequest, KeyspaceSaveRequest, BucketHoldRequest, BucketSaveRequest,
+        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest
+    }
+    Root: quorate {
         KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, ClusterStatusRequest, ReplicasSetRequest,
         TransactionCommitRequest, TransactionListRequest,

@@ -109,6 +109,7 @@ pub struct Change<'a> {
     /// has none. It covers the objects for which this command has looked up or written that number.
     pub nulls: BTreeMap<Vec<u8>, Option<u64>>,
     stored_settings: Settings,
+    base_revision: u64,
     pub settings: Settings,
     pub time_ms: u64,
     /// The number of the operation within the command.
@@ -128,6 +129,7 @@ impl<'a> Change<'a> {
             references: BTreeMap::new(),
             nulls: BTreeMap::new(),
             stored_settings: settings.clone(),
+            base_revision: before.base_revision()?,
             settings,
             time_ms,
             position: 0,
@@ -143,7 +145,8 @@ impl<'a> Change<'a> {
 
     /// Returns the operation's sequence number, which is greater than that of every earlier operation.
     pub fn sequence(&self) -> u64 {
-        self.revision().unsigned_abs() * MAX_OPERATIONS as u64 + self.position
+        let revision = self.revision().unsigned_abs().saturating_add(self.base_revision);
+        revision.saturating_mul(MAX_OPERATIONS as u64).saturating_add(self.position)
     }
 
     pub fn get<T: Decode>(&self, key: &[u8]) -> Result<Option<T>, Error> {

@@ -13,6 +13,10 @@
 //! | `r`, blob's id | the epoch in which a slow upload last renewed its reservation |
 //! | `l` | the lifecycle rules |
 //! | `d`, name | a document |
+//! | `h`, revision | the epoch in which a backup last renewed its hold on that revision |
+//! | `e` | how many holds have expired |
+//! | `f`, `q` | the restore that is in progress, and the one that has finished |
+//! | `m`, blob's id in a backup | during a restore, the blob that has its bytes |
 //!
 //! A name may contain any character, even a zero byte. So a *name with end* is encoded: each byte is
 //! incremented by one, and a zero terminates the name. No byte overflows, because UTF-8 never uses 0xff.
@@ -27,14 +31,19 @@ use crate::object::Versioning;
 pub const SETTINGS: &[u8] = b"s";
 pub const LIFECYCLE: &[u8] = b"l";
 pub const INDEXED: &[u8] = b"i";
+pub const EXPIRED_HOLDS: &[u8] = b"e";
+pub const RESTORING: &[u8] = b"f";
+pub const RESTORED: &[u8] = b"q";
 pub const LATEST: u8 = b'o';
 pub const NONCURRENT: u8 = b'v';
 pub const UPLOAD: u8 = b'u';
 pub const BLOB: u8 = b'b';
 pub const RESERVATION: u8 = b'r';
+pub const DOCUMENT: u8 = b'd';
+pub const HOLD: u8 = b'h';
+pub const RESTORED_BLOB: u8 = b'm';
 const NULL: u8 = b'n';
 const PART: u8 = b'p';
-const DOCUMENT: u8 = b'd';
 
 /// A byte that is greater than every byte of UTF-8.
 pub const BEYOND: u8 = 0xf8;
@@ -102,6 +111,19 @@ fn with_id(table: u8, id: BlobId) -> Vec<u8> {
 
 pub fn reservation(id: BlobId) -> Vec<u8> {
     with_id(RESERVATION, id)
+}
+
+pub fn restored_blob(saved: BlobId) -> Vec<u8> {
+    with_id(RESTORED_BLOB, saved)
+}
+
+pub fn hold(revision: i64) -> Vec<u8> {
+    [&[HOLD][..], &revision.to_be_bytes()].concat()
+}
+
+/// Returns the revision in the key of a hold.
+pub fn hold_in(key: &[u8]) -> Option<i64> {
+    Some(i64::from_be_bytes(key.get(1..)?.try_into().ok()?))
 }
 
 /// Returns the key prefix of the blobs of a volume.

@@ -23,6 +23,9 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
     let view = View::new(state, 0);
     let settings = view.settings()?;
     Ok(match query {
+        Query::Object { .. } | Query::Objects(_) | Query::Versions(_) if view.is_restoring() => {
+            return Err(Error::Restoring);
+        }
         Query::Info => Answer::Info(Info {
             created_ms: settings.created_ms,
             versioning: settings.versioning,
@@ -37,14 +40,14 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
         Query::Lifecycle => Answer::Lifecycle(view.rules()?),
         Query::Document(name) => Answer::Document(view.get(&keys::document(name))?),
         Query::Blobs { volumes, after } => Answer::Blobs(view.blobs(volumes, *after)),
-        Query::Unlisted(blobs) => Answer::Unlisted {
-            blobs: blobs.iter().copied().filter(|blob| !view.is_listed(*blob)).collect(),
-            epoch: settings.epoch,
-        },
+        Query::Unlisted(blobs) => Answer::Unlisted { blobs: view.unlisted(blobs), epoch: settings.epoch },
+        Query::Export { revision, from } => view.export(*revision, from)?,
+        Query::Unrestored(blobs) => Answer::Unrestored(view.unrestored(blobs)),
         // Every change adds one revision, and a sweep also adds one epoch. So the revision minus the epoch
-        // counts the changes other than sweeps.
+        // counts the changes other than sweeps. A hold expires in a sweep, and that can leave garbage.
         Query::Changes => Answer::Changes {
-            changes: view.revision.unsigned_abs().saturating_sub(settings.epoch.into()),
+            changes: view.revision.unsigned_abs().saturating_sub(settings.epoch.into())
+                + view.get::<u64>(keys::EXPIRED_HOLDS)?.unwrap_or(0),
             epoch: settings.epoch,
         },
     })
@@ -71,6 +74,13 @@ impl View<'_> {
         let found = self.keys(&keys::after(&keys::part(id, after)), &keys::parts(id), limit + 1);
         let parts = found.iter().take(limit).map(|key| self.get::<Part>(key)?.ok_or(Error::Damaged));
         Ok(Answer::Parts { upload, parts: parts.collect::<Result<_, _>>()?, has_more: found.len() > limit })
+    }
+
+    fn unlisted(&self, blobs: &[BlobId]) -> Vec<BlobId> {
+        let mut revisions = self.held();
+        revisions.insert(0, self.revision);
+        let is_listed = |id| revisions.iter().any(|&revision| View { revision, ..*self }.is_listed(id));
+        blobs.iter().copied().filter(|id| !is_listed(*id)).collect()
     }
 
     fn blobs(&self, volumes: &[u32], after: Option<BlobId>) -> Vec<(BlobId, u32)> {

@@ -1,6 +1,7 @@
 //! Tests of the bucket's state machine. What a member does around it is mostly tested by the simulator's
 //! world of files.
 
+mod backup;
 mod catalog;
 mod cluster;
 mod common;

@@ -7,7 +7,8 @@ use quorate_api::schema::{Method, Schema};
 /// The prefixes of a path. `/v3beta` is for clients of etcd 3.3 and 3.4, `/v3alpha` for those of 3.2 and 3.3.
 pub const PREFIXES: [&str; 3] = ["/v3/", "/v3beta/", "/v3alpha/"];
 
-/// Path, service and method. A method may have several paths; `KV.RangeStream` has none.
+/// Path, service and method. A method may have several paths; `KV.RangeStream` has none, and neither have the
+/// methods of `Backups`, whose messages are opaque.
 const PATHS: &[(&str, &str, &str)] = &[
     ("kv/range", "etcdserverpb.KV", "Range"),
     ("kv/put", "etcdserverpb.KV", "Put"),
@@ -102,6 +103,7 @@ mod tests {
             PATHS.iter().any(|(_, service, name)| *service == method.service && *name == method.name)
         };
         let methods = Schema::get().methods().iter().filter(|method| !method.service.starts_with("grpc."));
+        let methods = methods.filter(|method| method.service != "quorate.v1.Backups");
         let without: Vec<&str> =
             methods.filter(|method| !has_path(method)).map(|method| &*method.name).collect();
         assert_eq!(without, ["RangeStream"]);

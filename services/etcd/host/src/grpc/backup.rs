@@ -1,0 +1,103 @@
+//! A keyspace's part in the service `Backups`.
+//!
+//! These calls are addressed to a keyspace, so that they are relayed to a member with a replica of it. But
+//! they are admitted by the default keyspace, which every member has: the cluster's `root` saves and restores
+//! every keyspace, and a keyspace's own `root` has no rights here.
+
+use std::fs::File;
+use std::path::Path;
+use std::sync::Arc;
+
+use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
+use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
+use quorate_kv::{Load, Loaded, Principal, Record, Revision, State, Storage};
+use quorate_snapshot::SnapshotError;
+use tonic::{Status, Streaming};
+
+use super::admission::Caller;
+pub use super::load::LoadStream;
+use super::load::{self, IfWritten};
+use super::needs::Need;
+use super::snapshot;
+use crate::keyspace::KeyspaceReplica;
+
+pub type SnapshotStream = BoxStream<'static, Result<pb::KeyspaceSaveResponse, Status>>;
+
+/// Returns true if a path leads to a method of `Backups`.
+pub fn is_call(path: &str) -> bool {
+    path.trim_start_matches('/').starts_with(pb::backups_server::NAME)
+}
+
+/// Checks that the caller is the cluster's `root`. Admission leaves that open for a stream of requests.
+///
+/// # Errors
+/// The caller is somebody else.
+pub fn check_root(caller: &Caller<'_>) -> Result<(), ApiError> {
+    caller.check_cluster()?;
+    caller.check(Need::Root)
+}
+
+/// Streams a snapshot that has every write which was acknowledged before the call.
+///
+/// # Errors
+/// The caller is not the cluster's `root`, or the keyspace has no quorum.
+pub async fn save(caller: &Caller<'_>, keyspace: &Arc<KeyspaceReplica>) -> Result<SnapshotStream, ApiError> {
+    check_root(caller)?;
+    keyspace.confirm_read_by(keyspace.replica.deadline(None)).await?;
+    Ok(snapshot::begin(keyspace).map_ok(|part| pb::KeyspaceSaveResponse { blob: part.blob }).boxed())
+}
+
+/// Loads a snapshot into a keyspace that has never been written, or confirms that it has been loaded.
+///
+/// # Errors
+/// The caller is not the cluster's `root`.
+pub fn restore(
+    caller: &Caller<'_>,
+    keyspace: &Arc<KeyspaceReplica>,
+    parts: Streaming<pb::KeyspaceRestoreRequest>,
+) -> Result<LoadStream, ApiError> {
+    check_root(caller)?;
+    Ok(load::spawn(keyspace, Principal::Node, parts.map_ok(|part| part.blob).boxed(), IfWritten::Compare))
+}
+
+/// Returns the keyspace's revision if it has the content of a snapshot, and nothing has happened to it since
+/// but the end of leases.
+pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64, Status> {
+    let mut is_any_absent = false;
+    let compared = quorate_snapshot::commands(snapshot, Path::new("what was sent"), &mut |load| {
+        let state = keyspace.state.read();
+        let is_same = match load {
+            Load::Records { records, .. } => records.iter().all(|(revision, record)| {
+                let own = state.storage().get(*revision);
+                is_any_absent |= own.is_none();
+                own.map_or(revision.main <= state.compact_revision(), |own| own == *record)
+            }),
+            Load::Finish(loaded) => {
+                // Records can only have gone if the snapshot was taken during a compaction.
+                let was_compacting = loaded.finished_compaction < loaded.compact_revision;
+                (was_compacting || !is_any_absent) && is_unchanged_since(&state, &loaded)
+            }
+        };
+        if is_same { Ok(()) } else { Err(SnapshotError::Refused) }
+    });
+    match compared {
+        Ok(()) => Ok(keyspace.revision()),
+        Err(SnapshotError::Refused) => Err(Status::already_exists(
+            "quorate: the keyspace has other keys, leases or users than the backup",
+        )),
+        Err(error) => Err(Status::invalid_argument(format!("quorate: {error}"))),
+    }
+}
+
+fn is_unchanged_since<S: Storage>(state: &State<S>, loaded: &Loaded) -> bool {
+    let mut is_unchanged = state.revision() >= loaded.revision
+        && state.compact_revision() == loaded.compact_revision
+        && *state.auth() == loaded.auth;
+    let had_lease = |key: &[u8]| state.at(key, loaded.revision).is_some_and(|before| before.lease != 0);
+    state.storage().scan(Revision { main: loaded.revision.saturating_add(1), sub: 0 }, &mut |_, record| {
+        is_unchanged = is_unchanged && matches!(record, Record::Tombstone { key } if had_lease(&key));
+        is_unchanged
+    });
+    is_unchanged
+}

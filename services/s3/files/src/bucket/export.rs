@@ -1,0 +1,117 @@
+//! Reading a whole bucket at one revision, for a backup.
+//!
+//! A backup can take longer than history and deleted blobs are kept. So it first takes a *hold* on the
+//! current revision. While the hold lasts, no sweep compacts that revision, and the bucket lists the blobs
+//! that it had then, so that no member removes their blocks. A hold ends when it is released, or after
+//! [`HOLD_EPOCHS`] sweeps without a renewal. It never comes back: the blobs may be gone.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::codec::Reader;
+
+use super::change::{Change, View};
+use super::keys;
+use crate::backup::Saved;
+use crate::error::Error;
+use crate::limits::MAX_PAGE;
+use crate::query::Answer;
+
+/// The number of sweeps that a hold outlasts without a renewal.
+pub const HOLD_EPOCHS: u32 = 12;
+
+/// The maximum number of holds. Each adds a lookup for every blob that the sweep examines.
+const MAX_HOLDS: usize = 64;
+
+/// A page ends before the record that would make it larger than this.
+const PAGE_BYTES: usize = 768 << 10;
+
+/// The tables that are saved besides the settings, in the order of their keys. The others are derived from
+/// these, or describe work in progress.
+const TABLES: [u8; 4] = [keys::DOCUMENT, keys::LIFECYCLE[0], keys::LATEST, keys::NONCURRENT];
+
+impl Change<'_> {
+    /// Holds the current revision, and returns it.
+    pub fn hold(&mut self) -> Result<i64, Error> {
+        if self.before.held().len() >= MAX_HOLDS {
+            return Err(Error::Overloaded);
+        }
+        self.put(keys::hold(self.revision()), &self.settings.epoch.clone());
+        Ok(self.revision())
+    }
+
+    pub fn renew_hold(&mut self, revision: i64) -> Result<(), Error> {
+        self.before.check_held(revision)?;
+        self.put(keys::hold(revision), &self.settings.epoch.clone());
+        Ok(())
+    }
+
+    /// Ends the holds that were not renewed in time. Returns the oldest revision that is still held.
+    pub fn expire_holds(&mut self) -> Result<Option<i64>, Error> {
+        let mut oldest = None;
+        for revision in self.before.held() {
+            let renewed: u32 = self.get(&keys::hold(revision))?.ok_or(Error::Damaged)?;
+            if self.settings.epoch.saturating_sub(renewed) < HOLD_EPOCHS {
+                oldest.get_or_insert(revision);
+                continue;
+            }
+            self.remove(keys::hold(revision));
+            let expired: u64 = self.get(keys::EXPIRED_HOLDS)?.unwrap_or(0);
+            self.put(keys::EXPIRED_HOLDS.into(), &(expired + 1));
+        }
+        Ok(oldest)
+    }
+}
+
+impl View<'_> {
+    /// Returns the held revisions, oldest first.
+    pub fn held(&self) -> Vec<i64> {
+        self.keys(&[keys::HOLD], &[keys::HOLD], MAX_HOLDS)
+            .iter()
+            .filter_map(|key| keys::hold_in(key))
+            .collect()
+    }
+
+    fn check_held(&self, revision: i64) -> Result<(), Error> {
+        self.get::<u32>(&keys::hold(revision))?.map(drop).ok_or(Error::HoldExpired)
+    }
+
+    /// Returns the page of a held revision that begins at the store key `from`.
+    pub fn export(&self, revision: i64, from: &[u8]) -> Result<Answer, Error> {
+        self.check_held(revision)?;
+        let held = View { revision, ..*self };
+        let mut items = Vec::new();
+        if from.is_empty() {
+            let keys::Settings { created_ms, versioning, .. } = held.settings()?;
+            let base_revision = revision.unsigned_abs().saturating_add(held.base_revision()?);
+            items.push(Saved::Settings { created_ms, versioning, base_revision });
+        }
+        let mut bytes = 0;
+        for table in TABLES {
+            for key in held.keys(from, &[table], MAX_PAGE as usize + 1) {
+                let value = held.store.value(&key, revision).ok_or(Error::Damaged)?;
+                bytes += key.len() + value.len();
+                if !items.is_empty() && (bytes > PAGE_BYTES || items.len() >= MAX_PAGE as usize) {
+                    return Ok(Answer::Export { items, next: Some(key.into()) });
+                }
+                items.push(item(table, &key, value).ok_or(Error::Damaged)?);
+            }
+        }
+        Ok(Answer::Export { items, next: None })
+    }
+}
+
+fn item(table: u8, key: &[u8], value: Bytes) -> Option<Saved> {
+    let name = if table == keys::NONCURRENT { keys::name_in(key) } else { key.get(1..)?.into() };
+    let name = String::from_utf8(name).ok()?;
+    Some(match table {
+        keys::DOCUMENT => Saved::Document { name, text: Reader::whole(value).ok()? },
+        keys::LATEST | keys::NONCURRENT => Saved::Version {
+            key: name,
+            object: Reader::whole(value).ok()?,
+            is_current: table == keys::LATEST,
+        },
+        _ => Saved::Lifecycle(Reader::whole(value).ok()?),
+    })
+}

@@ -1,0 +1,46 @@
+//! The settings of a bucket that is restored under another name.
+
+use bytes::Bytes;
+
+use crate::access::POLICY;
+use crate::policy::Policy;
+
+/// Returns the document with this name of the bucket `old`, as it must be for the bucket `new`. A policy
+/// names its bucket, and would otherwise allow and deny nothing.
+///
+/// # Errors
+/// The policy does not apply to `new`, because it names `old` by a pattern, for example.
+pub fn document_for(name: &str, text: Bytes, old: &str, new: &str) -> Result<Bytes, String> {
+    if name != POLICY {
+        return Ok(text);
+    }
+    let mut text = String::from_utf8_lossy(&text).into_owned();
+    // The name ends with the string, a wildcard or a slash, which JSON may escape.
+    for end in ['"', '*', '/', '\\'] {
+        text = text.replace(&format!("\"arn:aws:s3:::{old}{end}"), &format!("\"arn:aws:s3:::{new}{end}"));
+    }
+    Policy::parse(new, text.as_bytes())?;
+    Ok(text.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn policy(resource: &str) -> Bytes {
+        let resource = format!("arn:aws:s3:::{resource}");
+        let statement = json!({"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": resource});
+        json!({"Version": "2012-10-17", "Statement": [statement]}).to_string().into()
+    }
+
+    #[test]
+    fn a_policy_follows_its_bucket_or_is_refused() {
+        let renamed = |resource| document_for(POLICY, policy(resource), "web", "old-web");
+        assert_eq!(renamed("web"), Ok(policy("old-web")));
+        assert_eq!(renamed("web/web/*"), Ok(policy("old-web/web/*")));
+        assert!(renamed("we?/*").is_err());
+        assert_eq!(document_for("cors", policy("web"), "web", "old-web"), Ok(policy("web")));
+    }
+}

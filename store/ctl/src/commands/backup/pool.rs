@@ -1,0 +1,254 @@
+//! The bytes of objects, which all runs of a folder share: a file for each blob, in `blobs/XX/`.
+//!
+//! A file's name follows from the blob's identity, and blobs never change. So a run needs no index to know
+//! what the folder has. A file ends with the CRC-32C of its name and its bytes, big-endian.
+//!
+//! A run writes new files into its own folder first, and moves them here in batches once they are durable. So
+//! a file in the pool is whole even after a crash, and a run that is killed leaves its work to the next one.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::{fmt, mem};
+
+use bytes::Bytes;
+use quorate_api::proto::quorate as pb;
+use quorate_client::ClientError;
+use sha2::{Digest, Sha256};
+
+use super::folder::{Folder, create_dir, names_in};
+use super::session::locked;
+use super::{Result, damaged, failed};
+
+const SUM_BYTES: u64 = 4;
+
+/// The size of the parts in which a file is read. A member accepts such a message whatever its limits are.
+const PART_BYTES: u64 = 256 << 10;
+
+/// A batch of new files is moved to the pool when it has this many files or bytes.
+const BATCH_FILES: usize = 4096;
+const BATCH_BYTES: u64 = 256 << 20;
+
+/// The name of a file in the pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Name(pub u128);
+
+impl Name {
+    /// Names a content of a bucket: a blob by its identity, and the bytes of a small object by themselves.
+    pub fn new(bucket: &str, content: &pb::SavedContent) -> Name {
+        let mut hash = Sha256::new();
+        for part in [bucket.as_bytes(), &content.blob, &content.data] {
+            hash.update((part.len() as u64).to_be_bytes());
+            hash.update(part);
+        }
+        Name(hash.finalize().iter().take(16).fold(0, |name, byte| name << 8 | u128::from(*byte)))
+    }
+
+    /// Returns the name that a run has recorded for a content.
+    pub fn of(content: &pb::SavedContent) -> Result<Name> {
+        let bytes = content.file[..].try_into();
+        bytes
+            .map(u128::from_be_bytes)
+            .map(Name)
+            .map_err(|_| ClientError::Input("a record names no file".into()))
+    }
+
+    pub fn to_bytes(self) -> Bytes {
+        Bytes::copy_from_slice(&self.0.to_be_bytes())
+    }
+
+    /// Returns the number of the folder that has the file.
+    pub fn shard(self) -> u8 {
+        self.0.to_be_bytes()[0]
+    }
+
+    fn first_sum(self) -> u32 {
+        crc32c::crc32c(&self.0.to_be_bytes())
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", self.0)
+    }
+}
+
+pub struct Pool(PathBuf);
+
+impl Pool {
+    pub fn of(folder: &Folder) -> Pool {
+        Pool(folder.path.join("blobs"))
+    }
+
+    fn shard_dir(&self, shard: u8) -> PathBuf {
+        self.0.join(format!("{shard:02x}"))
+    }
+
+    pub fn path(&self, name: Name) -> PathBuf {
+        self.shard_dir(name.shard()).join(name.to_string())
+    }
+
+    /// Returns the size of a file's content.
+    pub fn size(&self, name: Name) -> Result<u64> {
+        let path = self.path(name);
+        Ok(fs::metadata(&path).map_err(failed(&path))?.len().saturating_sub(SUM_BYTES))
+    }
+
+    /// Visits the files of these shards. Files with other names are not the pool's, and are skipped.
+    pub fn for_each(
+        &self,
+        shards: impl Iterator<Item = u8>,
+        mut visit: impl FnMut(Name) -> Result<()>,
+    ) -> Result<()> {
+        for shard in shards {
+            for text in names_in(&self.shard_dir(shard))? {
+                let text = text?;
+                let name = u128::from_str_radix(&text, 16).ok().map(Name);
+                if let Some(name) = name.filter(|name| name.to_string() == text && name.shard() == shard) {
+                    visit(name)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens a file whose content must have this size.
+    pub fn open(&self, name: Name, size: u64) -> Result<Reader> {
+        let path = self.path(name);
+        if size == 0 || self.size(name)? != size {
+            return Err(damaged(&path));
+        }
+        Ok(Reader {
+            file: File::open(&path).map_err(failed(&path))?,
+            path,
+            left: size,
+            sum: name.first_sum(),
+        })
+    }
+}
+
+pub struct Reader {
+    file: File,
+    path: PathBuf,
+    left: u64,
+    sum: u32,
+}
+
+impl Reader {
+    /// Returns the next part, or `None` at the end. The last part is returned only if the checksum is right.
+    pub fn read_part(&mut self) -> Result<Option<Bytes>> {
+        if self.left == 0 {
+            return Ok(None);
+        }
+        let mut part = vec![0; self.left.min(PART_BYTES) as usize];
+        self.file.read_exact(&mut part).map_err(failed(&self.path))?;
+        self.left -= part.len() as u64;
+        self.sum = crc32c::crc32c_append(self.sum, &part);
+        if self.left == 0 {
+            let mut stored = [0; SUM_BYTES as usize];
+            self.file.read_exact(&mut stored).map_err(failed(&self.path))?;
+            if stored != self.sum.to_be_bytes() {
+                return Err(damaged(&self.path));
+            }
+        }
+        Ok(Some(part.into()))
+    }
+}
+
+#[derive(Default)]
+struct Batch {
+    names: Vec<Name>,
+    bytes: u64,
+}
+
+/// Adds the files of one run to the pool.
+pub struct Adder {
+    pool: Pool,
+    staging: PathBuf,
+    batch: Mutex<Batch>,
+    /// Set once a batch has failed. Its files may belong to groups that were counted as saved.
+    failure: Mutex<Option<String>>,
+}
+
+/// Takes the bytes of a new file, part by part.
+pub type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<()>;
+
+impl Adder {
+    pub fn new(pool: Pool, run_dir: &Path) -> Result<Adder> {
+        let staging = run_dir.join("new");
+        create_dir(&staging)?;
+        Ok(Adder { pool, staging, batch: Mutex::default(), failure: Mutex::default() })
+    }
+
+    /// Adds a file with the bytes that `fill` writes, unless the pool has it or this run is adding it.
+    pub fn add(&self, name: Name, size: u64, fill: impl FnOnce(Sink<'_>) -> Result<()>) -> Result<()> {
+        if self.pool.size(name).is_ok_and(|found| found == size) {
+            return Ok(());
+        }
+        let path = self.staging.join(name.to_string());
+        let file = match File::options().write(true).create_new(true).mode(0o600).open(&path) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
+            opened => opened.map_err(failed(&path))?,
+        };
+        write(file, &path, name, size, fill).inspect_err(|_| _ = fs::remove_file(&path))?;
+        let mut batch = locked(&self.batch);
+        batch.names.push(name);
+        batch.bytes += size;
+        if batch.names.len() < BATCH_FILES && batch.bytes < BATCH_BYTES {
+            return Ok(());
+        }
+        let names = mem::take(&mut *batch).names;
+        drop(batch);
+        self.publish(&names).inspect_err(|error| *locked(&self.failure) = Some(error.to_string()))
+    }
+
+    /// Makes all files that were added durable in the pool, and also those that other runs have added.
+    pub fn finish(self) -> Result<()> {
+        if let Some(failure) = locked(&self.failure).take() {
+            return Err(ClientError::Input(failure));
+        }
+        self.publish(&locked(&self.batch).names)?;
+        self.sync()?;
+        fs::remove_dir_all(&self.staging).map_err(failed(&self.staging))
+    }
+
+    fn publish(&self, names: &[Name]) -> Result<()> {
+        self.sync()?;
+        for &name in names {
+            let staged = self.staging.join(name.to_string());
+            if fs::rename(&staged, self.pool.path(name)).is_err() {
+                create_dir(&self.pool.shard_dir(name.shard()))?;
+                fs::rename(&staged, self.pool.path(name)).map_err(failed(&staged))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Flushes the whole file system. For a batch of small files that is much faster than an fsync of each.
+    fn sync(&self) -> Result<()> {
+        let synced = File::open(&self.staging).and_then(|folder| Ok(rustix::fs::syncfs(folder)?));
+        synced.map_err(failed(&self.staging))
+    }
+}
+
+fn write(
+    mut file: File,
+    path: &Path,
+    name: Name,
+    size: u64,
+    fill: impl FnOnce(Sink<'_>) -> Result<()>,
+) -> Result<()> {
+    let mut sum = name.first_sum();
+    let mut written = 0;
+    fill(&mut |part| {
+        sum = crc32c::crc32c_append(sum, part);
+        written += part.len() as u64;
+        file.write_all(part).map_err(failed(path))
+    })?;
+    if written != size {
+        return Err(ClientError::Input(format!("the member has sent {written} bytes of a blob of {size}")));
+    }
+    file.write_all(&sum.to_be_bytes()).map_err(failed(path))
+}

@@ -1,0 +1,168 @@
+//! `quorate backup prune DIR`: deletes old runs, and the files of the pool that no other run names.
+//!
+//! Nothing is deleted unless all manifests, and the files of all runs that stay, can be read: without them it
+//! is unknown what is still needed.
+
+use std::collections::HashSet;
+use std::fs;
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use quorate_api::proto::quorate as pb;
+use quorate_api::proto::quorate::saved_group::Kind;
+use quorate_client::ClientError;
+use serde_json::json;
+
+use super::folder::Folder;
+use super::pool::{Name, Pool};
+use super::session::Session;
+use super::{Group, Result, failed, sealed};
+use crate::commands::files::{bytes, counted};
+
+const DAY_MS: u64 = 24 * 3600 * 1000;
+
+/// About as many names are held in memory. A larger pool is swept in several passes over the records.
+const NAMES_PER_PASS: u64 = 1_500_000;
+
+/// Delete old runs, and the objects that only they have
+///
+/// A run stays if either flag keeps it. The newest complete run and all after it always stay. This waits for
+/// other commands that use the folder.
+#[derive(Debug, Clone, clap::Args)]
+#[command(group = clap::ArgGroup::new("kept").required(true).multiple(true))]
+pub struct Prune {
+    dir: PathBuf,
+    /// Keep this many complete runs, and the incomplete ones between and after them
+    #[arg(long, value_name = "NUMBER", group = "kept")]
+    keep: Option<usize>,
+    /// Keep the runs of this many days
+    #[arg(long, value_name = "DAYS", group = "kept")]
+    keep_days: Option<u64>,
+}
+
+impl Prune {
+    /// Returns how many of the runs, oldest first, are to be deleted.
+    fn expired(&self, runs: &[pb::BackupManifest], now_ms: u64) -> usize {
+        let is_complete = |at: &usize| runs[*at].entries.iter().all(|entry| entry.failure.is_empty());
+        let first_kept =
+            (0..runs.len()).rev().filter(is_complete).nth(self.keep.unwrap_or(1).saturating_sub(1));
+        let is_old = |run: &&pb::BackupManifest| {
+            self.keep_days
+                .is_none_or(|days| now_ms.saturating_sub(run.begun_ms) >= days.saturating_mul(DAY_MS))
+        };
+        runs[..first_kept.unwrap_or(0)].iter().take_while(is_old).count()
+    }
+
+    pub(super) fn run(self, session: &Session) -> Result<()> {
+        let folder = Folder::open_alone(&self.dir)?;
+        let runs = folder.runs()?;
+        let unreadable = |run: &str, error| {
+            let remedy = format!(
+                "nothing is deleted; if you can do without it, remove {}",
+                folder.run_dir(run).display()
+            );
+            ClientError::Explained(Box::new(error), remedy)
+        };
+        let manifests = runs.iter().map(|run| folder.manifest(run).map_err(|error| unreadable(run, error)));
+        let manifests: Vec<pb::BackupManifest> = manifests.collect::<Result<_>>()?;
+        let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        let (deleted, kept) = runs.split_at(self.expired(&manifests, now_ms));
+        let mut records = Vec::new();
+        for (run, manifest) in kept.iter().zip(&manifests[deleted.len()..]) {
+            session.begin(format!("reading run {run}"), None);
+            records.extend(
+                checked_records(session, &folder, run, manifest).map_err(|error| unreadable(run, error))?,
+            );
+        }
+        folder.delete_runs(deleted)?;
+        session.begin("deleting objects".into(), None);
+        let freed = sweep(session, &Pool::of(&folder), &records)?;
+        session.clear();
+        let count = counted(deleted.len() as u64, "run");
+        let text = format!("Deleted {count} and {} of objects; {} kept\n", bytes(freed), kept.len());
+        session.output.show(&json!({ "deleted": deleted, "kept": kept, "freed_bytes": freed }), text)
+    }
+}
+
+/// Checks the files of a run, and returns those that name files of the pool.
+fn checked_records(
+    session: &Session,
+    folder: &Folder,
+    run: &str,
+    manifest: &pb::BackupManifest,
+) -> Result<Vec<PathBuf>> {
+    let mut records = Vec::new();
+    for entry in manifest.entries.iter().filter(|entry| !entry.sha256.is_empty()) {
+        let group = Group::of(entry.group.as_ref())?;
+        let file = group.file(&folder.run_dir(run));
+        sealed::check_against(&file, &entry.sha256, |size| session.advance(size))?;
+        match group.kind {
+            Kind::Keyspace(_) => {}
+            Kind::Bucket(_) => records.push(file),
+        }
+    }
+    Ok(records)
+}
+
+/// Deletes the files of the pool that none of these records names. Returns their size.
+fn sweep(session: &Session, pool: &Pool, records: &[PathBuf]) -> Result<u64> {
+    let mut files: u64 = 0;
+    pool.for_each(0..=u8::MAX, |_| {
+        files += 1;
+        Ok(())
+    })?;
+    let passes = files.div_ceil(NAMES_PER_PASS).min(256);
+    let mut freed = 0;
+    for pass in 0..passes {
+        let is_in_pass = |shard: &u8| u64::from(*shard) % passes == pass;
+        let mut needed = HashSet::new();
+        for file in records {
+            sealed::for_each_page(file, |_, page| {
+                for content in page.items.iter().flat_map(|item| &item.contents) {
+                    needed.extend(Some(Name::of(content)?).filter(|name| is_in_pass(&name.shard())));
+                }
+                Ok(())
+            })?;
+        }
+        pool.for_each((0..=u8::MAX).filter(is_in_pass), |name| {
+            if !needed.contains(&name) {
+                let size = pool.size(name)?;
+                let path = pool.path(name);
+                fs::remove_file(&path).map_err(failed(&path))?;
+                freed += size;
+                session.advance(size);
+            }
+            Ok(())
+        })?;
+    }
+    Ok(freed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `runs` has a letter for the run of each day: `c` if it is complete. The last is of today.
+    fn expired(runs: &str, keep: Option<usize>, keep_days: Option<u64>) -> usize {
+        let run = |(letter, day): (char, u64)| {
+            let failure = if letter == 'c' { "" } else { "no quorum" }.into();
+            let entries = vec![pb::BackupEntry { failure, ..Default::default() }];
+            pb::BackupManifest { begun_ms: day * DAY_MS, entries, ..Default::default() }
+        };
+        let manifests: Vec<_> = runs.chars().zip(1..).map(run).collect();
+        Prune { dir: PathBuf::new(), keep, keep_days }.expired(&manifests, runs.len() as u64 * DAY_MS)
+    }
+
+    #[test]
+    fn either_flag_keeps_a_run_and_the_newest_complete_one_always_stays() {
+        assert_eq!(expired("ccccc", Some(2), None), 3);
+        assert_eq!(expired("ccccc", Some(9), None), 0);
+        assert_eq!(expired("ccccc", None, Some(3)), 2);
+        assert_eq!(expired("ccccc", Some(4), Some(1)), 1);
+        assert_eq!(expired("ccccc", Some(0), Some(0)), 4);
+        assert_eq!(expired("cicii", Some(2), None), 0);
+        assert_eq!(expired("cciii", None, Some(1)), 1);
+        assert_eq!(expired("iii", Some(1), Some(0)), 0);
+        assert_eq!(expired("", Some(1), None), 0);
+    }
+}

@@ -1,0 +1,165 @@
+//! `quorate restore DIR`: fills a running cluster from a run.
+//!
+//! The members decide what may be written: a keyspace that has never been written, and a bucket that is blank
+//! or has a part of the same content. They also know what is done, so a restore keeps no state of its own,
+//! and can be repeated.
+//!
+//! The default keyspace comes first. It has the cluster's users, so they protect everything that follows.
+
+mod bucket;
+mod keyspace;
+
+use std::path::PathBuf;
+
+use quorate_api::proto::quorate as pb;
+use quorate_api::proto::quorate::saved_group::Kind;
+use quorate_client::ClientError;
+use serde_json::json;
+use tonic::Code;
+
+use super::folder::Folder;
+use super::pool::Pool;
+use super::session::{Session, has_code};
+use super::{Group, Result, census, sealed};
+use crate::commands::Context;
+
+const DEFAULT_KEYSPACE: &str = "default";
+
+/// Fill a new, running cluster from a folder of `quorate backup`, or bring back single keyspaces and buckets
+///
+/// Nothing is overwritten: a keyspace or bucket that has other content is left as it is, and named. If the
+/// command is interrupted, the same command goes on.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Restore {
+    dir: PathBuf,
+    /// The run, as `quorate backup list` shows it
+    #[arg(long, default_value = "latest")]
+    run: String,
+    /// Only this keyspace or bucket; `keyspace/NAME` or `bucket/NAME` if there are both. The access keys are
+    /// `.keys`. Can be repeated
+    #[arg(long, value_name = "NAME")]
+    only: Vec<String>,
+    /// Give it this name instead. A keyspace then gets no port
+    #[arg(long = "as", value_name = "NAME", requires = "only")]
+    new_name: Option<String>,
+    /// Leave out the versions of objects whose files are damaged or missing, and name them
+    #[arg(long)]
+    skip_damaged: bool,
+}
+
+/// The restore of one group.
+struct Task<'a> {
+    session: &'a Session,
+    options: &'a Restore,
+    pool: &'a Pool,
+    entry: &'a pb::BackupEntry,
+    group: Group<'a>,
+    /// The group's name in the cluster.
+    name: &'a str,
+    file: PathBuf,
+}
+
+impl Restore {
+    pub(in crate::commands) async fn run(self, context: &Context) -> Result<()> {
+        Session::run(context, move |session| self.restore(session)).await
+    }
+
+    fn restore(&self, session: &Session) -> Result<()> {
+        let folder = Folder::open(&self.dir)?;
+        let run = folder.find(&self.run)?;
+        let manifest = folder.manifest(&run)?;
+        let entries = self.select(&run, &manifest)?;
+        let existing = session.plan()?.groups;
+        let pool = &Pool::of(&folder);
+        let mut restored = Vec::new();
+        let mut failed = Vec::new();
+        for (&(group, entry), number) in entries.iter().zip(1..) {
+            session.begin(format!("restoring {group} ({number} of {})", entries.len()), Some(entry.bytes));
+            let name = self.new_name.as_deref().unwrap_or(group.name);
+            let file = group.file(&folder.run_dir(&run));
+            match (Task { session, options: self, pool, entry, group, name, file }).run(&existing) {
+                Ok(()) => restored.push(group),
+                Err(error @ ClientError::Unreachable(_)) => return Err(error),
+                Err(error) => {
+                    session.warn(format_args!("{group}: {}", with_remedy(error, group)));
+                    failed.push(group.to_string());
+                    continue;
+                }
+            }
+            if self.only.is_empty() && matches!(group.kind, Kind::Keyspace(_)) && name == DEFAULT_KEYSPACE {
+                restore_settings(session, &manifest)?;
+            }
+        }
+        session.clear();
+        let names = Vec::from_iter(restored.iter().map(Group::to_string));
+        let text = format!("Restored {} from run {run}\n", census(restored.into_iter()));
+        let shown = session.output.show(&json!({ "run": run, "restored": names, "failed": failed }), text);
+        if failed.is_empty() {
+            shown
+        } else {
+            Err(ClientError::Input(format!("not restored: {}", failed.join(", "))))
+        }
+    }
+
+    /// Returns the entries that are to be restored, in the manifest's order.
+    fn select<'a>(
+        &self,
+        run: &str,
+        manifest: &'a pb::BackupManifest,
+    ) -> Result<Vec<(Group<'a>, &'a pb::BackupEntry)>> {
+        let entries = manifest.entries.iter().map(|entry| Ok((Group::of(entry.group.as_ref())?, entry)));
+        let mut entries: Vec<_> = entries.collect::<Result<_>>()?;
+        let is_named = |group: Group<'_>, name: &str| {
+            name == group.name || name.split_once('/') == Some((group.noun(), group.name))
+        };
+        for name in &self.only {
+            let refusal = match entries.iter().filter(|(group, _)| is_named(*group, name)).count() {
+                0 => format!("run {run} has no {name}: see `quorate backup list DIR --run {run}`"),
+                1 => continue,
+                _ => format!("run {run} has two of this name: write keyspace/{name} or bucket/{name}"),
+            };
+            return Err(ClientError::Input(refusal));
+        }
+        entries
+            .retain(|(group, _)| self.only.is_empty() || self.only.iter().any(|name| is_named(*group, name)));
+        if self.new_name.is_some() && entries.len() > 1 {
+            return Err(ClientError::Input("--as renames one keyspace or bucket: give --only once".into()));
+        }
+        Ok(entries)
+    }
+}
+
+fn with_remedy(error: ClientError, group: Group<'_>) -> ClientError {
+    if !has_code(&error, Code::AlreadyExists) || group.name.starts_with('.') {
+        return error;
+    }
+    let remedy =
+        format!("it is left as it is; `--only {} --as NAME` restores it under a new name", group.name);
+    ClientError::Explained(Box::new(error), remedy)
+}
+
+/// Restores the cluster's settings. This is the first call after the users have been restored.
+fn restore_settings(session: &Session, manifest: &pb::BackupManifest) -> Result<()> {
+    session.call(&pb::SettingsRestoreRequest { settings: manifest.settings }).map(drop).map_err(|error| {
+        let remedy =
+            "the default keyspace is restored, with its users: the same command goes on, as their root";
+        ClientError::Explained(Box::new(error), remedy.into())
+    })
+}
+
+impl Task<'_> {
+    /// `existing` are the groups that the cluster had when the command began.
+    fn run(&self, existing: &[pb::SavedGroup]) -> Result<()> {
+        if self.entry.sha256.is_empty() {
+            let failure = &self.entry.failure;
+            return Err(ClientError::Input(format!(
+                "this run lacks it, so name another with --run: {failure}"
+            )));
+        }
+        sealed::check_against(&self.file, &self.entry.sha256, drop)?;
+        match self.group.kind {
+            Kind::Keyspace(settings) => self.keyspace(*settings, existing),
+            Kind::Bucket(_) => self.bucket(),
+        }
+    }
+}

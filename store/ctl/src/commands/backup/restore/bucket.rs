@@ -1,0 +1,159 @@
+//! Restores a bucket, in two passes over its records: the first uploads the blobs that the bucket lacks, in
+//! parallel, and the second sends the pages in order.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use quorate_api::proto::quorate as pb;
+use quorate_api::proto::quorate::bucket_restore_request::Step;
+use quorate_client::{ClientError, Connection};
+
+use super::Task;
+use crate::commands::backup::pool::{Name, Reader};
+use crate::commands::backup::session::in_parallel;
+use crate::commands::backup::{Result, sealed};
+use crate::commands::incomplete;
+
+/// Returns true for an error of the backup's files, as opposed to one of the cluster.
+fn is_local(error: &ClientError) -> bool {
+    matches!(error, ClientError::Io { .. })
+        || matches!(error, ClientError::Input(text) if text.ends_with("is damaged"))
+}
+
+fn explain(error: ClientError, key: &str) -> ClientError {
+    let remedy = format!("it has bytes of {key:?}; name another run, or go on with --skip-damaged");
+    ClientError::Explained(Box::new(error), remedy)
+}
+
+impl Task<'_> {
+    pub(super) fn bucket(&self) -> Result<()> {
+        let begun = self.step(Step::Begin, 0, None)?;
+        if begun.finished {
+            self.session.warn(format_args!("bucket {} was restored before, and is left as it is", self.name));
+            return Ok(());
+        }
+        let upload = |(key, content): (String, pb::SavedContent)| {
+            match self.session.retry(|connection| self.upload(connection, &content)) {
+                // The second pass finds that the blob is missing.
+                Err(error) if is_local(&error) && self.options.skip_damaged => Ok(()),
+                Err(error) if is_local(&error) => Err(explain(error, &key)),
+                result => result,
+            }
+        };
+        in_parallel(|submit| self.submit_missing(begun.pages, submit), upload)?;
+        let pages = sealed::for_each_page(&self.file, |number, page| {
+            if number >= begun.pages {
+                self.step(Step::Page, number, Some(self.prepare(page)?))?;
+            }
+            Ok(())
+        })?;
+        while !self.step(Step::Finish, pages, None)?.finished {}
+        Ok(())
+    }
+
+    fn step(&self, step: Step, pages: u64, page: Option<pb::SavedPage>) -> Result<pb::BucketRestoreResponse> {
+        self.session.call(&pb::BucketRestoreRequest {
+            bucket: self.name.into(),
+            origin: self.entry.sha256.clone(),
+            step: step.into(),
+            pages,
+            page,
+            saved: self.entry.group.clone(),
+        })
+    }
+
+    /// Returns the blobs of a page that the bucket lacks.
+    fn missing(&self, page: &pb::SavedPage) -> Result<HashSet<Bytes>> {
+        let contents = page.items.iter().flat_map(|item| &item.contents);
+        let blobs: Vec<Bytes> =
+            contents.map(|content| content.blob.clone()).filter(|blob| !blob.is_empty()).collect();
+        if blobs.is_empty() {
+            return Ok(HashSet::new());
+        }
+        let missing = self.session.call(&pb::BlobsMissingRequest { bucket: self.name.into(), blobs })?;
+        Ok(missing.blobs.into_iter().collect())
+    }
+
+    /// Submits the missing blobs of the pages from `first` on, each with the key of an object that has it.
+    fn submit_missing(
+        &self,
+        first: u64,
+        submit: &mut dyn FnMut((String, pb::SavedContent)) -> Result<()>,
+    ) -> Result<u64> {
+        sealed::for_each_page(&self.file, |number, page| {
+            let mut missing = if number < first { HashSet::new() } else { self.missing(&page)? };
+            for item in page.items {
+                for content in item.contents {
+                    if missing.remove(&content.blob) {
+                        submit((item.key.clone(), content))?;
+                    } else if number < first || !content.blob.is_empty() {
+                        self.session.advance(content.size);
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn open(&self, content: &pb::SavedContent) -> Result<Reader> {
+        self.pool.open(Name::of(content)?, content.size)
+    }
+
+    fn upload(&self, connection: &Connection, content: &pb::SavedContent) -> Result<()> {
+        let session = self.session;
+        let mut file = self.open(content)?;
+        let first = pb::BlobRestoreRequest {
+            bucket: self.name.into(),
+            origin: self.entry.sha256.clone(),
+            blob: content.blob.clone(),
+            data: file.read_part()?.unwrap_or_default(),
+        };
+        let mut call = session.wait(connection, connection.converse(&first))?;
+        session.advance(first.data.len() as u64);
+        while let Some(data) = file.read_part()? {
+            let part = pb::BlobRestoreRequest { data, ..Default::default() };
+            // If the member takes no more, its answer says why.
+            if !session.wait(connection, async { Ok(call.send(&part).await) })? {
+                break;
+            }
+            session.advance(part.data.len() as u64);
+        }
+        call.end_requests();
+        session.wait(connection, call.next())?.ok_or_else(|| incomplete("confirmation"))?;
+        // Read the end of the call. Members limit how many streams a client may reset.
+        session.wait(connection, call.next()).map(drop)
+    }
+
+    /// Returns a page as it is sent: with the bytes of small objects, and without what only the folder needs.
+    fn prepare(&self, page: pb::SavedPage) -> Result<pb::SavedPage> {
+        let missing = if self.options.skip_damaged { self.missing(&page)? } else { HashSet::new() };
+        let mut items = Vec::new();
+        for pb::SavedItem { record, key, contents, .. } in page.items {
+            let lost = contents.iter().any(|content| missing.contains(&content.blob));
+            let mut item = pb::SavedItem { record, lost, ..Default::default() };
+            for content in contents.iter().filter(|content| content.blob.is_empty()) {
+                match self.read(content) {
+                    Ok(data) => item.contents.push(pb::SavedContent { data, ..Default::default() }),
+                    Err(_) if self.options.skip_damaged => item.lost = true,
+                    Err(error) => return Err(explain(error, &key)),
+                }
+                self.session.advance(content.size);
+            }
+            if item.lost {
+                self.session.warn(format_args!("{}: a version of {key:?} is left out", self.group));
+            }
+            self.session.advance(item.record.len() as u64);
+            items.push(item);
+        }
+        Ok(pb::SavedPage { items })
+    }
+
+    fn read(&self, content: &pb::SavedContent) -> Result<Bytes> {
+        let mut file = self.open(content)?;
+        let mut data = Vec::new();
+        while let Some(part) = file.read_part()? {
+            data.extend_from_slice(&part);
+        }
+        Ok(data.into())
+    }
+}

@@ -1,0 +1,224 @@
+//! `quorate backup DIR`: one run. A group that fails is named in the manifest, and the others are still
+//! saved.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, SystemTime};
+use std::{fs, mem, thread};
+
+use bytes::Bytes;
+use quorate_api::proto::quorate as pb;
+use quorate_api::proto::quorate::saved_group::Kind;
+use quorate_client::{ClientError, Connection};
+use tonic::Code;
+
+use super::folder::{FORMAT, Folder};
+use super::pool::{Adder, Name, Pool, Sink};
+use super::session::{Session, has_code, in_parallel};
+use super::{Group, Result, census, failed, sealed, summary};
+use crate::commands::files::{bytes, counted};
+
+/// The interval between two renewals of a hold, which lasts for about an hour.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+
+struct Run<'a> {
+    session: &'a Session,
+    dir: PathBuf,
+    pool: Adder,
+    /// The bytes that were copied from the cluster.
+    copied: AtomicU64,
+}
+
+/// A content of an object that the pool must have.
+struct Job {
+    key: String,
+    name: Name,
+    content: pb::SavedContent,
+}
+
+pub fn run(session: &Session, path: &Path) -> Result<()> {
+    let begun_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+    let pb::BackupPlanResponse { settings, groups } = session.plan()?;
+    let folder = Folder::create(path)?;
+    let name = folder.begin_run(begun_ms)?;
+    let dir = folder.unfinished_dir(&name);
+    let run = Run { session, pool: Adder::new(Pool::of(&folder), &dir)?, dir, copied: AtomicU64::new(0) };
+    let mut manifest = pb::BackupManifest { format: FORMAT, begun_ms, settings, entries: Vec::new() };
+    let mut incomplete = Vec::new();
+    for (saved, number) in groups.iter().zip(1..) {
+        let group = Group::of(Some(saved))?;
+        session.begin(format!("saving {group} ({number} of {})", groups.len()), None);
+        let Some(entry) = run.save(group)? else { continue };
+        if !entry.failure.is_empty() {
+            session.warn(format_args!("{group}: {}", entry.failure));
+            incomplete.push(group.to_string());
+        }
+        manifest.entries.push(pb::BackupEntry { group: Some(saved.clone()), ..entry });
+    }
+    run.pool.finish()?;
+    folder.finish_run(&name, &manifest)?;
+    session.clear();
+    let shown = show(session, &name, &manifest, run.copied.into_inner());
+    if incomplete.is_empty() {
+        return shown;
+    }
+    Err(ClientError::Input(format!("run {name} is incomplete; all is saved but {}", incomplete.join(", "))))
+}
+
+fn show(session: &Session, name: &str, manifest: &pb::BackupManifest, copied: u64) -> Result<()> {
+    let mut json = summary(name, manifest);
+    json["copied_bytes"] = copied.into();
+    let saved = manifest.entries.iter().filter(|entry| !entry.sha256.is_empty());
+    let groups = census(saved.filter_map(|entry| Group::of(entry.group.as_ref()).ok()));
+    let size = bytes(json["bytes"].as_u64().unwrap_or(0));
+    session.output.show(&json, format!("Run {name} has {groups}, {size}; {} were copied\n", bytes(copied)))
+}
+
+impl Run<'_> {
+    /// Saves a group, or returns an entry with the failure. Returns `None` if the group has been deleted.
+    fn save(&self, group: Group<'_>) -> Result<Option<pb::BackupEntry>> {
+        let file = group.file(&self.dir);
+        let saved = match group.kind {
+            Kind::Keyspace(_) => {
+                self.session.retry(|connection| self.keyspace(connection, group.name, &file))
+            }
+            Kind::Bucket(_) => self.bucket(group.name, &file),
+        };
+        let error = match saved {
+            Ok(entry) => return Ok(Some(entry)),
+            Err(error @ ClientError::Unreachable(_)) => return Err(error),
+            Err(error) => error,
+        };
+        _ = fs::remove_file(&file);
+        let is_this = |other: &pb::SavedGroup| {
+            Group::of(Some(other)).is_ok_and(|other| other.name == group.name && other.noun() == group.noun())
+        };
+        if self.session.plan().is_ok_and(|now| !now.groups.iter().any(is_this)) {
+            self.session.warn(format_args!("{group} was deleted during the run, and is left out"));
+            return Ok(None);
+        }
+        Ok(Some(pb::BackupEntry { failure: error.to_string(), ..Default::default() }))
+    }
+
+    fn count(&self, part: &[u8]) {
+        self.copied.fetch_add(part.len() as u64, Ordering::Relaxed);
+        self.session.advance(part.len() as u64);
+    }
+
+    fn keyspace(&self, connection: &Connection, name: &str, path: &Path) -> Result<pb::BackupEntry> {
+        let connection = &connection.to_keyspace(name)?;
+        let mut parts = self.session.wait(connection, connection.receive(&pb::KeyspaceSaveRequest {}))?;
+        let mut file = sealed::create(path)?;
+        let mut size = 0;
+        while let Some(part) = self.session.wait(connection, parts.next())? {
+            file.write_all(&part.blob).map_err(failed(path))?;
+            size += part.blob.len() as u64;
+            self.count(&part.blob);
+        }
+        file.sync_all().map_err(failed(path))?;
+        Ok(pb::BackupEntry { sha256: sealed::check(path, drop)?, bytes: size, ..Default::default() })
+    }
+
+    /// Saves a bucket under a hold, which a thread renews meanwhile.
+    fn bucket(&self, name: &str, path: &Path) -> Result<pb::BackupEntry> {
+        let hold = |revision, release| {
+            self.session.call(&pb::BucketHoldRequest { bucket: name.into(), revision, release })
+        };
+        let revision = hold(0, false)?.revision;
+        let saved = thread::scope(|scope| {
+            let (_running, ended) = mpsc::channel::<()>();
+            scope.spawn(move || {
+                while ended.recv_timeout(RENEWAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                    // If the hold ends after all, reading the bucket fails.
+                    _ = hold(revision, false);
+                }
+            });
+            self.held_bucket(name, revision, path)
+        });
+        // A hold that is not released expires.
+        _ = hold(revision, true);
+        saved
+    }
+
+    fn held_bucket(&self, bucket: &str, revision: i64, path: &Path) -> Result<pb::BackupEntry> {
+        let unreadable = AtomicU64::new(0);
+        let copy = |job: Job| match self.copy(bucket, &job) {
+            Err(error) if has_code(&error, Code::DataLoss) => {
+                self.session.warn(format_args!("bucket {bucket}: {:?}: {error}", job.key));
+                unreadable.fetch_add(1, Ordering::Relaxed);
+                Ok(())
+            }
+            result => result,
+        };
+        let mut entry = in_parallel(|submit| self.records(bucket, revision, path, submit), copy)?;
+        if let count @ 1.. = unreadable.into_inner() {
+            entry.failure =
+                format!("{} could not be read; the other objects are saved", counted(count, "blob"));
+        }
+        Ok(entry)
+    }
+
+    /// Writes the records of a held revision, and submits their contents.
+    fn records(
+        &self,
+        bucket: &str,
+        revision: i64,
+        path: &Path,
+        submit: &mut dyn FnMut(Job) -> Result<()>,
+    ) -> Result<pb::BackupEntry> {
+        let mut file = sealed::Writer::create(path)?;
+        let mut entry = pb::BackupEntry::default();
+        let mut from = Some(Bytes::new());
+        while let Some(position) = from {
+            let answer = self.session.call(&pb::BucketSaveRequest {
+                bucket: bucket.into(),
+                revision,
+                from: position,
+            })?;
+            let mut page = answer.page.unwrap_or_default();
+            for item in &mut page.items {
+                entry.versions += u64::from(!item.key.is_empty());
+                entry.bytes += item.record.len() as u64;
+                self.count(&item.record);
+                for content in &mut item.contents {
+                    let name = Name::new(bucket, content);
+                    let data = mem::take(&mut content.data);
+                    content.file = name.to_bytes();
+                    entry.bytes += content.size;
+                    submit(Job {
+                        key: item.key.clone(),
+                        name,
+                        content: pb::SavedContent { data, ..content.clone() },
+                    })?;
+                }
+            }
+            file.write_page(&page)?;
+            from = Some(answer.next).filter(|next| !next.is_empty());
+        }
+        Ok(pb::BackupEntry { sha256: file.finish()?, ..entry })
+    }
+
+    fn copy(&self, bucket: &str, Job { name, content, .. }: &Job) -> Result<()> {
+        if content.blob.is_empty() {
+            return self.pool.add(*name, content.size, |sink| {
+                self.count(&content.data);
+                sink(&content.data)
+            });
+        }
+        let request = pb::BlobSaveRequest { bucket: bucket.into(), blob: content.blob.clone() };
+        self.session.retry(|connection| {
+            self.pool.add(*name, content.size, |sink| self.download(connection, &request, sink))
+        })
+    }
+
+    fn download(&self, connection: &Connection, request: &pb::BlobSaveRequest, sink: Sink<'_>) -> Result<()> {
+        let mut parts = self.session.wait(connection, connection.receive(request))?;
+        while let Some(pb::BlobSaveResponse { data }) = self.session.wait(connection, parts.next())? {
+            sink(&data)?;
+            self.count(&data);
+        }
+        Ok(())
+    }
+}

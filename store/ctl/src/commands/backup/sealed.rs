@@ -1,0 +1,109 @@
+//! Files that end with the SHA-256 of all that is before it, as etcd's snapshots do: manifests, and the
+//! records of buckets. The records are a sequence of pages, each after its length in four bytes, big-endian.
+
+use std::fs::File;
+use std::io::{BufReader, Read, Take, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_api::proto::quorate as pb;
+use sha2::{Digest, Sha256};
+
+use super::{Result, damaged, failed};
+
+pub const SUM_BYTES: u64 = 32;
+
+/// No member sends a larger page, so a greater length is damage.
+const MAX_PAGE_BYTES: usize = 16 << 20;
+
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// Creates or empties a file that only its owner can read.
+pub fn create(path: &Path) -> Result<File> {
+    File::options().write(true).create(true).truncate(true).mode(0o600).open(path).map_err(failed(path))
+}
+
+pub struct Writer {
+    file: File,
+    path: PathBuf,
+    sum: Sha256,
+}
+
+impl Writer {
+    pub fn create(path: &Path) -> Result<Writer> {
+        Ok(Writer { file: create(path)?, path: path.into(), sum: Sha256::new() })
+    }
+
+    pub fn write(&mut self, bytes: &[u8]) -> Result<()> {
+        self.sum.update(bytes);
+        self.file.write_all(bytes).map_err(failed(&self.path))
+    }
+
+    pub fn write_page(&mut self, page: &pb::SavedPage) -> Result<()> {
+        let bytes = page.encode_to_vec();
+        self.write(&(bytes.len() as u32).to_be_bytes())?;
+        self.write(&bytes)
+    }
+
+    /// Appends the checksum, makes the file durable, and returns the checksum.
+    pub fn finish(mut self) -> Result<Bytes> {
+        let sum = self.sum.finalize();
+        self.file.write_all(&sum).and_then(|()| self.file.sync_all()).map_err(failed(&self.path))?;
+        Ok(Bytes::copy_from_slice(&sum))
+    }
+}
+
+/// Opens a file for reading up to its checksum.
+fn content(path: &Path) -> Result<Take<BufReader<File>>> {
+    let file = File::open(path).map_err(failed(path))?;
+    let length = file.metadata().map_err(failed(path))?.len().checked_sub(SUM_BYTES);
+    Ok(BufReader::new(file).take(length.ok_or_else(|| damaged(path))?))
+}
+
+/// Reads a whole file, and returns its checksum if that is right. `on_read` gets the size of each part.
+pub fn check(path: &Path, mut on_read: impl FnMut(u64)) -> Result<Bytes> {
+    let mut content = content(path)?;
+    let mut sum = Sha256::new();
+    let mut buffer = vec![0; BUFFER_BYTES];
+    while let read @ 1.. = content.read(&mut buffer).map_err(failed(path))? {
+        sum.update(&buffer[..read]);
+        on_read(read as u64);
+    }
+    let mut stored = [0; SUM_BYTES as usize];
+    content.into_inner().read_exact(&mut stored).map_err(failed(path))?;
+    if sum.finalize().as_slice() == stored { Ok(Bytes::copy_from_slice(&stored)) } else { Err(damaged(path)) }
+}
+
+/// Like [`check`], and the checksum must be the one that the manifest has.
+pub fn check_against(path: &Path, expected: &[u8], on_read: impl FnMut(u64)) -> Result<()> {
+    if check(path, on_read)? == expected { Ok(()) } else { Err(damaged(path)) }
+}
+
+/// Checks and decodes a file of one message.
+pub fn read<M: Message + Default>(path: &Path) -> Result<M> {
+    check(path, drop)?;
+    let mut bytes = Vec::new();
+    content(path)?.read_to_end(&mut bytes).map_err(failed(path))?;
+    M::decode(&bytes[..]).map_err(|_| damaged(path))
+}
+
+/// Visits the pages of a file that has been checked, each with its number. Returns how many there are.
+pub fn for_each_page(path: &Path, mut visit: impl FnMut(u64, pb::SavedPage) -> Result<()>) -> Result<u64> {
+    let mut content = content(path)?;
+    let mut count = 0;
+    while content.limit() > 0 {
+        let mut length = [0; 4];
+        content.read_exact(&mut length).map_err(failed(path))?;
+        let length = u32::from_be_bytes(length) as usize;
+        if length > MAX_PAGE_BYTES {
+            return Err(damaged(path));
+        }
+        let mut bytes = vec![0; length];
+        content.read_exact(&mut bytes).map_err(failed(path))?;
+        visit(count, pb::SavedPage::decode(Bytes::from(bytes)).map_err(|_| damaged(path))?)?;
+        count += 1;
+    }
+    Ok(count)
+}
