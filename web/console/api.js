@@ -3,6 +3,9 @@
 /** Milliseconds that an answer may take. */
 const TIMEOUT = 8000;
 
+/** The same for a change, or a list that asks every group: both may have to wait for an election. */
+export const LONG_TIMEOUT = 60_000;
+
 /** The message of a {@link Failure} without an answer. Views have words for it. */
 export const UNANSWERED = "no answer";
 
@@ -35,6 +38,11 @@ export class Failure extends Error {
   get isDenied() {
     return this.code === 7;
   }
+
+  /** The request is about the cluster, and the port is that of one keyspace. */
+  get isForDefaultOnly() {
+    return this.message.includes("only the default keyspace");
+  }
 }
 
 /** @returns {never} */
@@ -51,7 +59,7 @@ export function reason(error) {
   return error instanceof Failure ? error.message : String(error);
 }
 
-/** A member, or a keyspace of it, and who asks. The token is nowhere else. */
+/** A member, or a keyspace of it, and who asks. */
 export class Api {
   /** @param {string} origin empty for that of the page */
   constructor(origin = "") {
@@ -77,6 +85,43 @@ export class Api {
     const isJson = response.headers.get("content-type")?.startsWith("application/json");
     const { message = text, code = 2 } = isJson ? JSON.parse(text) : {};
     throw this.#refused(message, code, token);
+  }
+
+  /**
+   * A request that may take long.
+   *
+   * @param {string} path
+   * @param {object} request
+   */
+  change(path, request) {
+    return this.call(path, request, AbortSignal.timeout(LONG_TIMEOUT));
+  }
+
+  /**
+   * A request that is followed by the bytes of a file. The browser reads them as it sends them; `fetch` would tell no progress.
+   *
+   * @param {string} path
+   * @param {object} request
+   * @param {Blob} file
+   * @param {AbortSignal} signal
+   * @param {(sent: number) => void} onprogress
+   */
+  async upload(path, request, file, signal, onprogress) {
+    const { token } = this;
+    signal.throwIfAborted();
+    const sending = new XMLHttpRequest();
+    sending.open("POST", `${this.origin}/v3/${path}`);
+    for (const [name, value] of this.#headers()) sending.setRequestHeader(name, value);
+    sending.upload.onprogress = ({ loaded }) => onprogress(loaded);
+    signal.addEventListener("abort", () => sending.abort());
+    await new Promise((done) => {
+      sending.onloadend = done;
+      sending.send(new Blob([JSON.stringify(request), file], { type: "application/octet-stream" }));
+    });
+    if (sending.status === 0) unanswered();
+    const isJson = sending.getResponseHeader("content-type")?.startsWith("application/json");
+    const { result, error = {} } = isJson ? JSON.parse(sending.responseText.split("\n")[0] ?? "") : {};
+    if (!result) throw this.#refused(error.message ?? (sending.responseText || sending.statusText), error.grpc_code ?? 2, token);
   }
 
   /**
@@ -112,12 +157,12 @@ export class Api {
   }
 
   /**
-   * Its metrics as text.
+   * The text of a path that needs no user, whatever its status.
    *
-   * @param {AbortSignal} signal
+   * @param {string} path
    */
-  async metrics(signal) {
-    const response = await this.#fetch("/metrics", { signal });
+  async get(path) {
+    const response = await this.#fetch(path, { signal: AbortSignal.timeout(TIMEOUT) });
     return response.text().catch(unanswered);
   }
 
@@ -147,10 +192,14 @@ export class Api {
    * @param {RequestInit} options
    */
   #fetch(path, options) {
+    return fetch(this.origin + path, { ...options, headers: this.#headers(), cache: "no-store" }).catch(unanswered);
+  }
+
+  #headers() {
     const headers = new Headers();
     if (this.token) headers.set("Authorization", this.token);
     if (this.keyspace) headers.set("quorate-keyspace", this.keyspace);
-    return fetch(this.origin + path, { ...options, headers, cache: "no-store" }).catch(unanswered);
+    return headers;
   }
 }
 

@@ -11,7 +11,10 @@ const UNSEEN = /[^\P{C}\n\t\u200c\u200d]|[\u2028\u2029]/u;
 
 /** @param {string | undefined} text base64; nothing means no bytes */
 export function fromBase64(text) {
-  return Uint8Array.from(atob(text ?? ""), (character) => character.charCodeAt(0));
+  const characters = atob(text ?? "");
+  const bytes = new Uint8Array(characters.length);
+  for (let at = 0; at < bytes.length; at += 1) bytes[at] = characters.charCodeAt(at);
+  return bytes;
 }
 
 /** @param {Uint8Array} bytes */

@@ -63,6 +63,21 @@ export function show(parent, ...children) {
 }
 
 /**
+ * Let the browser save bytes as a file. Their address has the page's origin, so they get a type that no browser shows or runs.
+ *
+ * @param {Blob[]} pieces
+ * @param {string} name
+ */
+export function save(pieces, name) {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(new Blob(pieces, { type: "application/octet-stream" }));
+  link.download = name;
+  link.click();
+  // Some browsers read the address only after their user has chosen a folder.
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}
+
+/**
  * @param {Child[]} children
  * @returns {(Description | string)[]}
  */

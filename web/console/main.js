@@ -1,8 +1,9 @@
 // The console: what is shown, and when it is read. The models talk to the store, the views draw them; both know nothing of each other's
-// times. Nothing is kept when the page is closed but the language and the colours.
+// times. Nothing is kept when the tab is closed but the language and the colours.
 
+import { toText } from "./bytes.js";
 import { show } from "./dom.js";
-import { Members } from "./models/members.js";
+import { Cluster } from "./models/cluster.js";
 import { Scope } from "./models/scope.js";
 import { parseHash } from "./route.js";
 import { read, write } from "./stored.js";
@@ -30,8 +31,10 @@ export class Console {
     this.scopes = new Map();
     /** The keyspace of the page's port. */
     this.home = this.#enter("");
-    this.scope = this.home;
-    this.members = new Members(this.home.session, this.changed);
+    const keyspace = read("keyspace", "sessionStorage");
+    this.scope = keyspace ? this.#enter(keyspace) : this.home;
+    this.cluster = new Cluster(this.home.session, this.changed);
+    this.home.onLogout = () => this.cluster.forget();
     /** What was read last: it is read again when something of it changes. */
     this.opened = "";
   }
@@ -44,20 +47,20 @@ export class Console {
     setInterval(() => {
       if (!document.hidden && this.opened !== "" && !this.#list?.isLoading) void this.#list?.load();
     }, INTERVAL);
-    void this.members.run();
+    this.cluster.run();
     this.changed();
   }
 
   /** What the view that is open is about: the cluster is that of the page's port. */
   get shown() {
-    const isOfCluster = ["members", "keyspaces"].includes(this.route.view);
-    return isOfCluster ? this.home : this.scope;
+    const isOfKeyspace = ["keys", "watch", "leases", "users"].includes(this.route.view);
+    return isOfKeyspace ? this.scope : this.home;
   }
 
   /** The list that is open, if one is. */
   get #list() {
-    const { leases, users, keyspaces } = this.shown.data;
-    const lists = new Map(Object.entries({ leases, users, keyspaces }));
+    const { leases, users, keyspaces, buckets, objects, access } = this.shown.data;
+    const lists = new Map(Object.entries({ leases, users, keyspaces, buckets: this.route.key ? objects.list : buckets, access }));
     return lists.get(this.route.view);
   }
 
@@ -94,6 +97,7 @@ export class Console {
   openKeyspace(name) {
     this.scope.close();
     this.scope = this.#enter(name);
+    write("keyspace", name, "sessionStorage");
     location.hash = "#keys";
     this.changed();
   }
@@ -122,14 +126,18 @@ export class Console {
       this.opened = "";
       return;
     }
-    const opened = `${scope.keyspace}/${route.view}/${session.user}`;
+    const path = route.view === "buckets" && route.key ? (toText(route.key) ?? "") : "";
+    const opened = JSON.stringify([scope.keyspace, route.view, session.user, path]);
     if (opened !== this.opened) {
       this.opened = opened;
+      this.home.data.objects.open(path);
+      // A question must not outlive the page that it is about.
+      for (const action of Object.values(this.home.data.actions)) if (action.asked) action.clear();
       this.#read(route.view);
     }
-    const key = route.key?.join();
+    const key = route.view === "keys" ? route.key : null;
     const { keys } = scope.data;
-    if (keys.record?.key.join() !== key) keys.show(route.key);
+    if (keys.record?.key.join() !== key?.join()) keys.show(key);
   }
 
   /** @param {import('./route.js').ViewName} view */

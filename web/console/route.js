@@ -1,17 +1,23 @@
-// The address of what is shown: `#members`, or `#keys/` and a key, whose bytes are percent-encoded.
+// The address of what is shown: `#cluster`, `#keys/` and a key, or `#buckets/` and a bucket with a prefix. Their bytes are
+// percent-encoded.
 
 /** In the order of the buttons. */
-export const VIEWS = /** @type {const} */ (["members", "keys", "watch", "leases", "users", "keyspaces"]);
+export const VIEWS = /** @type {const} */ ([
+  "cluster", "keyspaces", "keys", "watch", "leases", "users", "buckets", "access", "repairs",
+]);
 
 /** @typedef {typeof VIEWS[number]} ViewName */
 
-/** @param {Uint8Array} key */
-export function keyHash(key) {
+/**
+ * @param {Uint8Array} key
+ * @param {ViewName} view
+ */
+export function keyHash(key, view = "keys") {
   const encoded = Array.from(key, (byte) => {
     const character = String.fromCharCode(byte);
     return /[\w./:-]/u.test(character) ? character : `%${byte.toString(16).padStart(2, "0")}`;
   });
-  return `#keys/${encoded.join("")}`;
+  return `#${view}/${encoded.join("")}`;
 }
 
 /**
@@ -20,9 +26,9 @@ export function keyHash(key) {
  */
 export function parseHash(hash) {
   const [name = "", ...rest] = hash.replace(/^#/u, "").split("/");
-  const view = VIEWS.find((known) => known === name) ?? "members";
+  const view = VIEWS.find((known) => known === name) ?? "cluster";
   const encoded = rest.join("/");
-  if (view !== "keys" || encoded === "") return { view, key: null };
+  if ((view !== "keys" && view !== "buckets") || encoded === "") return { view, key: null };
   const bytes = encoded.match(/%[0-9a-f]{2}|[^%]/giu) ?? [];
   const key = bytes.map((part) => (part.length === 3 ? Number.parseInt(part.slice(1), 16) : part.charCodeAt(0) % 256));
   return { view, key: Uint8Array.from(key) };

@@ -1,9 +1,15 @@
-// What the browser keeps of the user's choices. It may refuse to; then they hold until the page is closed.
+// What the browser keeps: the user's choices for good, and a login for as long as its tab. It may refuse to; then they hold until
+// the page is closed or reloaded.
 
-/** @param {string} name */
-export function read(name) {
+/** @typedef {"localStorage" | "sessionStorage"} Place */
+
+/**
+ * @param {string} name
+ * @param {Place} place
+ */
+export function read(name, place = "localStorage") {
   try {
-    return localStorage.getItem(name);
+    return globalThis[place].getItem(name);
   } catch {
     return null;
   }
@@ -11,11 +17,13 @@ export function read(name) {
 
 /**
  * @param {string} name
- * @param {string} value
+ * @param {string} value empty to remove it
+ * @param {Place} place
  */
-export function write(name, value) {
+export function write(name, value, place = "localStorage") {
   try {
-    localStorage.setItem(name, value);
+    if (value === "") globalThis[place].removeItem(name);
+    else globalThis[place].setItem(name, value);
   } catch {
     // As above.
   }

@@ -3,9 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { Failure } from "../console/api.js";
 import * as bytes from "../console/bytes.js";
 import { Metrics } from "../console/metrics.js";
-import { lags, rates } from "../console/models/members.js";
+import { rates, syncTimes } from "../console/models/history.js";
 import { Session } from "../console/models/session.js";
 import { Level } from "../console/models/tree.js";
 import { EVERYTHING, covers, intersect, merge, withPrefix } from "../console/ranges.js";
@@ -169,20 +170,18 @@ test("read again, a level is the same as when it is read from the beginning", as
   }
 });
 
-test("metrics are summed, and rates begin again with a member", () => {
+test("metrics are summed, and counters become rates", () => {
   const metrics = new Metrics('# HELP a b\na{x="1"} 2\na{x="2"} 3\na_bucket{le="1"} 9\nb 1.5e3\n');
   assert.deepEqual([metrics.sum("a"), metrics.sum("a", "b"), metrics.by("a", "x").get("2")], [5, 1505, 3]);
-  const sample = { time: 0, applied: 0, index: 0, bytes: 0, writes: 0, reads: 0, syncs: 0, syncSeconds: 0, memory: 0 };
-  const samples = [10, 30, 5].map((writes, at) => ({ ...sample, time: at * 2000, writes, applied: 7, index: 10 }));
-  assert.deepEqual(rates(samples, ({ writes }) => writes), [10, 0]);
-  const member = { id: "1", name: "", urls: [], isLearner: false, isThis: true, isLeader: true, errors: [], release: "", quota: 0, samples };
-  assert.deepEqual(lags({ ...member, state: "up" }, [{ ...member, state: "up" }]), [3, 3, 3]);
+  const series = new Map([["syncs_total", [10, 30, 30]], ["sync_us_total", [0, 60_000, 60_000]]]);
+  const history = { ages: [4000, 2000, 0], series };
+  assert.deepEqual(rates(history, "syncs_total"), [{ age: 2000, value: 10 }, { age: 0, value: 0 }]);
+  assert.deepEqual(syncTimes(history).map(({ value }) => value), [3, 3]);
 });
 
 test("a login is complete only once the user's rights are known", async () => {
   /** @type {Record<string, object>} */
   const answers = {
-    "auth/status": { enabled: true },
     "auth/authenticate": { token: "token" },
     "auth/user/get": { roles: ["root"] },
   };
@@ -192,6 +191,7 @@ test("a login is complete only once the user's rights are known", async () => {
   const call = async (/** @type {string} */ path) => {
     await Promise.resolve();
     neededLogin.push(session.needsLogin);
+    if (path === "maintenance/status") throw new Failure("etcdserver: user name is empty", 3);
     return answers[path];
   };
   const session = new Session(/** @type {any} */ ({ token: "", call }), () => {});

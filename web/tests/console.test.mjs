@@ -16,7 +16,7 @@ import { dev, end, etcdctl, members } from "./processes.mjs";
 
 const HOSTILE = "<img src=x onerror=document.title='hit'>";
 
-const VIEWS = ["members", "keys", "watch", "leases", "users", "keyspaces"];
+const VIEWS = ["cluster", "keyspaces", "keys", "watch", "leases", "users", "buckets", "access", "repairs"];
 
 /** Milliseconds that a test waits. After a slow refresh, the tree of keys pauses ten times as long as that took. */
 const TIMEOUT = 60_000;
@@ -207,7 +207,7 @@ test("what somebody was writing is there when they come back", async () => {
   const page = await open("#keys/drafted");
   await click(page, "New key");
   await page.getByRole("textbox", { name: "Value" }).fill("half");
-  await page.evaluate(() => { location.hash = "#members"; });
+  await page.evaluate(() => { location.hash = "#cluster"; });
   await page.getByText("3 of 3 members answer").waitFor();
   await page.goBack();
   assert.equal(await page.getByRole("textbox", { name: "Value" }).inputValue(), "half");
@@ -260,12 +260,12 @@ test("a member that is killed is seen as down", async () => {
   assert(first && last);
   const page = await open("", { at: first.url });
   await page.getByText("3 of 3 members answer").waitFor();
-  const card = page.getByRole("article", { name: last.name, exact: true });
+  const card = page.getByRole("row").filter({ has: page.getByText(last.name, { exact: true }) });
   await card.getByText("up", { exact: true }).waitFor();
   last.process.kill("SIGKILL");
   await card.getByText("down", { exact: true }).waitFor();
   await page.getByText("2 of 3 members answer").waitFor();
-  await page.getByText(/[ab] leads/u).waitFor();
+  await page.getByRole("row").filter({ hasText: "up" }).getByText("leader", { exact: true }).waitFor();
 });
 
 test("every view fits a phone, in both languages", async () => {

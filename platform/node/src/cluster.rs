@@ -4,6 +4,7 @@
 //! whose host proposes the cluster's commands as a [`FirstGroup`].
 
 mod announcement;
+mod history;
 mod levels;
 mod members;
 mod room;
@@ -15,7 +16,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use quorate_kv::{Applied, Command, Directory, GroupKind, Members, Meta};
 use quorate_volumes::Volumes;
 use quorate_wire::{PeerRequest, PeerResponse};
@@ -26,6 +27,7 @@ use crate::node::rpc::Rpc;
 use crate::node::workers::Worker;
 use crate::node::{NodeContext, Task};
 use crate::replica::Replica;
+pub use history::{History, Reading};
 pub use room::NoRoom;
 pub use search::by_preference;
 pub use service::{Hosted, Job, NewReplica, Service, ServiceBuilder};
@@ -62,6 +64,7 @@ pub struct Cluster {
     hosts: RwLock<BTreeMap<GroupId, Arc<dyn Any + Send + Sync>>>,
     volumes: RwLock<Option<VolumeAccess>>,
     surveys: survey::Surveys,
+    samples: Mutex<history::Samples>,
 }
 
 impl Cluster {
@@ -76,6 +79,7 @@ impl Cluster {
             hosts: RwLock::default(),
             volumes: RwLock::default(),
             surveys: survey::Surveys::default(),
+            samples: Mutex::default(),
         })
     }
 
@@ -141,6 +145,7 @@ impl Cluster {
         vec![
             ("promotions", Box::pin(members::run_promotions(Arc::clone(self)))),
             ("announcement", Box::pin(announcement::run(Arc::clone(self)))),
+            ("history", Box::pin(history::run(Arc::clone(self)))),
             ("levels", Box::pin(levels::run(Arc::clone(self)))),
         ]
     }

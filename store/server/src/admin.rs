@@ -1,11 +1,13 @@
-//! The administration of the object store: access keys, buckets, renames, and the members' storage status.
+//! The administration of the object store: access keys, buckets, objects, and the members' storage status.
 //! Served by the default keyspace only.
 //!
 //! The work runs on the object store's runtime, so that it takes no time from the threads that serve keys.
 //! Names of buckets are checked here by S3's rules. The store's internal buckets have names that break these
 //! rules, so these calls cannot reach them.
 
+mod activity;
 mod keys;
+mod objects;
 mod status;
 
 use std::any::Any;
@@ -21,6 +23,8 @@ use quorate_kv::{DirectoryEntry, GroupKind};
 use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status, async_trait};
 
+pub use activity::ACTIVITY;
+pub use objects::OBJECTS;
 use quorate_etcd_host::grpc::admission::{Caller, Service};
 use quorate_s3_host::S3Service;
 use status::ProgressStream;

@@ -1,6 +1,6 @@
-// What is shown as lists: leases, users and roles, keyspaces. Each is read as a whole.
+// What is shown as lists: leases, users and roles, keyspaces, buckets, access keys. Each is read as a whole.
 
-import { Failure, reason } from "../api.js";
+import { Failure, LONG_TIMEOUT, reason } from "../api.js";
 import { fromBase64 } from "../bytes.js";
 
 /** @typedef {import('../api.js').Api} Api */
@@ -106,33 +106,41 @@ export async function readUsers(api, only) {
 }
 
 /**
+ * Create a user with these roles, which must exist.
+ *
+ * @param {Api} api
+ * @param {string} name
+ * @param {string} password
+ * @param {string[]} roles
+ */
+export async function addUser(api, name, password, roles) {
+  // A role that is missing fails here, before a user without it is left behind.
+  for (const role of roles.filter((one) => one !== "root")) await api.call("auth/role/get", { role });
+  await api.change("auth/user/add", { name, password });
+  for (const role of roles) await api.change("auth/user/grant", { user: name, role });
+}
+
+/**
  * @typedef {{
  *   name: string, port: number, leader: string, revision: number, bytes: number, replicas: string[], joining: string[],
  *   leaving: string[],
  * }} Keyspace
  */
 
-/** @typedef {{ id: string, name: string, zone: string, isDrained: boolean, replicas: number, moving: number }} Node */
 /** @typedef {{ id: string, keyspace: string, keyspaces: string[], protocol: string, asked: number }} Transaction */
 
 /**
- * Keyspaces, the members that can have their replicas, and transactions that wait for a decision.
+ * Keyspaces, and transactions that wait for a decision.
  *
  * @param {Api} api
- * @returns {Promise<{ keyspaces: Keyspace[], nodes: Node[], inDoubt: Transaction[] }>}
+ * @returns {Promise<{ keyspaces: Keyspace[], inDoubt: Transaction[] }>}
  */
 export async function readKeyspaces(api) {
-  const [{ keyspaces = [] }, { nodes = [] }, { transactions = [] }] = await Promise.all([
-    api.call("keyspace/list"),
-    api.call("node/list"),
-    api.call("transaction/list"),
+  const [{ keyspaces = [] }, { transactions = [] }] = await Promise.all([
+    api.call("keyspace/list", {}, AbortSignal.timeout(LONG_TIMEOUT)),
+    api.call("transaction/list", {}, AbortSignal.timeout(LONG_TIMEOUT)),
   ]);
-  const byName = (/** @type {Node} */ a, /** @type {Node} */ b) => a.name.localeCompare(b.name, undefined, { numeric: true });
-  return {
-    keyspaces: keyspaces.map(toKeyspace),
-    nodes: nodes.map(toNode).toSorted(byName),
-    inDoubt: transactions.map(toTransaction),
-  };
+  return { keyspaces: keyspaces.map(toKeyspace), inDoubt: transactions.map(toTransaction) };
 }
 
 /**
@@ -148,17 +156,34 @@ function toKeyspace({ name, settings = {}, leader = "0", revision, in_use_bytes:
 }
 
 /**
- * @param {Answer} node
- * @returns {Node}
- */
-function toNode({ id, name = "", settings = {}, replicas = 0, moving = 0 }) {
-  return { id, name, zone: settings.zone ?? "", isDrained: settings.drained ?? false, replicas, moving };
-}
-
-/**
  * @param {Answer} transaction
  * @returns {Transaction}
  */
 function toTransaction({ id = "", keyspace = "", keyspaces = [], protocol = "PARALLEL", asked = 0 }) {
   return { id, keyspace, keyspaces, protocol, asked: Number(asked) };
+}
+
+/** @typedef {{ name: string, answers: boolean, objects: number, joining: string[], leaving: string[] }} Bucket */
+
+/**
+ * @param {Api} api
+ * @returns {Promise<Bucket[]>}
+ */
+export async function readBuckets(api) {
+  const { buckets = [] } = await api.call("files/bucket/list", {}, AbortSignal.timeout(LONG_TIMEOUT));
+  return buckets.map((/** @type {Answer} */ { name, answers = false, objects = 0, joining = [], leaving = [] }) =>
+    ({ name, answers, objects: Number(objects), joining, leaving }));
+}
+
+/** @typedef {{ id: string, name: string, created: number, grants: { bucket: string, access: "READ" | "WRITE" | "ADMIN" }[] }} AccessKey */
+
+/**
+ * @param {Api} api
+ * @returns {Promise<AccessKey[]>}
+ */
+export async function readAccessKeys(api) {
+  const { keys = [] } = await api.call("files/key/list", {}, AbortSignal.timeout(LONG_TIMEOUT));
+  const grant = (/** @type {Answer} */ { bucket = "", access = "READ" }) => ({ bucket, access });
+  return keys.map((/** @type {Answer} */ { id, name = "", created_ms: created = 0, grants = [] }) =>
+    ({ id, name, created: Number(created), grants: grants.map(grant) }));
 }

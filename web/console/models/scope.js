@@ -1,9 +1,11 @@
 // One keyspace as somebody sees it: each has users, keys and leases of its own.
 
 import { Api } from "../api.js";
+import { Action } from "./action.js";
 import { Keys } from "./keys.js";
-import { List, readKeyspaces, readLeases, readUsers } from "./lists.js";
+import { List, readAccessKeys, readBuckets, readKeyspaces, readLeases, readUsers } from "./lists.js";
 import { Live } from "./live.js";
+import { Objects } from "./objects.js";
 import { Session } from "./session.js";
 
 export class Scope {
@@ -19,9 +21,11 @@ export class Scope {
     this.session = new Session(this.api, changed);
     this.api.onLoggedOut = () => {
       if (!this.session.isReady || this.session.needsLogin) return;
+      this.session.hasUsers = true;
       this.logout();
       void this.session.start();
     };
+    this.onLogout = () => {};
     this.data = this.#begin();
   }
 
@@ -35,12 +39,26 @@ export class Scope {
       leases: new List((pages) => readLeases(api, pages), changed),
       users: new List(() => readUsers(api, only()), changed),
       keyspaces: new List(() => readKeyspaces(api), changed),
+      buckets: new List(() => readBuckets(api), changed),
+      access: new List(() => readAccessKeys(api), changed),
+      objects: new Objects(api, changed),
+      actions: {
+        drain: new Action(changed),
+        keyspace: new Action(changed),
+        user: new Action(changed),
+        bucket: new Action(changed),
+        object: new Action(changed),
+        accessKey: /** @type {Action<{ id: string, secret: string }>} */ (new Action(changed)),
+        revoke: new Action(changed),
+      },
     };
   }
 
   /** Forget what was read, too: the next user may have other rights. */
   logout() {
     this.close();
+    this.data.objects.stop();
+    this.onLogout();
     this.data = this.#begin();
     this.session.logout();
   }

@@ -1,10 +1,14 @@
 // Who looks at the console, and what they may do there. Rights are asked for to show what is possible; the store checks each request
 // by itself.
+//
+// The tab keeps the token and the rights, never the password. So a reload needs no quorum, while a login does.
 
-import { reason } from "../api.js";
+import { Failure, reason } from "../api.js";
 import { EVERYTHING, covers, fromPermission, merge } from "../ranges.js";
+import { read, write } from "../stored.js";
 
 /** @typedef {import('../ranges.js').Range} Range */
+/** @typedef {{ user: string, token: string, isRoot: boolean, permissions: import('../api.js').Answer[] }} Login */
 
 export class Session {
   /**
@@ -33,9 +37,10 @@ export class Session {
   /** Find out whether anybody has to log in. */
   async start() {
     try {
-      const { enabled = false } = await this.api.call("auth/status");
-      this.hasUsers = enabled;
-      if (!enabled) this.#allow(true, [EVERYTHING], [EVERYTHING]);
+      this.hasUsers = await this.#asksForUser();
+      const kept = read(this.#place, "sessionStorage");
+      if (!this.hasUsers) this.#allow(true, [EVERYTHING], [EVERYTHING]);
+      else if (kept) this.#enter(JSON.parse(kept));
       this.isReady = true;
       this.error = "";
     } catch (error) {
@@ -53,9 +58,10 @@ export class Session {
     try {
       const { token } = await this.api.call("auth/authenticate", { name, password }, AbortSignal.timeout(60_000));
       this.api.token = token;
-      await this.#askRights(name);
+      const login = { user: name, token, ...(await this.#askRights(name)) };
       // Only now does the page leave the login form, so that its views are built with the user's rights.
-      this.user = name;
+      this.#enter(login);
+      write(this.#place, JSON.stringify(login), "sessionStorage");
     } catch (error) {
       this.logout();
       this.error = reason(error);
@@ -64,6 +70,7 @@ export class Session {
   }
 
   logout() {
+    write(this.#place, "", "sessionStorage");
     this.api.token = "";
     this.user = "";
     this.#allow(false, [], []);
@@ -75,20 +82,39 @@ export class Session {
     return covers(this.writable, key);
   }
 
+  get #place() {
+    return `login/${this.api.keyspace}`;
+  }
+
+  /** `auth/status` would tell it, too, but only with a quorum. */
+  async #asksForUser() {
+    try {
+      await this.api.call("maintenance/status");
+      return false;
+    } catch (error) {
+      if (error instanceof Failure && error.isLoggedOut) return true;
+      throw error;
+    }
+  }
+
   /** @param {string} name */
   async #askRights(name) {
     const { roles = [] } = await this.api.call("auth/user/get", { name });
-    if (roles.includes("root")) {
-      this.#allow(true, [EVERYTHING], [EVERYTHING]);
-      return;
-    }
+    if (roles.includes("root")) return { isRoot: true, permissions: [] };
     const answers = await Promise.all(
       roles.map((/** @type {string} */ role) => this.api.call("auth/role/get", { role })),
     );
-    const permissions = answers.flatMap((answer) => answer.perm ?? []);
+    return { isRoot: false, permissions: answers.flatMap((answer) => answer.perm ?? []) };
+  }
+
+  /** @param {Login} login */
+  #enter({ user, token, isRoot, permissions }) {
     const of = (/** @type {string} */ kind) =>
       merge(permissions.filter(({ permType = "READ" }) => permType.includes(kind)).map(fromPermission));
-    this.#allow(false, of("READ"), of("WRITE"));
+    if (isRoot) this.#allow(true, [EVERYTHING], [EVERYTHING]);
+    else this.#allow(false, of("READ"), of("WRITE"));
+    this.api.token = token;
+    this.user = user;
   }
 
   /**

@@ -10,7 +10,11 @@ export const en = {
   title: "console",
   skip: "Skip to the content",
   sections: "Sections",
+  cluster: "Cluster",
   members: "Members",
+  buckets: "Buckets",
+  access: "Access keys",
+  repairs: "Repairs",
   keys: "Keys",
   watch: "Watch",
   leases: "Leases",
@@ -24,44 +28,233 @@ export const en = {
   loading: "Loading …",
   more: "Show more",
   none: "none",
+  optional: "optional",
+  working: "Working …",
+  close: "Close",
   denied: "You may not see this. It needs the role “root”.",
   unanswered: "This member does not answer.",
-  outdated: "The member that serves this page does not answer. What you see is from before.",
+  outdated: "The state of the cluster is not known. What you see is from before; try the console of another member.",
 
   login: {
     title: "Log in",
-    why: "This store has users. Your password is sent to the member. The console forgets who you are when you close or reload the page.",
+    why: "This store has users. Your password is sent to the member. The console forgets who you are when you close the tab.",
     name: "User name",
     password: "Password",
     submit: "Log in",
     logout: "Log out",
   },
 
+  verdict: {
+    title: "What is served",
+    served: "Everything is served.",
+    hasLeader: "This keyspace has a leader.",
+    /** @type {Record<Exclude<import('../models/cluster.js').GroupState, "HEALTHY">, (groups: string) => string>} */
+    states: {
+      NO_COPY: (groups) => `Unavailable: ${groups}. No member that answers has a replica.`,
+      NO_QUORUM: (groups) => `Unavailable: ${groups}. No majority of the replicas is left.`,
+      NO_LEADER: (groups) => `Unavailable: ${groups}. No leader is elected.`,
+      UNKNOWN: (groups) => `Not known to serve: ${groups}.`,
+      UNDER_REPLICATED: (groups) => `Too few current replicas: ${groups}.`,
+    },
+    /** @param {string} names */
+    absent: (names) => `Those on ${names} are missing.`,
+    noDefault: "Without the default keyspace, nobody can log in, and nothing can be created or moved.",
+    noS3: "S3 is down: no access key can be checked.",
+    /** @param {string} kind @param {string} name */
+    group: (kind, name) => `${kind} ${name}`,
+    accessKeys: "the access keys of S3",
+    /** @param {number} count */
+    more: (count) => `${number.format(count)} more`,
+    /** @param {number} count */
+    volumes: (count) => `${counted(count, "volume", "volumes")} of objects`,
+    /** @param {string} names */
+    down: (names) => `Down: ${names}.`,
+    /** @param {string} names */
+    alarms: (names) => `The default keyspace refuses writes because of an alarm: ${names}. See “quorate alarm list”.`,
+    /** @param {string} names */
+    full: (names) => `Nearly full: the disk of ${names}.`,
+    /** @param {number} count */
+    survives: (count) =>
+      count === 0 ? "The cluster does not survive the loss of a member." : `The cluster survives the loss of ${counted(count, "member", "members")}.`,
+    /** @param {number} count @param {number} replicas */
+    safer: (count, replicas) => `“quorate replicas ${replicas}” makes that ${count}.`,
+    noLeader: "This member knows no leader: a majority is down or cut off from it. Nothing can be written, and nobody can log in.",
+    /** @param {number} count */
+    stopped: (count) => `Unavailable: ${number.format(count)} of the keyspaces, buckets and volumes. The user root sees which.`,
+    /** @param {number} count */
+    unknown: (count) => `Not known to serve: ${number.format(count)} of the keyspaces, buckets and volumes.`,
+  },
+
   member: {
     /** @param {number} up @param {number} all */
-    summary: (up, all) => `${up} of ${counted(all, "member answers", "members answer")}.`,
-    /** @param {string} name */
-    leads: (name) => `${name} leads.`,
-    noLeader: "No leader: nothing can be written.",
-    leader: "Leader",
-    follower: "Follower",
-    learner: "Learner",
-    this: "this page",
-    states: { up: "up", down: "down", unseen: "out of sight", unknown: "not asked yet" },
-    downWhy: "Neither your browser nor the member that serves this page reaches it.",
-    unseenWhy:
-      "The cluster is connected to it, but your browser gets no answer. Its client address may not lead there from here, its certificate may be unknown to your browser, or --cors may not name this page.",
-    writes: "Writes per second",
-    reads: "Reads per second",
-    lag: "Behind, in log entries",
-    size: "Data",
-    sync: "Disk, per write",
-    memory: "Memory",
-    /** @param {string} size */
-    quota: (size) => `of ${size}`,
+    summary: (up, all) => `${up} of ${counted(all, "member answers", "members answer")}`,
+    /** @param {number} level @param {boolean} isHeld */
+    level: (level, isHeld) => `The cluster is ${isHeld ? "held " : ""}at level ${level}`,
+    needsRoot: "Disks, charts and services need the role “root”.",
+    name: "Member",
+    state: "State",
+    role: "Role",
+    disk: "Disk",
+    blocks: "Objects’ blocks",
+    replicas: "Replicas",
+    lag: "Entries behind",
+    alarms: "Alarms",
     release: "Release",
-    address: "Address",
-    id: "Id",
+    leader: "leader",
+    follower: "follower",
+    learner: "learner",
+    this: "this page",
+    /** @param {string} zone */
+    zone: (zone) => `zone ${zone}`,
+    states: { UP: "up", DOWN: "down", OLDER_RELEASE: "older release" },
+    drained: "drained",
+    /** @param {string} used @param {string} free */
+    space: (used, free) => `${used} used, ${free} free`,
+    /** @param {string} release @param {number} level */
+    upTo: (release, level) => `${release || "older"}, level ${level}`,
+    drain: "Drain",
+    undrain: "Undrain",
+    /** @param {string} name */
+    sureDrain: (name) => `Move all replicas and blocks away from ${name}? It keeps only what every member has.`,
+  },
+
+  chart: {
+    /** @param {number} minutes */
+    last: (minutes) => (minutes === 1 ? "The last minute" : `The last ${minutes} minutes`),
+    writes: "Keys written per second",
+    reads: "Reads of keys per second",
+    s3: "S3 requests per second",
+    sync: "Disk, per write",
+    cpu: "Processor",
+    memory: "Memory",
+    sum: "in all",
+    highest: "highest member",
+  },
+
+  service: {
+    /** @param {number} served @param {number} all */
+    served: (served, all) => `${number.format(served)} of ${number.format(all)} served`,
+    /** @param {string} size @param {string} quota */
+    data: (size, quota) => `The default one has ${size}${quota && ` of ${quota}`}`,
+    /** @param {string} state */
+    keys: (state) => `Access keys: ${state}`,
+    volumes: "Volumes of objects",
+  },
+
+  group: {
+    states: {
+      HEALTHY: "healthy",
+      UNDER_REPLICATED: "too few replicas",
+      UNKNOWN: "unknown",
+      NO_LEADER: "no leader",
+      NO_QUORUM: "no quorum",
+      NO_COPY: "no replica",
+    },
+    replicas: "Replicas",
+    empty: "There are none yet.",
+    partial: "Sizes and leaders cannot be read now, and may be outdated:",
+    leads: "leads",
+    replica: "replica",
+    down: "down",
+    stale: "not current",
+    joining: "is being filled",
+    leaving: "is leaving",
+  },
+
+  bucket: {
+    why: "The table shows who has the records of a bucket. The blocks of its objects are in the volumes, on all members.",
+    name: "Bucket",
+    objects: "Objects",
+    create: "Create bucket",
+    /** @param {string} name */
+    sureDelete: (name) => `Delete the bucket ${name} with its settings? It must be empty.`,
+  },
+
+  object: {
+    path: "Path",
+    name: "Name",
+    modified: "Modified",
+    empty: "There are no objects here.",
+    marker: "(an object with the folder’s name)",
+    files: "Files",
+    folder: "Into the subfolder",
+    here: "none",
+    replace: "Replace",
+    upload: "Upload",
+    download: "Download",
+    start: "Names that begin with",
+    find: "Find",
+    previous: "Previous page",
+    next: "Next page",
+    /** @param {number} page */
+    page: (page) => `Page ${page}`,
+    /** @param {string} key @param {string} bucket */
+    sureDelete: (key, bucket) => `Delete ${key} from ${bucket}? Without versioning, it is gone for good.`,
+    transfers: "Transfers",
+    uploaded: "uploaded",
+    downloaded: "downloaded",
+    cancelled: "Cancelled.",
+    exists: "There is an object of this name. Tick “Replace” to write over it.",
+  },
+
+  accessKey: {
+    why: "Clients of S3 sign their requests with an access key. A * after a bucket’s name stands for all names that begin so.",
+    name: "Name",
+    id: "Access key id",
+    secret: "Secret",
+    created: "Created",
+    access: "Access",
+    rights: { READ: "read", WRITE: "read and write", ADMIN: "administer" },
+    create: "Create access key",
+    once: "Copy the secret now. It is never shown again.",
+    /** @param {string} name */
+    sureDelete: (name) => `Delete the access key ${name}? Its clients are refused from then on.`,
+  },
+
+  repair: {
+    why: "Members fetch missing and damaged blocks by themselves. Damaged, fetched and swept blocks are counted since a member’s start.",
+    unused: "The object store has not been used yet",
+    nothing: "Nothing is known to be missing",
+    /** @param {string} names */
+    silent: (names) => `The blocks of buckets without a majority cannot be counted or swept: ${names}.`,
+    volumes: "Volumes",
+    blocks: "Blocks",
+    size: "Size",
+    missing: "Missing",
+    damaged: "Damaged",
+    fetched: "Fetched",
+    swept: "Swept",
+    state: "State",
+    /** @type {Record<"silent" | "full" | "unusable" | "missing" | "uncounted" | "moving", (count: number) => string>} */
+    troubles: {
+      silent: (count) => `${counted(count, "member", "members")} not answering`,
+      full: (count) => `${counted(count, "member", "members")} full`,
+      unusable: (count) => `${counted(count, "disk", "disks")} unusable`,
+      missing: (count) => `${counted(count, "block", "blocks")} missing`,
+      uncounted: (count) => `${counted(count, "member", "members")} not counted`,
+      moving: (count) => `${counted(count, "volume", "volumes")} moving`,
+    },
+    states: {
+      ok: "ok",
+      silent: "no answer",
+      stalled: "disk stalls",
+      full: "full",
+      uncounted: "may lack more blocks",
+      /** @param {string} why */
+      unusable: (why) => `disk unusable (${why})`,
+      /** @param {number} count */
+      unreadable: (count) => counted(count, "failed read", "failed reads"),
+      /** @param {number} seconds */
+      clock: (seconds) => `clock off by ${seconds} s`,
+      /** @param {number} count */
+      joining: (count) => `joining ${counted(count, "volume", "volumes")}`,
+      /** @param {number} count */
+      leaving: (count) => `handing over ${counted(count, "volume", "volumes")}`,
+      /** @param {number} percent */
+      fetching: (percent) => `fetching (has ${percent} %)`,
+      /** @param {number} done @param {number} all */
+      scrubbing: (done, all) => `scrubbing (${number.format(done)} of ${number.format(all)})`,
+    },
   },
 
   key: {
@@ -149,6 +342,8 @@ export const en = {
     name: "User",
     roles: "Roles",
     empty: "There are no users.",
+    create: "Create user",
+    rolesHint: "with commas between them",
     rolesTitle: "Roles",
     role: "Role",
     may: "May",
@@ -165,17 +360,12 @@ export const en = {
   space: {
     title: "Keyspaces",
     why: "Each keyspace is a store of its own in the same cluster. The default one has a replica on every member.",
-    only: "This is the port of one keyspace. The list of all is on the port of the default keyspace.",
-    empty: "There is only the default keyspace.",
+    only: "This is the port of one keyspace. The cluster as a whole is on the port of the default keyspace.",
     name: "Keyspace",
     port: "Port",
     size: "Data",
-    leads: "leads",
-    replica: "replica",
-    joining: "is being filled",
-    leaving: "is leaving",
-    zone: "zone",
-    drained: "to have none",
+    quota: "Quota in MB",
+    create: "Create keyspace",
     open: "Open",
     doubtTitle: "Transactions in doubt",
     doubtWhy: "They have locked keys and wait for a decision, for example because a keyspace has lost its majority.",

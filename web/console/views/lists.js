@@ -1,10 +1,12 @@
-// Leases, users and roles, keyspaces and transactions in doubt.
+// Leases, users and roles.
 
 import { hex } from "../api.js";
 import { compare, fromBase64, prefixEnd, spell } from "../bytes.js";
 import { h } from "../dom.js";
+import { addUser } from "../models/lists.js";
 import { fromPermission } from "../ranges.js";
-import { button, keyLink, loaded, size, table } from "./parts.js";
+import { field, form } from "./form.js";
+import { button, keyLink, loaded, table } from "./parts.js";
 
 /** @typedef {import('./parts.js').Words} Words */
 
@@ -54,11 +56,19 @@ function keysOf(words, keys) {
 
 /**
  * @param {Words} words
- * @param {List<Awaited<ReturnType<typeof import('../models/lists.js').readUsers>>>} list
- * @param {boolean} hasUsers
+ * @param {import('../models/scope.js').Scope} scope
  */
-export function usersView(words, list, hasUsers) {
+export function usersView(words, { api, session: { hasUsers, isRoot }, data: { users: list, actions } }) {
   const { user: text } = words;
+  const fields = [
+    field(words.login.name, "name", { required: true }),
+    field(words.login.password, "password", { type: "password", required: true, autocomplete: "new-password" }),
+    field(text.roles, "roles", { placeholder: text.rolesHint }),
+  ];
+  const create = (/** @type {(name: string) => string} */ value) => {
+    const roles = value("roles").split(",").map((role) => role.trim()).filter(Boolean);
+    return addUser(api, value("name"), value("password"), roles).finally(() => list.load());
+  };
   return [
     h("p.summary", {}, hasUsers ? text.on : text.off),
     loaded(words, list, ({ users, roles }) => [
@@ -66,6 +76,7 @@ export function usersView(words, list, hasUsers) {
         "section.card",
         {},
         h("h2", {}, text.title),
+        isRoot && form(words, actions.user, text.create, fields, create),
         users.length === 0
           ? h("p", {}, text.empty)
           : table(
@@ -117,74 +128,4 @@ function keysText({ user: text }, permission) {
   const end = prefixEnd(from);
   if (end && compare(end, fromBase64(permission.range_end)) === 0) return [`${text.prefix} `, h("code", {}, spell(from))];
   return text.between(spell(from), spell(to));
-}
-
-/**
- * @param {Words} words
- * @param {List<Awaited<ReturnType<typeof import('../models/lists.js').readKeyspaces>>>} list
- * @param {(name: string) => void} open
- */
-export function keyspacesView(words, list, open) {
-  const { space: text } = words;
-  if (list.error.includes("only the default keyspace")) return h("p.soft", {}, text.only);
-  return loaded(words, list, ({ keyspaces, nodes, inDoubt }) => [
-    h(
-      "section.card",
-      {},
-      h("h2", {}, text.title),
-      h("p.soft", {}, text.why),
-      keyspaces.length === 0
-        ? h("p", {}, text.empty)
-        : table(
-            [text.name, text.size, text.port, ...nodes.map((node) => nodeName(words, node)), words.keys],
-            keyspaces.map((keyspace) => ({
-              key: keyspace.name,
-              cells: [
-                ...[keyspace.name, size(keyspace.bytes), keyspace.port || "–"],
-                ...nodes.map((node) => replica(words, keyspace, node.id)),
-                button(text.open, () => open(keyspace.name), { "aria-label": `${text.open} ${keyspace.name}` }),
-              ],
-            })),
-          ),
-    ),
-    h("section.card", {}, h("h2", {}, text.doubtTitle), h("p.soft", {}, text.doubtWhy), doubts(words, inDoubt)),
-  ]);
-}
-
-/**
- * @param {Words} words
- * @param {import('../models/lists.js').Node} node
- */
-function nodeName({ space: text }, { id, name, zone, isDrained }) {
-  const notes = [zone && `${text.zone} ${zone}`, isDrained && text.drained].filter(Boolean);
-  return (name || hex(id)) + (notes.length > 0 ? ` (${notes.join(", ")})` : "");
-}
-
-/**
- * What a member has of a keyspace.
- *
- * @param {Words} words
- * @param {import('../models/lists.js').Keyspace} keyspace
- * @param {string} node
- */
-function replica({ space: text }, { leader, replicas, joining, leaving }, node) {
-  if (leader === node) return h("span.badge.leader", {}, text.leads);
-  if (joining.includes(node)) return h("span.badge.moving", {}, text.joining);
-  if (leaving.includes(node)) return h("span.badge.moving", {}, text.leaving);
-  return replicas.includes(node) ? h("span.badge", {}, text.replica) : h("span.soft", {}, "–");
-}
-
-/**
- * @param {Words} words
- * @param {import('../models/lists.js').Transaction[]} inDoubt
- */
-function doubts({ space: text }, inDoubt) {
-  if (inDoubt.length === 0) return h("p", {}, text.noDoubt);
-  return table(
-    [text.id, text.waits, text.parts, text.asked],
-    inDoubt.map(({ id, keyspace, keyspaces, asked }) => ({
-      key: `${id} ${keyspace}`,
-      cells: [id, keyspace || "default", keyspaces.map((name) => name || "default").join(", "), text.times(asked)],
-    })),
-  );
 }

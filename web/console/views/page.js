@@ -2,18 +2,23 @@
 
 import { h } from "../dom.js";
 import { VIEWS } from "../route.js";
+import { accessView, bucketsView } from "./buckets.js";
+import { clusterView } from "./cluster.js";
 import { keysView } from "./keys.js";
-import { keyspacesView, leasesView, usersView } from "./lists.js";
+import { keyspacesView } from "./keyspaces.js";
+import { leasesView, usersView } from "./lists.js";
 import { liveView } from "./live.js";
 import { loginView } from "./login.js";
-import { membersView } from "./members.js";
+import { objectsView } from "./objects.js";
 import { button, problem } from "./parts.js";
+import { repairsView } from "./repairs.js";
+import { verdictView } from "./verdict.js";
 
 /** @typedef {import('../main.js').Console} Console */
 
 /** @param {Console} console */
 export function pageView(console) {
-  const { words, members, route } = console;
+  const { words, cluster, route } = console;
   return [
     h("a.skip", { href: "#main", onclick: skip }, words.skip),
     h(
@@ -32,7 +37,7 @@ export function pageView(console) {
     h(
       "main",
       { id: "main", tabindex: -1, key: `${console.scope.keyspace}/${route.view}` },
-      members.error !== "" && members.all.length > 0 && h("p.problem", { role: "alert" }, words.outdated),
+      verdictView(words, cluster.known, route.view === "cluster" && !console.home.session.needsLogin),
       content(console),
     ),
   ];
@@ -61,13 +66,13 @@ function controls(console) {
 
 /** @param {Console} console */
 function content(console) {
-  const { words, scope, shown, route, members } = console;
+  const { words, scope, shown, route, cluster } = console;
   const { session } = shown;
   if (!session.isReady) return [problem(words, session.error), h("p.soft", {}, words.loading)];
   if (session.needsLogin) return loginView(words, session);
   switch (route.view) {
-    case "members":
-      return membersView(words, members);
+    case "cluster":
+      return clusterView(words, cluster, shown.data.actions.drain);
     case "keys":
       return keysView(words, scope.data.keys);
     case "watch":
@@ -75,8 +80,24 @@ function content(console) {
     case "leases":
       return leasesView(words, scope.data.leases);
     case "users":
-      return usersView(words, scope.data.users, session.hasUsers);
+      return usersView(words, scope);
     default:
-      return keyspacesView(words, shown.data.keyspaces, (name) => console.openKeyspace(name));
+      return service(console);
+  }
+}
+
+/** A view that needs the cluster's `root`. @param {Console} console */
+function service(console) {
+  const { words, home, route, cluster } = console;
+  if (!cluster.mayAssess) return h("p.soft", {}, cluster.isKeyspacePort ? words.space.only : words.denied);
+  switch (route.view) {
+    case "buckets":
+      return route.key ? objectsView(words, home.data.objects, home.data.actions.object) : bucketsView(words, cluster, home);
+    case "access":
+      return accessView(words, home);
+    case "repairs":
+      return repairsView(words, cluster);
+    default:
+      return keyspacesView(words, cluster, home, (name) => console.openKeyspace(name));
   }
 }

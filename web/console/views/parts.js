@@ -29,6 +29,14 @@ export function short(value) {
   return Number(value.toPrecision(3)).toLocaleString("en", { maximumFractionDigits: value < 1 ? 3 : value < 10 ? 2 : 1 });
 }
 
+/**
+ * @param {Words} words
+ * @param {number} milliseconds since 1970
+ */
+export function time({ locale }, milliseconds) {
+  return new Date(milliseconds).toLocaleString(locale, { dateStyle: "medium", timeStyle: "short" });
+}
+
 /** @param {Uint8Array} value */
 export function preview(value) {
   const text = spell(value.subarray(0, PREVIEW)).slice(0, PREVIEW);

@@ -1,37 +1,29 @@
-// A small plot of values over time, with the newest as a number.
+// A small chart of values over time, with a line for each member.
 
 import { h } from "../dom.js";
 
-const [WIDTH, HEIGHT] = [150, 36];
-
-/** Values for which there is room at first. */
-const SLOTS = 30;
+const WIDTH = 150;
+const HEIGHT = 44;
 
 /**
  * @param {string} title
- * @param {number[]} values
- * @param {(value: number) => string} write
- * @param {string} [note] beside the newest value
+ * @param {{ hue: number, points: import('../models/history.js').Point[] }[]} lines
+ * @param {number} span milliseconds from the left edge to the right
+ * @param {string} figure the newest value
+ * @param {string} note beside it
  */
-export function plot(title, values, write, note = "") {
-  const newest = values.at(-1);
-  const text = newest === undefined ? "–" : write(newest);
-  const top = Math.max(...values, Number.MIN_VALUE);
-  const steps = Math.max(SLOTS, values.length) - 1;
-  const points = values.map((value, at) => {
-    const x = WIDTH - ((values.length - 1 - at) * WIDTH) / steps;
-    return `${x.toFixed(1)},${(HEIGHT - 1 - (value / top) * (HEIGHT - 3)).toFixed(1)}`;
-  });
-  const first = points[0]?.split(",")[0] ?? WIDTH;
+export function plot(title, lines, span, figure, note) {
+  const top = Math.max(Number.MIN_VALUE, ...lines.flatMap(({ points }) => points.map(({ value }) => value)));
+  const place = (/** @type {import('../models/history.js').Point} */ { age, value }) =>
+    `${(WIDTH - (age * WIDTH) / span).toFixed(1)},${(HEIGHT - 1 - (value / top) * (HEIGHT - 3)).toFixed(1)}`;
   return h(
     "figure.plot",
-    {},
-    h("figcaption", {}, h("span", {}, title), h("b", {}, text), note !== "" && h("small", {}, note)),
+    { "aria-label": title },
+    h("figcaption", {}, h("span", {}, title), h("b", {}, figure), h("small", {}, note)),
     h(
       "svg",
       { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
-      h("polygon", { points: `${first},${HEIGHT} ${points.join(" ")} ${WIDTH},${HEIGHT}` }),
-      h("polyline", { points: points.join(" ") }),
+      lines.map(({ hue, points }) => h(`polyline.hue-${hue}`, { points: points.map(place).join(" ") })),
     ),
   );
 }

@@ -86,6 +86,12 @@ pub trait Service: Any + Send + Sync {
         Vec::new()
     }
 
+    /// Returns the few values of which the member keeps a [history](super::History). It is called every two
+    /// seconds, so it must be cheap.
+    fn readings(&self) -> Vec<super::Reading> {
+        Vec::new()
+    }
+
     /// Stops the service's threads, and drops everything that holds a reference to the service.
     fn stop(&self) {}
 }

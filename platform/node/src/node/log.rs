@@ -150,7 +150,10 @@ impl LogWriter {
         self.wal.write()?;
         let began = Instant::now();
         self.wal.sync()?;
-        self.node.metrics.wal_fsync.observe(began.elapsed().as_secs_f64());
+        let took = began.elapsed();
+        self.node.metrics.wal_fsync.observe(took.as_secs_f64());
+        self.node.metrics.wal_syncs.fetch_add(1, Ordering::Relaxed);
+        self.node.metrics.wal_sync_us.fetch_add(took.as_micros() as u64, Ordering::Relaxed);
         self.node.metrics.wal_bytes.store(self.wal.metrics().written_bytes, Ordering::Relaxed);
         let more_to_write = !self.inputs.is_empty();
         let mut durable = Vec::with_capacity(self.written.len());

@@ -30,6 +30,9 @@ pub struct Metrics {
     pub proposals_failed: Counter,
     /// Reads whose linearizability could not be confirmed.
     pub reads_failed: Counter,
+    /// The count and the sum of `wal_fsync`, which the histogram does not give out.
+    pub wal_syncs: AtomicU64,
+    pub wal_sync_us: AtomicU64,
     /// Bytes written to the log.
     pub wal_bytes: AtomicU64,
     /// The number of damaged places found in the log.
@@ -54,6 +57,8 @@ impl Default for Metrics {
             pending: Gauge::default(),
             proposals_failed: Counter::default(),
             reads_failed: Counter::default(),
+            wal_syncs: AtomicU64::new(0),
+            wal_sync_us: AtomicU64::new(0),
             wal_bytes: AtomicU64::new(0),
             wal_damaged_places: AtomicU64::new(0),
             wal_scrubbed_bytes: AtomicU64::new(0),

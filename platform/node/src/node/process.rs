@@ -33,6 +33,13 @@ pub fn usage() -> Usage {
     }
 }
 
+/// Reads two figures of [`usage`], without the cost of counting the open files.
+pub fn resident_bytes_and_cpu_ms() -> (u64, u64) {
+    let field = stat();
+    let cpu_ms = (field(14) + field(15)) as u64 * 1000 / rustix::param::clock_ticks_per_second().max(1);
+    (field(24) as u64 * rustix::param::page_size() as u64, cpu_ms)
+}
+
 pub fn thread_count() -> usize {
     usize::try_from(stat()(20)).unwrap_or(0)
 }

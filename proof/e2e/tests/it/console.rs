@@ -84,5 +84,5 @@ fn a_keyspace_has_it_on_its_own_port() {
     let answer = get(&format!("http://127.0.0.1:{port}"), "/console/");
     assert_eq!(answer.status, 200);
     let policy = answer.header("content-security-policy");
-    assert!(policy.contains(&format!("connect-src 'self' http://127.0.0.1:{port};")), "{policy}");
+    assert!(policy.contains("connect-src 'self';"), "{policy}");
 }

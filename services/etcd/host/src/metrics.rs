@@ -55,6 +55,11 @@ impl Metrics {
         }
     }
 
+    /// Returns the number of puts and deletions applied.
+    pub fn writes(&self) -> u64 {
+        self.puts.get() + self.deletes.get()
+    }
+
     /// Counts the events of applied commands, given by revision.
     pub fn count_applied(&self, batches: &[(i64, Vec<Event>)]) {
         let all = batches.iter().flat_map(|(_, events)| events);

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use quorate_config::{AuthToken, Config};
 use quorate_keyspace::Executor;
 use quorate_kv::{Directory, DirectoryEntry, GroupKind};
-use quorate_node::cluster::{Hosted, Job, NewReplica, ServiceBuilder, by_preference};
+use quorate_node::cluster::{Hosted, Job, NewReplica, Reading, ServiceBuilder, by_preference};
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::metrics::family::Family;
 use quorate_node::ports::{Listener, Port, PortOpener};
@@ -185,6 +185,11 @@ impl Service for EtcdService {
 
     fn metrics(&self) -> Vec<Family> {
         metrics::replicas::families(&self.shared.keyspaces)
+    }
+
+    fn readings(&self) -> Vec<Reading> {
+        let metrics = &self.shared.metrics;
+        vec![("key_writes_total", metrics.writes()), ("key_reads_total", metrics.ranges.get())]
     }
 
     fn stop(&self) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_config::Config;
 use quorate_files::ObjectStore;
 use quorate_files::bucket::BucketKind;
-use quorate_node::cluster::{Hosted, Job, NewReplica, ServiceBuilder};
+use quorate_node::cluster::{Hosted, Job, NewReplica, Reading, ServiceBuilder};
 use quorate_node::groups::GroupId;
 use quorate_node::ports::{Listener, Port, PortOpener};
 use quorate_node::replica::replay::{Replay, ReplayResult};
@@ -71,6 +71,10 @@ impl Service for S3Service {
 
     fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError> {
         Ok(Hosted::new(&Arc::new(BucketReplica::new(new.replica, new.store))))
+    }
+
+    fn readings(&self) -> Vec<Reading> {
+        vec![("s3_requests_total", self.s3.requests())]
     }
 
     fn owner(&self, name: &str, group: GroupId) -> Option<Box<dyn Owner>> {

@@ -148,6 +148,20 @@ impl Hasher {
     }
 }
 
+/// Computes the ETag of an object that is stored in one piece.
+#[derive(Default)]
+pub struct ETagHasher(Md5);
+
+impl ETagHasher {
+    pub fn update(&mut self, data: &[u8]) {
+        self.0.update(data);
+    }
+
+    pub fn finish(self) -> String {
+        hex(&self.0.finalize())
+    }
+}
+
 /// Hashes a body, and compares the results with the values that the client sends.
 #[derive(Default)]
 pub struct Verifier {

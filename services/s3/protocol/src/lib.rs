@@ -37,7 +37,9 @@ mod service;
 mod text;
 mod xml;
 
+pub use checksum::ETagHasher;
 pub use keys::{Access, AccessKey, Grant, KeyError};
+pub use operations::MAX_PUT_BYTES;
 pub use panics::is_reading_request;
 pub use s3s::Body;
 pub use s3s::path::check_bucket_name as is_bucket_name;

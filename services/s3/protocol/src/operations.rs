@@ -48,6 +48,7 @@ use crate::admission::admit;
 use crate::panics::unguarded;
 use crate::request::{Kind, Target};
 use crate::text::header;
+pub use write::MAX_PUT_BYTES;
 
 pub struct Operations {
     gate: Arc<Gate>,

@@ -1,6 +1,7 @@
 //! The entry point of every request, and of the commands for access keys.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::StreamExt;
 use http::request::Parts;
@@ -39,6 +40,7 @@ struct Inner {
     domains: Domains,
     s3: S3Service,
     memory: Memory,
+    requests: AtomicU64,
 }
 
 fn respond(error: S3Error) -> Response<Body> {
@@ -67,7 +69,7 @@ impl Service {
         s3.set_access(Hooks(gate.clone()));
         s3.set_host(domains.clone());
         s3.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
-        Service(Arc::new(Inner { gate, domains, s3: s3.build(), memory }))
+        Service(Arc::new(Inner { gate, domains, s3: s3.build(), memory, requests: AtomicU64::new(0) }))
     }
 
     /// Serves a request. Every failure becomes an answer with one of S3's codes. Needs a tokio runtime with
@@ -79,12 +81,18 @@ impl Service {
     /// Like [`call`](Self::call), for a request on the connection of `client`. The caller must close that
     /// connection when the client is [ended](Client::ended).
     pub async fn call_from(&self, client: &Client, request: http::Request<Incoming>) -> Response<Body> {
+        self.0.requests.fetch_add(1, Ordering::Relaxed);
         let ((mut request, incoming), ticket) = (request.into_parts(), Ticket::new(client, &self.0.memory));
         let intake = Intake::new(&request, incoming, &ticket);
         request.extensions.insert(ticket.clone());
         let mut response = self.0.answer(request, &intake, &ticket).await.unwrap_or_else(respond);
         intake.finish(&mut response);
         response
+    }
+
+    /// Returns the number of requests that have arrived.
+    pub fn requests(&self) -> u64 {
+        self.0.requests.load(Ordering::Relaxed)
     }
 
     /// Creates an access key. `given` is the id and secret of a key to import; otherwise both are random.

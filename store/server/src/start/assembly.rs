@@ -85,6 +85,7 @@ fn assemble(
     start_log(&mut threads, &node, wal, inputs.log);
     cluster.first.update_links();
     cluster.serve_reports();
+    cluster.serve_history();
     volumes.start();
 
     let (ports, opener) = ClientPorts::new(&node, binder);

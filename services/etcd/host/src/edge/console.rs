@@ -1,16 +1,16 @@
 //! The console: a page for operators under `/console/` (`docs/operate/console.md`).
 //!
 //! The console's files are in the binary. All that it shows comes from the [gateway](super::gateway),
-//! `/metrics` and `/version`, with the rights of the user who views it, so this module needs no permission
+//! `/metrics` and `/health`, with the rights of the user who views it, so this module needs no permission
 //! checks.
 //!
 //! The Content Security Policy in every answer lets a browser run and show only these files: no inline
-//! content, and nothing from elsewhere. The page may connect only to the members.
+//! content, and nothing from elsewhere. The page may connect only to its own origin.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use base64::Engine;
@@ -18,10 +18,12 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use http::{StatusCode, header};
 use sha1::{Digest, Sha1};
 
-use crate::grpc::cluster::{AskedHost, members_for_clients};
-use crate::keyspace::KeyspaceReplica;
-
 const ROOT: &str = "/console/";
+
+/// The page's Content Security Policy (level 3).
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types 'none'";
 
 const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
@@ -53,14 +55,18 @@ const FILES: &[File] = files! {
     "bytes.js" SCRIPT "console/bytes.js"
     "console.css" CSS "console/console.css"
     "dom.js" SCRIPT "console/dom.js"
+    "findings.js" SCRIPT "console/findings.js"
     "icon.svg" SVG "console/icon.svg"
     "main.js" SCRIPT "console/main.js"
     "metrics.js" SCRIPT "console/metrics.js"
+    "models/action.js" SCRIPT "console/models/action.js"
+    "models/cluster.js" SCRIPT "console/models/cluster.js"
     "models/follow.js" SCRIPT "console/models/follow.js"
+    "models/history.js" SCRIPT "console/models/history.js"
     "models/keys.js" SCRIPT "console/models/keys.js"
     "models/lists.js" SCRIPT "console/models/lists.js"
     "models/live.js" SCRIPT "console/models/live.js"
-    "models/members.js" SCRIPT "console/models/members.js"
+    "models/objects.js" SCRIPT "console/models/objects.js"
     "models/record.js" SCRIPT "console/models/record.js"
     "models/scope.js" SCRIPT "console/models/scope.js"
     "models/session.js" SCRIPT "console/models/session.js"
@@ -70,15 +76,22 @@ const FILES: &[File] = files! {
     "stored.js" SCRIPT "console/stored.js"
     "text/en.js" SCRIPT "console/text/en.js"
     "text/zh.js" SCRIPT "console/text/zh.js"
+    "views/buckets.js" SCRIPT "console/views/buckets.js"
+    "views/cluster.js" SCRIPT "console/views/cluster.js"
+    "views/form.js" SCRIPT "console/views/form.js"
+    "views/groups.js" SCRIPT "console/views/groups.js"
     "views/keys.js" SCRIPT "console/views/keys.js"
+    "views/keyspaces.js" SCRIPT "console/views/keyspaces.js"
     "views/lists.js" SCRIPT "console/views/lists.js"
     "views/live.js" SCRIPT "console/views/live.js"
     "views/login.js" SCRIPT "console/views/login.js"
-    "views/members.js" SCRIPT "console/views/members.js"
+    "views/objects.js" SCRIPT "console/views/objects.js"
     "views/page.js" SCRIPT "console/views/page.js"
     "views/parts.js" SCRIPT "console/views/parts.js"
     "views/plot.js" SCRIPT "console/views/plot.js"
     "views/record.js" SCRIPT "console/views/record.js"
+    "views/repairs.js" SCRIPT "console/views/repairs.js"
+    "views/verdict.js" SCRIPT "console/views/verdict.js"
 };
 
 /// The `ETag`, which is the same for all files, since each release replaces all of them.
@@ -87,8 +100,8 @@ static TAG: LazyLock<String> = LazyLock::new(|| {
     format!("\"{}\"", BASE64_URL_SAFE_NO_PAD.encode(hash))
 });
 
-pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
-    route(Router::new(), get(serve)).with_state(Arc::clone(group))
+pub fn routes() -> Router {
+    route(Router::new(), get(serve))
 }
 
 /// Routes the console's paths to `answer`.
@@ -97,7 +110,7 @@ pub fn route<S: Clone + Send + Sync + 'static>(router: Router<S>, answer: Method
     paths.into_iter().fold(router, |router, path| router.route(path, answer.clone()))
 }
 
-async fn serve(State(group): State<Arc<KeyspaceReplica>>, request: Request) -> Response {
+async fn serve(request: Request) -> Response {
     let Some(path) = request.uri().path().strip_prefix(ROOT) else {
         return (StatusCode::PERMANENT_REDIRECT, [(header::LOCATION, ROOT)]).into_response();
     };
@@ -108,7 +121,7 @@ async fn serve(State(group): State<Arc<KeyspaceReplica>>, request: Request) -> R
         (header::ETAG, TAG.clone()),
         // Browsers must revalidate the file on every use.
         (header::CACHE_CONTROL, "no-cache".into()),
-        (header::CONTENT_SECURITY_POLICY, policy(&members(&group, request.extensions().get()))),
+        (header::CONTENT_SECURITY_POLICY, POLICY.into()),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff".into()),
         (header::REFERRER_POLICY, "no-referrer".into()),
     ];
@@ -122,26 +135,6 @@ fn has_newest(request: &Request) -> bool {
     let tags = request.headers().get_all(header::IF_NONE_MATCH).into_iter();
     let mut tags = tags.filter_map(|tags| tags.to_str().ok()).flat_map(|tags| tags.split(','));
     tags.any(|tag| matches!(tag.trim(), tag if tag == "*" || tag.trim_start_matches("W/") == *TAG))
-}
-
-/// Returns the client URLs of all members.
-fn members(group: &KeyspaceReplica, asked: Option<&AskedHost>) -> Vec<String> {
-    members_for_clients(group, asked).into_iter().flat_map(|member| member.client_ur_ls).collect()
-}
-
-/// Returns the page's Content Security Policy (level 3), which allows connections to these member URLs.
-fn policy(members: &[String]) -> String {
-    // Leave out URLs with unusual characters, since one such as `;` would end the `connect-src` directive.
-    // Brackets are allowed for IPv6 addresses.
-    let is_source = |url: &&String| {
-        url.starts_with("http")
-            && url.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":/.-_[]".contains(&byte))
-    };
-    let sources: String = members.iter().filter(is_source).map(|url| format!(" {url}")).collect();
-    format!(
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'{sources}; base-uri 'none'; \
-         form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
-    )
 }
 
 #[cfg(test)]
@@ -168,20 +161,5 @@ mod tests {
         }
         let bytes: usize = FILES.iter().map(|file| file.content.len()).sum();
         assert!(bytes <= 150_000, "the console has {bytes} bytes");
-    }
-
-    #[test]
-    fn the_policy_names_the_members_and_cannot_be_extended_by_them() {
-        let policy = policy(&[
-            "http://10.0.0.1:2379".into(),
-            "https://[fd00::1]:2379".into(),
-            "http://a;script-src *".into(),
-            "unix://socket".into(),
-        ]);
-        assert!(
-            policy.contains("; connect-src 'self' http://10.0.0.1:2379 https://[fd00::1]:2379; "),
-            "{policy}"
-        );
-        assert!(!policy.contains("unsafe") && !policy.contains('*') && !policy.contains("unix"), "{policy}");
     }
 }

@@ -9,6 +9,7 @@
 //! | unary | the body's first JSON value | a JSON object, or an error with an HTTP status |
 //! | with a stream of requests | JSON values one after the other, each passed on as soon as it is complete | |
 //! | with a stream of answers | | a line for each, `{"result":…}`, or `{"error":…}` at the end |
+//! | `ObjectPut` as `application/octet-stream` | one JSON value, and directly after it the object's bytes | |
 
 mod answers;
 mod headers;
@@ -82,8 +83,11 @@ impl Gateway {
     async fn call(&self, method: &'static schema::Method, request: Request) -> Result<Response, Status> {
         let (parts, body) = request.into_parts();
         let headers = headers::to_grpc(&parts.headers)?;
+        // A browser can send a file without reading it into memory only if it need not encode it.
+        let has_raw_data = method.name == "ObjectPut"
+            && parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == "application/octet-stream");
         let body = match method.client_streaming {
-            true => Requests::start(method.input, body, self.max_body_bytes).await?,
+            true => Requests::start(method.input, body, self.max_body_bytes, has_raw_data).await?,
             false => frame(method.input, &self.read(body).await?)?.into(),
         };
         let mut call = http::Request::new(body);

@@ -76,7 +76,7 @@ fn plain(group: &Arc<KeyspaceReplica>) -> Router {
         plain = plain.merge(gateway.layer(from_fn_with_state(Arc::clone(node), websocket::serve)));
     }
     if config.has_console() {
-        plain = plain.merge(console::routes(group));
+        plain = plain.merge(console::routes());
     }
     plain.layer(from_fn_with_state(Access::new(config), access::check))
 }

@@ -114,6 +114,14 @@ unary! {
         FilesStatusRequest, ReplicasSetRequest,
 }
 
+unary! { quorate, writes: ObjectDeleteRequest; others: ObjectListRequest, ObjectReadRequest }
+
+impl UnaryRequest for proto::quorate::ActivityListRequest {
+    fn is_for_learners(&self) -> bool {
+        true
+    }
+}
+
 impl UnaryRequest for pb::RangeRequest {
     fn is_for_learners(&self) -> bool {
         self.serializable

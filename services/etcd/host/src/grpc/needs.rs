@@ -61,6 +61,7 @@ needs! {
         AuthUserChangePasswordRequest, AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, AuthRoleAddRequest,
         AuthRoleListRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest
     }
+    Root: quorate { ObjectListRequest, ObjectReadRequest, ObjectDeleteRequest, ActivityListRequest }
     Root: quorate {
         KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, ClusterStatusRequest, ReplicasSetRequest,

@@ -7,11 +7,15 @@ use std::task::{Context, Poll, ready};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use http_body::{Body as _, Frame};
+use prost::encoding::{WireType, encode_key, encode_varint};
 use quorate_api::json;
 use quorate_api::schema::TypeId;
 use tonic::Status;
 
 use crate::edge::batch::PREFIX_BYTES;
+
+/// The most raw data in one message. It is below every limit on the size of a message.
+const RAW_BYTES: usize = 256 << 10;
 
 /// Converts a JSON object to a gRPC message.
 ///
@@ -26,6 +30,18 @@ pub fn frame(message: TypeId, json: &[u8]) -> Result<Bytes, Status> {
     Ok(frame.into())
 }
 
+/// Returns a gRPC message that has these bytes in its field 1.
+fn raw_frame(data: &[u8]) -> Bytes {
+    let mut frame = Vec::with_capacity(data.len() + 2 * PREFIX_BYTES);
+    frame.resize(PREFIX_BYTES, 0);
+    encode_key(1, WireType::LengthDelimited, &mut frame);
+    encode_varint(data.len() as u64, &mut frame);
+    frame.extend_from_slice(data);
+    let length = (frame.len() - PREFIX_BYTES) as u32;
+    frame[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+    frame.into()
+}
+
 pub fn too_large(limit: usize) -> Status {
     Status::resource_exhausted(format!("the request is larger than {limit} bytes"))
 }
@@ -38,30 +54,43 @@ pub struct Requests {
     values: Values,
     max_value_bytes: usize,
     first: Option<Bytes>,
+    /// The rest of the body is not JSON, but the content of field 1 of further requests.
+    is_raw: bool,
     has_ended: bool,
 }
 
 impl Requests {
     /// Waits for the first request and returns the body, so that an invalid first request gets an
-    /// error response.
+    /// error response. With `has_raw_data`, only the first request is JSON.
     ///
     /// # Errors
     /// The first request is not JSON, or does not match the message type.
-    pub async fn start(message: TypeId, body: Body, max_value_bytes: usize) -> Result<Body, Status> {
+    pub async fn start(
+        message: TypeId,
+        body: Body,
+        max_value_bytes: usize,
+        has_raw_data: bool,
+    ) -> Result<Body, Status> {
         let mut requests = Requests {
             message,
             body,
             values: Values::default(),
             max_value_bytes,
             first: None,
+            is_raw: false,
             has_ended: false,
         };
         requests.first = poll_fn(|context| requests.poll_request(context)).await.transpose()?;
+        requests.is_raw = has_raw_data;
         Ok(Body::new(requests))
     }
 
     fn poll_request(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
         loop {
+            if self.is_raw && !self.values.buffer.is_empty() {
+                let length = self.values.buffer.len().min(RAW_BYTES);
+                return Poll::Ready(Some(Ok(raw_frame(&self.values.take(length)))));
+            }
             if let Some(value) = self.values.next() {
                 return Poll::Ready(Some(frame(self.message, &value)));
             }

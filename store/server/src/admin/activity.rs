@@ -1,0 +1,58 @@
+//! The members' settings, alarms and recent history, for the console. Nothing here needs a quorum.
+
+use std::sync::Arc;
+
+use quorate_api::proto::quorate as pb;
+use quorate_etcd_host::grpc::admission::Service;
+use quorate_etcd_host::keyspace::shared::AdminService;
+use quorate_kv::Member;
+use tonic::{Request, Response, Status, async_trait};
+
+pub const ACTIVITY: AdminService = (pb::activity_server::NAME, |keyspace, call| {
+    pb::activity_server::dispatch(Arc::new(Activity(Service::new(keyspace))), call)
+});
+
+struct Activity(Service);
+
+#[async_trait]
+impl pb::activity_server::Activity for Activity {
+    async fn activity_list(
+        &self,
+        request: Request<pb::ActivityListRequest>,
+    ) -> Result<Response<pb::ActivityListResponse>, Status> {
+        let (caller, pb::ActivityListRequest {}) = self.0.admit(request)?;
+        caller.check_cluster()?;
+        let cluster = &caller.as_node().cluster;
+        let mut histories = cluster.histories().await;
+        let directory = cluster.directory();
+        let maintenance = caller.as_node().maintenance();
+        let describe = |member: &Member| {
+            let history = histories.remove(&member.id).unwrap_or_default();
+            let settings = directory.nodes().get(&member.id).cloned().unwrap_or_default();
+            // An alarm that names no member is the alarm of all.
+            let alarms = maintenance.alarms.keys().filter(|alarm| [0, member.id].contains(&alarm.member));
+            pb::MemberActivity {
+                id: member.id,
+                learner: member.is_learner,
+                drained: settings.is_drained,
+                zone: settings.zone,
+                alarms: alarms.map(|alarm| alarm.kind.name().to_owned()).collect(),
+                max_level: history.max_level,
+                release: history.release,
+                applied: history.applied,
+                ages_ms: history.ages_ms,
+                series: history
+                    .series
+                    .into_iter()
+                    .map(|(name, values)| pb::Series { name, values })
+                    .collect(),
+            }
+        };
+        Ok(Response::new(pb::ActivityListResponse {
+            members: cluster.members().iter().map(describe).collect(),
+            leader: caller.leadership().leader().unwrap_or(0),
+            level: cluster.node.level.get(),
+            held: maintenance.downgrade.is_some(),
+        }))
+    }
+}

@@ -1,0 +1,53 @@
+// A change that an operator asks for with a form or a button: whether it waits for a confirmation, runs, or has ended.
+
+import { reason } from "../api.js";
+
+/** @template [T=unknown] */
+export class Action {
+  /** @param {() => void} changed */
+  constructor(changed) {
+    this.changed = changed;
+    /** What is to be done once it is confirmed. @type {{ question: string, verb: string, work: () => Promise<T> } | null} */
+    this.asked = null;
+    this.isBusy = false;
+    this.error = "";
+    /** @type {T | null} */
+    this.result = null;
+  }
+
+  /**
+   * @param {string} question
+   * @param {string} verb
+   * @param {() => Promise<T>} work
+   */
+  ask(question, verb, work) {
+    this.clear();
+    this.asked = { question, verb, work };
+  }
+
+  clear() {
+    this.asked = null;
+    this.error = "";
+    this.result = null;
+    this.changed();
+  }
+
+  /**
+   * Returns true if it has succeeded.
+   *
+   * @param {() => Promise<T>} work
+   */
+  async run(work) {
+    if (this.isBusy) return false;
+    this.clear();
+    this.isBusy = true;
+    try {
+      this.result = await work();
+    } catch (error) {
+      this.error = reason(error);
+    }
+    this.isBusy = false;
+    this.changed();
+    return this.error === "";
+  }
+}

@@ -1,0 +1,204 @@
+// The cluster as the member that serves the page sees it. None of these requests needs a quorum.
+//
+// The assessment with names needs the role `root`. Everybody else, also before a login, gets what the member tells
+// anybody: how many groups are in each state, and whether it knows a leader.
+
+import { Failure, hex, reason } from "../api.js";
+import { Metrics } from "../metrics.js";
+
+/** @typedef {import('../api.js').Answer} Answer */
+
+/** Milliseconds between two questions. */
+const INTERVAL = 2000;
+
+/** With more groups than this, the pause grows in proportion. */
+const MANY_GROUPS = 1000;
+
+/** @typedef {"HEALTHY" | "UNDER_REPLICATED" | "UNKNOWN" | "NO_LEADER" | "NO_QUORUM" | "NO_COPY"} GroupState */
+/** @typedef {{ kind: string, name: string, state: GroupState, wanted: number, current: string[], absent: string[] }} Group */
+/** @typedef {{ used: number, free: number }} Disk */
+
+/**
+ * `disks` has that of the data directory, and that of the blocks if it is another.
+ *
+ * @typedef {{ id: string, name: string, state: "UP" | "DOWN" | "OLDER_RELEASE", disks: Disk[] }} Member
+ */
+
+/**
+ * @typedef {{
+ *   isLearner: boolean, isDrained: boolean, zone: string, alarms: string[], release: string, maxLevel: number, applied: number,
+ *   history: import('./history.js').History,
+ * }} Activity
+ */
+
+export class Cluster {
+  /**
+   * @param {import("./session.js").Session} session at the page's own member
+   * @param {() => void} changed
+   */
+  constructor(session, changed) {
+    this.session = session;
+    this.api = session.api;
+    this.changed = changed;
+    /** The page's port is that of one keyspace, whose users have no rights over the cluster. */
+    this.isKeyspacePort = false;
+    this.known = Cluster.#nothing();
+  }
+
+  static #nothing() {
+    return {
+      /** Why the rest is outdated. */
+      error: "",
+      members: /** @type {Member[]} */ ([]),
+      /** The ids of the member that serves the page, and of the leader of its keyspace. */
+      own: "",
+      leader: "",
+      assessment: /** @type {{ groups: Group[], tolerance: number, defaultTolerance: number, replicas: number } | null} */ (null),
+      summary: /** @type {{ hasLeader: boolean, counts: Record<string, number> | null } | null} */ (null),
+      activity: /** @type {Map<string, Activity>} */ (new Map()),
+      level: 0,
+      isHeld: false,
+      /** The data of the page's keyspace. */
+      bytes: 0,
+      quota: 0,
+      /** The answer of `files/status`. */
+      files: /** @type {Answer} */ (null),
+      filesError: "",
+    };
+  }
+
+  get mayAssess() {
+    return this.session.isRoot && !this.session.needsLogin && !this.isKeyspacePort;
+  }
+
+  /** The next user may have other rights. Answers that are under way go to what was known before. */
+  forget() {
+    this.known = Cluster.#nothing();
+  }
+
+  /** Ask as long as the page is open. The details have a loop of their own, so that they never delay the verdict. */
+  run() {
+    void this.#repeat(() => this.askState());
+    void this.#repeat(() => this.askDetails());
+  }
+
+  /** @param {() => Promise<void>} ask */
+  async #repeat(ask) {
+    for (;;) {
+      const { known, mayAssess } = this;
+      const { isReady, user } = this.session;
+      if (isReady && !document.hidden) await ask();
+      this.changed();
+      const pause = INTERVAL * Math.max(1, (known.assessment?.groups.length ?? 0) / MANY_GROUPS);
+      const isSame = () => isReady === this.session.isReady && user === this.session.user && mayAssess === this.mayAssess;
+      for (let waited = 0; waited < pause && isSame(); waited += 100) await new Promise((done) => setTimeout(done, 100));
+    }
+  }
+
+  async askState() {
+    const { known } = this;
+    try {
+      Object.assign(known, this.mayAssess ? await this.#assess() : await this.#summarize(), { error: "" });
+    } catch (error) {
+      if (error instanceof Failure && error.isForDefaultOnly) this.isKeyspacePort = true;
+      else known.error = reason(error);
+    }
+  }
+
+  async #assess() {
+    const status = await this.api.call("cluster/status", { all_groups: true });
+    const { members = [], groups = [], tolerance = 0, default_tolerance: defaultTolerance = 0, replicas = 0 } = status;
+    const assessment = { groups: groups.map(toGroup), tolerance: Number(tolerance), defaultTolerance: Number(defaultTolerance), replicas };
+    return { members: members.map(toMember).toSorted(byName), assessment, summary: null };
+  }
+
+  async #summarize() {
+    const [health, text] = await Promise.all([this.api.get("/health/cluster"), this.api.get("/metrics")]);
+    const metrics = new Metrics(text);
+    // The port of a keyspace has no such path.
+    const counts = health.startsWith("{") ? JSON.parse(health).groups : null;
+    const summary = { hasLeader: metrics.sum("etcd_server_has_leader") > 0, counts };
+    if (this.session.needsLogin) return { summary, assessment: null };
+    const { header, members = [] } = await this.api.call("cluster/member/list", { linearizable: false });
+    const connected = metrics.by("etcd_network_active_peers", "Remote");
+    const isUp = (/** @type {string} */ id) => id === header.member_id || connected.get(hex(id)) === 1;
+    const listed = members.map((/** @type {Answer} */ { ID, name }) => toMember({ id: ID, name, state: isUp(ID) ? "UP" : "DOWN" }));
+    return { summary, assessment: null, members: listed.toSorted(byName) };
+  }
+
+  /** A request that fails leaves what was known. */
+  async askDetails() {
+    if (this.session.needsLogin) return;
+    const { known } = this;
+    const status = await this.api.call("maintenance/status").catch(() => null);
+    if (status) {
+      const { header, leader = "", dbSizeInUse = 0, dbSizeQuota = 0, level = 0 } = status;
+      Object.assign(known, { own: header.member_id, leader, level, bytes: Number(dbSizeInUse), quota: Number(dbSizeQuota) });
+    }
+    if (!this.mayAssess) return;
+    const activity = await this.api.call("node/activity").catch(() => null);
+    if (activity) {
+      known.activity = new Map(activity.members.map((/** @type {Answer} */ member) => [member.id, toActivity(member)]));
+      known.isHeld = activity.held ?? false;
+      this.changed();
+    }
+    try {
+      known.files = await this.api.call("files/status");
+      known.filesError = "";
+    } catch (error) {
+      known.filesError = reason(error);
+    }
+  }
+
+  /**
+   * Take all replicas away from a member, or let it have some again.
+   *
+   * @param {string} id
+   * @param {boolean} drained
+   */
+  async drain(id, drained) {
+    // The request replaces all settings, so the zone must be the current one.
+    const { nodes = [] } = await this.api.call("node/list");
+    const settings = nodes.find((/** @type {Answer} */ node) => node.id === id)?.settings;
+    await this.api.change("node/set", { id, settings: { ...settings, drained } });
+    void this.askDetails();
+  }
+}
+
+/** @param {{ name: string }} a @param {{ name: string }} b */
+export function byName(a, b) {
+  return a.name.localeCompare(b.name, undefined, { numeric: true });
+}
+
+/**
+ * @param {Answer} group
+ * @returns {Group}
+ */
+function toGroup({ kind, name = "", state = "UNKNOWN", wanted = 0, current = [], absent = [] }) {
+  return { kind, name, state, wanted, current, absent };
+}
+
+/**
+ * @param {Answer} member
+ * @returns {Member}
+ */
+function toMember({ id, name = "", state = "DOWN", data_disk: data, files_disk: files }) {
+  const disks = [data, files].filter(Boolean).map((disk) => ({ used: Number(disk.used_bytes ?? 0), free: Number(disk.free_bytes ?? 0) }));
+  // The two are measured one after the other, so the figures of one file system can differ a little.
+  const [first, second] = disks;
+  const isSame = first && second && Math.abs(first.used - second.used) + Math.abs(first.free - second.free) < 10_000_000;
+  return { id, name: name || hex(id), state, disks: isSame ? [first] : disks };
+}
+
+/**
+ * @param {Answer} member
+ * @returns {Activity}
+ */
+function toActivity({ learner = false, drained = false, zone = "", alarms = [], release = "", max_level: maxLevel = 0, ...rest }) {
+  const { applied = 0, ages_ms: ages = [], series = [] } = rest;
+  const history = {
+    ages: ages.map(Number),
+    series: new Map(series.map((/** @type {Answer} */ { name, values }) => [name, values.map(Number)])),
+  };
+  return { isLearner: learner, isDrained: drained, zone, alarms, release, maxLevel, applied: Number(applied), history };
+}

@@ -1,0 +1,96 @@
+// Buckets, and the access keys with which clients of S3 use them.
+
+import { fromText } from "../bytes.js";
+import { h } from "../dom.js";
+import { keyHash } from "../route.js";
+import { field, form, outcome, rowButton } from "./form.js";
+import { groupsTable } from "./groups.js";
+import { button, loaded, table, time } from "./parts.js";
+
+/** @typedef {import('./parts.js').Words} Words */
+/** @typedef {import('../models/scope.js').Scope} Scope */
+
+/**
+ * @param {Words} words
+ * @param {import('../models/cluster.js').Cluster} cluster
+ * @param {Scope} scope
+ */
+export function bucketsView(words, cluster, { api, data: { buckets: list, actions } }) {
+  const { bucket: text } = words;
+  const change = async (/** @type {string} */ verb, /** @type {string} */ name) => {
+    await api.change(`files/bucket/${verb}`, { name });
+    void list.load();
+    await cluster.askState();
+  };
+  const listed = new Map(list.content?.map((bucket) => [bucket.name, bucket]));
+  const row = (/** @type {import('../models/cluster.js').Group} */ { name, wanted }) => {
+    const own = listed.get(name);
+    const remove = () => actions.bucket.ask(text.sureDelete(name), words.key.delete, () => change("delete", name));
+    return {
+      name: h("a", { href: keyHash(fromText(`${name}/`), "buckets") }, name),
+      cells: [own?.answers ? own.objects.toLocaleString(words.locale) : "–", wanted],
+      placement: own,
+      action: rowButton(words.key.delete, name, remove),
+    };
+  };
+  const fields = [field(text.name, "name", { required: true, maxlength: 63 })];
+  return h(
+    "section.card",
+    { key: "buckets" },
+    h("h2", {}, words.buckets),
+    h("p.soft", {}, text.why),
+    form(words, actions.bucket, text.create, fields, (value) => change("create", value("name"))),
+    groupsTable(words, cluster, list, { kind: "bucket", heads: [text.name, text.objects, words.group.replicas], row }),
+  );
+}
+
+/**
+ * @param {Words} words
+ * @param {Scope} scope
+ */
+export function accessView(words, { api, data: { access: list, actions } }) {
+  const { accessKey: text } = words;
+  const create = async (/** @type {(name: string) => string} */ value) => {
+    const grants = value("buckets").split(/[\s,]+/u).filter(Boolean).map((bucket) => ({ bucket, access: value("access") }));
+    const { key, secret } = await api.change("files/key/create", { name: value("name"), grants });
+    void list.load();
+    return { id: key.id, secret };
+  };
+  const remove = async (/** @type {string} */ id) => {
+    await api.change("files/key/delete", { id });
+    await list.load();
+  };
+  const rights = Object.entries(text.rights).map(([value, name]) => h("option", { value }, name));
+  const fields = [
+    field(text.name, "name", { required: true }),
+    field(words.buckets, "buckets", { required: true, placeholder: "photos, logs-*" }),
+    h("label", {}, text.access, h("select", { name: "access" }, rights)),
+  ];
+  const row = (/** @type {import('../models/lists.js').AccessKey} */ { id, name, created, grants }) => ({
+    key: id,
+    cells: [
+      ...[name, h("code", {}, id), time(words, created)],
+      h("ul.plain", {}, grants.map(({ bucket, access }) => h("li", {}, `${text.rights[access]}: `, h("code", {}, bucket)))),
+      rowButton(words.key.delete, name || id, () => actions.revoke.ask(text.sureDelete(name || id), words.key.delete, () => remove(id))),
+    ],
+  });
+  const made = actions.accessKey.result;
+  const term = (/** @type {string} */ name, /** @type {string} */ value) => h("div", {}, h("dt", {}, name), h("dd", {}, h("code", {}, value)));
+  return h(
+    "section.card",
+    {},
+    h("h2", {}, words.access),
+    h("p.soft", {}, text.why),
+    form(words, actions.accessKey, text.create, fields, create),
+    made &&
+      h(
+        "div.secret",
+        { key: "secret", role: "status" },
+        ...[h("b", {}, text.once), h("dl", {}, term(text.id, made.id), term(text.secret, made.secret))],
+        button(words.close, () => actions.accessKey.clear()),
+      ),
+    h("div.sticky", { key: "revoke" }, outcome(words, actions.revoke)),
+    loaded(words, list, (keys) =>
+      keys.length === 0 ? h("p", {}, words.group.empty) : table([text.name, text.id, text.created, text.access, ""], keys.map(row))),
+  );
+}

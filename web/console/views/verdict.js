@@ -1,0 +1,115 @@
+// The first lines of the page: what cannot be served, and why.
+
+import { h } from "../dom.js";
+import { isAccessKeys, isDefault, isNearlyFull, isUnavailable, percent, troubles } from "../findings.js";
+import { problem } from "./parts.js";
+
+/** @typedef {import('./parts.js').Words} Words */
+/** @typedef {import('../models/cluster.js').Cluster["known"]} Known */
+/** @typedef {{ tone: "alarm" | "warn" | "good" | "soft", text: string }} Line */
+
+/** Groups that a sentence names. */
+const NAMED = 12;
+
+/**
+ * @param {Words} words
+ * @param {Known} known
+ * @param {boolean} isWhole otherwise only what is unavailable is shown
+ */
+export function verdictView(words, known, isWhole) {
+  if (known.error !== "") {
+    return h("section.verdict.alarm", { key: "verdict" }, problem(words, known.error), h("p", {}, words.outdated));
+  }
+  const lines = findings(words, known).filter(({ tone }) => isWhole || tone === "alarm");
+  const [first] = lines;
+  if (!first) return null;
+  const urgent = lines.filter((line) => line === first || line.tone === "alarm");
+  const rest = lines.filter((line) => !urgent.includes(line));
+  return h(
+    `section.verdict.${first.tone}`,
+    { key: "verdict", role: "status", "aria-label": words.verdict.title },
+    urgent.map(({ text }) => h("p.first", {}, text)),
+    rest.length > 0 && h("p", {}, rest.map(({ tone, text }) => [h(`span.${tone}`, {}, text), " "])),
+  );
+}
+
+/**
+ * @param {Words} words
+ * @param {Known} known
+ * @returns {Line[]}
+ */
+export function findings({ verdict: text }, { assessment, summary, members, activity }) {
+  if (!assessment && !summary) return [];
+  /** @type {Line[]} */
+  const lines = assessment ? ofGroups(text, assessment.groups, members) : ofSummary(text, summary);
+  const down = members.filter(({ state }) => state === "DOWN").map(({ name }) => name);
+  if (down.length > 0) lines.push({ tone: "warn", text: text.down(down.join(", ")) });
+  const alarms = new Set([...activity.values()].flatMap((member) => member.alarms));
+  // With an alarm the default keyspace has a quorum, and yet refuses requests.
+  if (alarms.size > 0) lines.push({ tone: "alarm", text: text.alarms([...alarms].join(", ")) });
+  const full = members.flatMap(({ name, disks }) => disks.filter(isNearlyFull).map((disk) => `${name} (${percent(disk)} %)`));
+  if (full.length > 0) lines.push({ tone: "warn", text: text.full(full.join(", ")) });
+  if (assessment && assessment.tolerance >= 0) {
+    const { tolerance, defaultTolerance, replicas } = assessment;
+    const needed = 2 * defaultTolerance + 1;
+    lines.push({ tone: "soft", text: text.survives(tolerance) });
+    if (defaultTolerance > tolerance && replicas < needed) lines.push({ tone: "soft", text: text.safer(defaultTolerance, needed) });
+  }
+  const urgent = lines.filter(({ tone }) => tone === "alarm");
+  return urgent.length > 0 ? [...urgent, ...lines.filter(({ tone }) => tone === "warn" || tone === "soft")] : lines;
+}
+
+/**
+ * @param {Words["verdict"]} text
+ * @param {import('../models/cluster.js').Group[]} groups
+ * @param {import('../models/cluster.js').Member[]} members
+ */
+function ofGroups(text, groups, members) {
+  /** @type {Line[]} */
+  const lines = troubles(groups, members).map(({ state, groups: own, absent }) => {
+    const names = absent.map(({ name }) => name).join(", ");
+    const isRed = isUnavailable({ state });
+    const why = isRed && names !== "" ? ` ${text.absent(names)}` : "";
+    return { tone: isRed ? "alarm" : "warn", text: text.states[state](list(text, own, isRed ? NAMED : 3)) + why };
+  });
+  const stopped = groups.filter(isUnavailable);
+  const effects = [stopped.some(isDefault) && text.noDefault, stopped.some(isAccessKeys) && text.noS3].filter(Boolean);
+  if (effects.length > 0) lines.push({ tone: "alarm", text: effects.join(" ") });
+  const isServed = stopped.length === 0 && groups.every(({ state }) => state !== "UNKNOWN");
+  if (isServed) lines.unshift({ tone: "good", text: text.served });
+  return lines;
+}
+
+/**
+ * Volumes are only counted, since their names mean nothing to users.
+ *
+ * @param {Words["verdict"]} text
+ * @param {import('../models/cluster.js').Group[]} groups
+ * @param {number} most
+ */
+function list(text, groups, most) {
+  const named = groups.filter(({ kind }) => kind !== "volume");
+  const parts = named.slice(0, most).map((group) => (isAccessKeys(group) ? text.accessKeys : text.group(group.kind, group.name)));
+  if (named.length > most) parts.push(text.more(named.length - most));
+  if (groups.length > named.length) parts.push(text.volumes(groups.length - named.length));
+  return parts.join(", ");
+}
+
+/**
+ * @param {Words["verdict"]} text
+ * @param {Known["summary"]} summary
+ * @returns {Line[]}
+ */
+function ofSummary(text, summary) {
+  const { hasLeader = false, counts = null } = summary ?? {};
+  const sum = (/** @type {RegExp} */ states) =>
+    Object.entries(counts ?? {}).reduce((all, [state, count]) => (states.test(state) ? all + count : all), 0);
+  const stopped = sum(/^no/u);
+  const unknown = sum(/^unknown/u);
+  /** @type {Line[]} */
+  const lines = [];
+  if (!hasLeader) lines.push({ tone: "alarm", text: text.noLeader });
+  if (stopped > 0) lines.push({ tone: "alarm", text: text.stopped(stopped) });
+  if (unknown > 0) lines.push({ tone: "warn", text: text.unknown(unknown) });
+  return lines.length > 0 ? lines : [{ tone: "good", text: counts ? text.served : text.hasLeader }];
+}
