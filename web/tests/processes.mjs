@@ -40,11 +40,11 @@ function isFree(port) {
   });
 }
 
-/** The first of three ports, ten apart, that are free, each with a free one after it. */
+/** The first of five ports, ten apart, that are free, each with a free one after it. */
 export async function freePorts() {
   for (let tries = 0; tries < 100; tries += 1) {
     const first = 20_000 + Math.floor(Math.random() * 10_000);
-    const ports = [0, 1, 10, 11, 20, 21].map((distance) => first + distance);
+    const ports = [0, 1, 10, 11, 20, 21, 30, 31, 40, 41].map((distance) => first + distance);
     const free = await Promise.all(ports.map(isFree));
     if (free.every(Boolean)) return first;
   }
@@ -86,12 +86,11 @@ export async function dev() {
   return `http://127.0.0.1:${port}`;
 }
 
-/** Three members, each a process of its own. */
-export async function members() {
+/** Up to five members, each a process of its own. */
+export async function members(names = ["a", "b", "c"]) {
   const port = await freePorts();
   const folder = mkdtempSync(join(tmpdir(), "quorate-console-"));
   folders.push(folder);
-  const names = ["a", "b", "c"];
   const peer = (/** @type {number} */ at) => `http://127.0.0.1:${port + 10 * at + 1}`;
   const all = await Promise.all(
     names.map(async (name, at) => {

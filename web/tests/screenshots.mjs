@@ -60,7 +60,7 @@ async function takeConsole() {
   const port = Number(new URL(url).port);
   const ended = new AbortController();
   const load = visit([0, 10, 20].map((distance) => `http://127.0.0.1:${port + distance}`), ended.signal);
-  await take("console.png", `${url}/console/`, 540, (page) => page.waitForTimeout(LOAD));
+  await take("console.png", `${url}/console/`, 680, (page) => page.waitForTimeout(LOAD));
   ended.abort();
   await load;
 }

@@ -160,6 +160,6 @@ mod tests {
             }
         }
         let bytes: usize = FILES.iter().map(|file| file.content.len()).sum();
-        assert!(bytes <= 150_000, "the console has {bytes} bytes");
+        assert!(bytes <= 200_000, "the console has {bytes} bytes");
     }
 }

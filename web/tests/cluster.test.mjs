@@ -1,0 +1,121 @@
+// The console's views of the whole cluster, in Chromium, against five members with users. The tests build on each other.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { after, before, test } from "node:test";
+
+import { Api } from "../console/api.js";
+import { launch } from "./chromium.mjs";
+import { end, members } from "./processes.mjs";
+
+/** @type {import("playwright-core").Browser} */
+let browser;
+/** @type {import("playwright-core").Page} */
+let page;
+/** @type {Awaited<ReturnType<typeof members>>} */
+let all = [];
+const api = new Api();
+
+/** @param {string} name */
+const click = (name) => page.getByRole("button", { name, exact: true }).click();
+/** @param {string} name */
+const go = (name) => page.getByRole("navigation", { name: "Sections" }).getByRole("link", { name, exact: true }).click();
+/** @param {string} label @param {string} text */
+const fill = (label, text) => page.getByLabel(label, { exact: true }).fill(text);
+
+/** With SCREENSHOTS, a picture goes into that folder. @param {string} name */
+async function picture(name) {
+  if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/${name}.png` });
+}
+
+function pageSize() {
+  const { scrollWidth, scrollHeight } = document.documentElement;
+  return [scrollWidth, scrollHeight];
+}
+
+before(async () => {
+  [all, browser] = await Promise.all([members(["a", "b", "c", "d", "e"]), launch()]);
+  api.origin = all[0]?.url ?? "";
+  await api.change("auth/user/add", { name: "root", password: "r" });
+  await api.change("auth/user/grant", { user: "root", role: "root" });
+  await api.change("auth/enable", {});
+  api.token = (await api.change("auth/authenticate", { name: "root", password: "r" })).token;
+  page = await browser.newPage({ locale: "en", viewport: { width: 1366, height: 768 } });
+  page.setDefaultTimeout(60_000);
+  await page.goto(`${api.origin}/console/`);
+  await fill("User name", "root");
+  await fill("Password", "r");
+  await click("Log in");
+});
+
+after(async () => {
+  await browser?.close();
+  await end();
+});
+
+test("forms create a keyspace, a bucket, an access key and a user", async () => {
+  await go("Keyspaces");
+  await fill("Keyspace", "shop");
+  await click("Create keyspace");
+  await page.getByRole("button", { name: "Open shop" }).waitFor();
+  await go("Buckets");
+  await fill("Bucket", "photos");
+  await click("Create bucket");
+  await page.getByRole("link", { name: "photos" }).waitFor();
+  await go("Access keys");
+  await fill("Name", "app");
+  await fill("Buckets", "photos");
+  await click("Create access key");
+  await page.getByText("Copy the secret now").waitFor();
+  assert.deepEqual((await api.call("files/key/list")).keys[0].grants, [{ bucket: "photos" }]);
+  await go("Users");
+  await fill("User name", "alice");
+  await fill("Password", "a");
+  await click("Create user");
+  await page.getByRole("cell", { name: "alice" }).waitFor();
+});
+
+test("an object with an odd name is uploaded, downloaded and deleted", async () => {
+  const name = "<b>照片 1.html";
+  const buffer = randomBytes(3_500_000);
+  await go("Buckets");
+  await page.getByRole("link", { name: "photos" }).click();
+  await page.getByLabel("Files").setInputFiles({ name, mimeType: "text/html", buffer });
+  await fill("Into the subfolder", "a//..");
+  await click("Upload");
+  await page.getByText("uploaded").waitFor();
+  for (const folder of ["a/", "/", "../"]) await page.getByRole("table").getByRole("link", { name: folder, exact: true }).click();
+  const [download] = await Promise.all([page.waitForEvent("download"), click(`Download ${name}`)]);
+  assert(readFileSync(await download.path()).equals(buffer));
+  await picture("objects");
+  const request = { bucket: "photos", key: `a//../${name}` };
+  assert.equal((await api.call("files/object/read", request)).object.size, "3500000");
+  await click(`Delete ${name}`);
+  await click("Delete");
+  await page.getByText("There are no objects here.").waitFor();
+  await assert.rejects(api.call("files/object/read", request), { code: 5 });
+});
+
+test("after a reload the user is still there, the charts have points, and five members fit", async () => {
+  await go("Cluster");
+  await page.reload();
+  await page.getByText("Everything is served.").waitFor();
+  await page.locator("polyline[points*=' ']").first().waitFor({ state: "attached" });
+  await picture("cluster");
+  assert.deepEqual(await page.evaluate(pageSize), [1366, 768]);
+});
+
+test("without a quorum the page says what is down, and why", async () => {
+  for (const { process } of all.slice(2)) process.kill("SIGKILL");
+  await page.reload();
+  await page.getByText(/Unavailable: keyspace default.*No majority.*c, d, e/u).waitFor();
+  await page.getByText("S3 is down").waitFor();
+  await picture("down");
+  await go("Keyspaces");
+  const row = page.getByRole("row").filter({ hasText: "default" });
+  await row.locator(".badge.down", { hasText: "no quorum" }).waitFor();
+  assert.equal(await row.locator(".badge.down", { hasText: /^down$/u }).count(), 3);
+  await click("Log out");
+  await page.getByText("This member knows no leader").waitFor();
+});
