@@ -38,7 +38,9 @@ mod service;
 mod text;
 mod xml;
 
+pub use checksum::ETagHasher;
 pub use keys::{Access, AccessKey, BUCKET as KEYS_BUCKET, Grant, KeyError};
+pub use operations::MAX_PUT_BYTES;
 pub use panics::is_reading_request;
 pub use renamed::document_for;
 pub use s3s::Body;

@@ -120,6 +120,14 @@ unary! {
         FilesStatusRequest, ReplicasSetRequest, RecoverRequest,
 }
 
+unary! { quorate, writes: ObjectDeleteRequest; others: ObjectListRequest, ObjectReadRequest }
+
+impl UnaryRequest for proto::quorate::ActivityListRequest {
+    fn is_for_learners(&self) -> bool {
+        true
+    }
+}
+
 impl UnaryRequest for pb::RangeRequest {
     fn is_for_learners(&self) -> bool {
         self.serializable
