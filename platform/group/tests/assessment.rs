@@ -337,6 +337,8 @@ fn a_recovery_rebuilds_only_groups_without_a_majority_and_takes_the_most_advance
     assert_eq!(fates(&cluster), [from(1), (gone, Fate::Lost), (volume, Fate::Incomplete)]);
     cluster.replica(2, halved).chosen = Index(8);
     assert_eq!(fates(&cluster)[0], from(2), "in a log with holes, the commit index decides");
+    cluster.report(2).replicas.remove(&halved);
+    assert_eq!(cluster.0.plan_recovery(&[4, 5]), Err(Obstacle::Idle(2)));
 }
 
 #[test]

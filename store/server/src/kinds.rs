@@ -17,9 +17,9 @@ use crate::start::running::Node;
 fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuilder>>, StartError> {
     Ok(match kind {
         GroupKind::Keyspace => {
- let calls = &[admin::FILES, admin::OBJECTS, admin::ACTIVITY, backup::BACKUPS];
- Some(Box::new(EtcdBuilder::new(config, calls)?))
- }
+            let calls = &[admin::FILES, admin::OBJECTS, admin::ACTIVITY, backup::BACKUPS];
+            Some(Box::new(EtcdBuilder::new(config, calls)?))
+        }
         GroupKind::Bucket => Some(Box::new(S3Builder)),
         GroupKind::Volume => None,
     })

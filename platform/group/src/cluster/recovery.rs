@@ -24,6 +24,9 @@ pub enum Obstacle {
     Running(u64),
     /// This member is not declared lost, and has not reported.
     Silent(u64),
+    /// This member should have a replica of a group without a majority, but does not run it. That replica may
+    /// be the most advanced, or the last.
+    Idle(u64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +86,14 @@ impl Survey {
                     true => self.fate_of_group(entry, &mut plan.lost),
                     false => self.fate_of_volume(entry),
                 };
+                let is_idle =
+                    |id: &u64| self.report(*id).is_some_and(|it| !it.replicas.contains_key(&entry.id));
+                let mut complete = entry.replicas.iter().copied().filter(|id| !entry.joining.contains(id));
+                if let Some(member) =
+                    complete.find(is_idle).filter(|_| fate.is_some() && kind.has_consensus())
+                {
+                    return Err(Obstacle::Idle(member));
+                }
                 plan.affected.extend(fate.map(|fate| Affected {
                     id: entry.id,
                     kind,

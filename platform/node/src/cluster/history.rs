@@ -1,7 +1,7 @@
 //! The last minutes of a few of each member's metrics, so that the console's charts do not begin empty.
 //!
-//! A member samples itself, keeps the samples in memory only, and sends them when another member asks. Samples
-//! have ages instead of times, so the members' clocks need not agree.
+//! A member samples itself, keeps the samples in memory only, and sends them when another member asks.
+//! Samples have ages instead of times, so the members' clocks need not agree.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

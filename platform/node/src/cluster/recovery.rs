@@ -34,6 +34,11 @@ pub enum NotRecovered {
     Running(String),
     #[error("member {0} does not answer: start it, or name it too if it is lost")]
     Silent(String),
+    #[error(
+        "member {0} does not run its replica of a group without a majority: see its log. If that replica is \
+         destroyed, delete the group, or stop the member and name it too"
+    )]
+    Idle(String),
     #[error("{0}: it is safe to repeat the command")]
     Interrupted(#[from] NotApplied),
     #[error(transparent)]
@@ -56,6 +61,7 @@ impl Cluster {
         let plan = survey.plan_recovery(lost).map_err(|obstacle| match obstacle {
             Obstacle::Running(member) => NotRecovered::Running(name(member)),
             Obstacle::Silent(member) => NotRecovered::Silent(name(member)),
+            Obstacle::Idle(member) => NotRecovered::Idle(name(member)),
         })?;
         // The survey does not ask former members, and may have missed one that is starting.
         let peers = &self.node.peers;

@@ -1,7 +1,8 @@
 //! Lists, reads, writes and deletes objects for the console, with the rights of the cluster's `root`.
 //!
 //! Objects travel inside messages, so no URL of the client port serves one, and none can run as a page of the
-//! console's origin. A call holds a few blocks at most, and leases them from the same budget as S3's requests.
+//! console's origin. A call holds a few blocks at most, and leases them from the same budget as S3's
+//! requests.
 
 use std::sync::Arc;
 use std::time::Duration;

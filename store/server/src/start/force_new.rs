@@ -20,7 +20,9 @@ use std::sync::Arc;
 
 use quorate_config::Config;
 use quorate_group::{FIRST_GROUP, applied_id, position};
-use quorate_kv::{DEFAULT_KEYSPACE, GroupKind, Member, Members, Meta, Rebuild, Recovery, State, Storage};
+use quorate_kv::{
+    DEFAULT_KEYSPACE, GroupKind, Member, MemberChange, Members, Meta, Rebuild, Recovery, State, Storage,
+};
 use quorate_node::groups::GroupId;
 use quorate_node::replica::replay::Replay;
 use quorate_protocol::{Index, LogId, Membership, NodeId, WriteOp};
@@ -115,6 +117,8 @@ fn with_survivors(state: &mut State<Store>, own: u64, others: &BTreeSet<u64>) ->
     let mut meta = state.meta().clone();
     let ids = meta.members.iter().map(|member| member.id);
     let lost: BTreeSet<u64> = ids.filter(|id| *id != own && !others.contains(id)).collect();
+    // This fails unless the member is a learner, which is the most advanced survivor.
+    let _ = Arc::make_mut(&mut meta.members).change(&MemberChange::Promote { id: own, strict: false });
     meta.members = Arc::new(meta.members.without(&lost).expect("this member votes"));
     Arc::make_mut(meta.directory.get_or_insert_default()).recover(&Recovery { lost, ..Recovery::default() });
     meta

@@ -128,9 +128,6 @@ fn check_members(own: &Own<'_>, meta: &Meta, others: &BTreeSet<u64>, tls: &PeerT
         if meta.level < LEVEL {
             return Err("other members can stay only once the upgrade to release 0.4 is complete".into());
         }
-        if !meta.members.voters().any(|id| id == own.identity.member) {
-            return Err("this member does not vote: use the flags with one that does".into());
-        }
     }
     for member in meta.members.iter().filter(|member| member.id != own.identity.member) {
         let name = meta.members.name_of(member.id);
@@ -140,7 +137,7 @@ fn check_members(own: &Own<'_>, meta: &Meta, others: &BTreeSet<u64>, tls: &PeerT
                 format!("member {name} has a leader: start this member as usual, and see `quorate recover`")
             }
             (Some(_), false) => format!("member {name} runs: add it to --surviving-members"),
-            (Some((progress, _)), true) if progress > own.progress && !member.is_learner => format!(
+            (Some((progress, _)), true) if progress > own.progress => format!(
                 "member {name} has a later log than this one: start this member as usual, and use the flags \
                  with {name}"
             ),

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use quorate_api::proto::quorate as pb;
@@ -98,10 +98,26 @@ fn checked_records(
         sealed::check_against(&file, &entry.sha256, |size| session.advance(size))?;
         match group.kind {
             Kind::Keyspace(_) => {}
-            Kind::Bucket(_) => records.push(file),
+            Kind::Bucket(_) => {
+                check_pool(&Pool::of(folder), &file)?;
+                records.push(file);
+            }
         }
     }
     Ok(records)
+}
+
+/// Checks that the pool has a file of the right size for every object in these records. It reads none of
+/// them.
+fn check_pool(pool: &Pool, records: &Path) -> Result<()> {
+    let check = |content: &pb::SavedContent| {
+        let name = Name::of(content)?;
+        if pool.size(name)? == content.size { Ok(()) } else { Err(sealed::damaged(&pool.path(name))) }
+    };
+    sealed::for_each_page(records, |_, page| {
+        page.items.iter().flat_map(|item| &item.contents).try_for_each(check)
+    })
+    .map(drop)
 }
 
 /// Deletes the files of the pool that none of these records names. Returns their size.

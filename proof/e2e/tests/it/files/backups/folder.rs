@@ -48,6 +48,10 @@ fn a_second_run_copies_only_what_is_new_and_a_prune_keeps_what_is_needed() {
     let pool = folder.join("blobs");
     assert_eq!(files_in(&pool).len(), 1212);
     assert!(ok(&["backup", "prune", text(&folder), "--keep-days=1"]).starts_with("Deleted 0 runs"));
+    let aside = folder.join("aside");
+    std::fs::rename(&pool, &aside).expect("moved");
+    fails(&store.cluster, &["backup", "prune", text(&folder), "--keep=1"], &["nothing is deleted"]);
+    std::fs::rename(&aside, &pool).expect("moved");
     assert!(ok(&["backup", "prune", text(&folder), "--keep=1"]).starts_with("Deleted 1 run "));
     assert_eq!(files_in(&pool).len(), 1200);
     ok(&["backup", "verify", text(&folder)]);
