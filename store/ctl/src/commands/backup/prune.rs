@@ -112,7 +112,7 @@ fn checked_records(
 fn check_pool(pool: &Pool, records: &Path) -> Result<()> {
     let check = |content: &pb::SavedContent| {
         let name = Name::of(content)?;
-        if pool.size(name)? == content.size { Ok(()) } else { Err(sealed::damaged(&pool.path(name))) }
+        if pool.size(name)? == content.size { Ok(()) } else { Err(super::damaged(&pool.path(name))) }
     };
     sealed::for_each_page(records, |_, page| {
         page.items.iter().flat_map(|item| &item.contents).try_for_each(check)
