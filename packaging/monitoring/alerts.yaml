@@ -1,5 +1,5 @@
 # Alerts for Prometheus: name this file in `rule_files`. Metrics have etcd's names, so select the job if the same Prometheus also
-# scrapes etcd. docs/operate/monitoring.md says what to do about each.
+# scrapes etcd. docs/operate/runbook.md says what to do about each.
 groups:
   - name: quorate
     rules:

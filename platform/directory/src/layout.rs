@@ -24,6 +24,9 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     9 => Remove { id },
     10 => IdentifyStore { id },
     11 => DefaultReplicas(replicas),
+    12 => CloseKeyspaces(is_closed),
+    13 => CreateGroup { kind, name, settings, write_quorum, replicas },
+    14 => SetReplicas { id, replicas },
 });
 layout!(enum GroupKind "group: unknown kind" { 0 => Keyspace, 1 => Bucket, 2 => Volume });
 

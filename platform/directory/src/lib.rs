@@ -98,6 +98,21 @@ pub enum DirectoryChange {
     },
     /// Sets the number of replicas of the entries whose settings have none. Requires level 6.
     DefaultReplicas(u32),
+    /// Sets whether keyspaces without users of their own require the cluster's. Requires level 6.
+    CloseKeyspaces(bool),
+    /// Like [`Create`](Self::Create), for an entry of any kind. Requires level 6.
+    CreateGroup {
+        kind: GroupKind,
+        name: String,
+        settings: GroupSettings,
+        write_quorum: u32,
+        replicas: Vec<u64>,
+    },
+    /// Sets the number of replicas of an entry of any kind; 0 for the cluster's. Requires level 6.
+    SetReplicas {
+        id: u32,
+        replicas: u32,
+    },
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -109,9 +124,10 @@ pub struct Directory {
     store_id: Option<u64>,
     /// The cluster's number of replicas, if it has been set.
     replicas: Option<u32>,
+    has_closed_keyspaces: bool,
 }
 
-/// Omits the fields that are `None`. Tests compare this `Debug` output with recordings from cluster levels
+/// Omits the fields that are not set. Tests compare this `Debug` output with recordings from cluster levels
 /// below 6, which did not have them.
 impl fmt::Debug for Directory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -122,6 +138,9 @@ impl fmt::Debug for Directory {
         }
         if let Some(replicas) = &self.replicas {
             out.field("replicas", replicas);
+        }
+        if self.has_closed_keyspaces {
+            out.field("has_closed_keyspaces", &true);
         }
         out.finish()
     }
@@ -135,6 +154,7 @@ impl Default for Directory {
             nodes: BTreeMap::new(),
             store_id: None,
             replicas: None,
+            has_closed_keyspaces: false,
         }
     }
 }
@@ -152,7 +172,7 @@ impl Directory {
         let is_sound = ids.first().is_none_or(|&first| first > FIRST_GROUP)
             && ids.last().is_none_or(|&last| last <= last_id)
             && ids.is_sorted_by(|a, b| a < b);
-        is_sound.then_some(Directory { last_id, keyspaces, nodes, store_id: None, replicas: None })
+        is_sound.then_some(Directory { last_id, keyspaces, nodes, ..Directory::default() })
     }
 
     /// Returns the greatest id that any entry has had.
@@ -195,6 +215,16 @@ impl Directory {
     /// Returns the number of replicas that these settings ask for.
     pub fn replicas_for(&self, settings: &GroupSettings) -> usize {
         (if settings.replicas == 0 { self.default_replicas() } else { settings.replicas }) as usize
+    }
+
+    /// Returns true if keyspaces without users of their own require the cluster's, while the cluster's
+    /// authentication is on.
+    pub fn has_closed_keyspaces(&self) -> bool {
+        self.has_closed_keyspaces
+    }
+
+    pub fn close_keyspaces(&mut self, is_closed: bool) {
+        self.has_closed_keyspaces = is_closed;
     }
 
     pub fn is_drained(&self, member: u64) -> bool {
@@ -256,6 +286,14 @@ impl Directory {
             DirectoryChange::Remove { id } => self.keyspaces.retain(|_, group| group.id != *id),
             DirectoryChange::IdentifyStore { id } => self.identify_store(*id),
             DirectoryChange::DefaultReplicas(replicas) => self.set_default_replicas(*replicas),
+            DirectoryChange::CloseKeyspaces(is_closed) => self.close_keyspaces(*is_closed),
+            DirectoryChange::CreateGroup { kind, name, settings, write_quorum, replicas } => {
+                self.create(*kind, name, settings, *write_quorum, founders(replicas, voters))?;
+            }
+            DirectoryChange::SetReplicas { id, replicas } => {
+                let entry = self.keyspaces.values_mut().find(|entry| entry.id == *id);
+                entry.ok_or(Error::NotFound)?.settings.replicas = *replicas;
+            }
             DirectoryChange::Set { name, .. } | DirectoryChange::Delete { name }
                 if self.get(name).is_some() && self.keyspace(name).is_none() =>
             {
@@ -280,17 +318,19 @@ impl Directory {
                     (keyspace.joining, keyspace.leaving) = (Vec::new(), Vec::new());
                 }
             }),
-            DirectoryChange::SettleMoves(moves) => {
-                let moves: BTreeMap<u32, u64> = moves.iter().map(|done| (done.id, done.generation)).collect();
-                for keyspace in self.keyspaces.values_mut() {
-                    if moves.get(&keyspace.id) == Some(&keyspace.generation) {
-                        (keyspace.joining, keyspace.leaving) = (Vec::new(), Vec::new());
-                    }
-                }
-            }
+            DirectoryChange::SettleMoves(moves) => self.settle_moves(moves),
             DirectoryChange::Node { member, settings } => self.set_node(*member, settings, voters)?,
         }
         Ok(())
+    }
+
+    fn settle_moves(&mut self, moves: &[Move]) {
+        let moves: BTreeMap<u32, u64> = moves.iter().map(|done| (done.id, done.generation)).collect();
+        for keyspace in self.keyspaces.values_mut() {
+            if moves.get(&keyspace.id) == Some(&keyspace.generation) {
+                (keyspace.joining, keyspace.leaving) = (Vec::new(), Vec::new());
+            }
+        }
     }
 
     fn set_node(&mut self, member: u64, settings: &NodeSettings, voters: &[u64]) -> Result<(), Error> {

@@ -256,7 +256,11 @@ impl Command {
                 | DirectoryChange::Remove { .. },
             ) => 5,
             Command::Keyspace(
-                DirectoryChange::IdentifyStore { .. } | DirectoryChange::DefaultReplicas(_),
+                DirectoryChange::IdentifyStore { .. }
+                | DirectoryChange::DefaultReplicas(_)
+                | DirectoryChange::CloseKeyspaces(_)
+                | DirectoryChange::CreateGroup { .. }
+                | DirectoryChange::SetReplicas { .. },
             ) => 6,
             _ => 3,
         }

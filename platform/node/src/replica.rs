@@ -164,6 +164,11 @@ impl Replica {
         self.node.identity.member
     }
 
+    /// Returns the group's kind and name, for messages.
+    pub fn name(&self) -> String {
+        self.node.groups.name_of(self.id)
+    }
+
     pub fn is_first(&self) -> bool {
         self.first.is_none()
     }

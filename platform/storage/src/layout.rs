@@ -147,6 +147,7 @@ const LEVEL: u8 = 5;
 const GENERATIONS: u8 = 6;
 const STORE_ID: u8 = 7;
 const REPLICAS: u8 = 8;
+const CLOSED_KEYSPACES: u8 = 9;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -193,6 +194,9 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
         out.u8(REPLICAS);
         out.u32(replicas);
     }
+    if meta.directory.as_ref().is_some_and(|directory| directory.has_closed_keyspaces()) {
+        out.u8(CLOSED_KEYSPACES);
+    }
     out.into_bytes()
 }
 
@@ -224,6 +228,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             REPLICAS => {
                 Arc::make_mut(meta.directory.get_or_insert_default()).set_default_replicas(input.u32()?)
             }
+            CLOSED_KEYSPACES => Arc::make_mut(meta.directory.get_or_insert_default()).close_keyspaces(true),
             _ => return Err(Malformed("metadata: unknown part")),
         }
         last = tag;
@@ -380,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn the_id_of_the_object_store_and_the_number_of_replicas_are_parts_of_their_own() {
+    fn the_settings_of_level_6_are_parts_of_their_own() {
         let meta =
             |directory: &Directory| Meta { directory: Some(directory.clone().into()), ..Meta::default() };
         let mut directory = Directory::default();
@@ -392,7 +397,11 @@ mod tests {
         directory.set_default_replicas(5);
         let with_replicas = encode_meta(&meta(&directory));
         assert_eq!(with_replicas, [&data[..], &[8, 5, 0, 0, 0]].concat());
-        assert_eq!(decode_meta(with_replicas), Ok(meta(&directory)));
+        assert_eq!(decode_meta(with_replicas.clone()), Ok(meta(&directory)));
+        directory.close_keyspaces(true);
+        let closed = encode_meta(&meta(&directory));
+        assert_eq!(closed, [&with_replicas[..], &[9]].concat());
+        assert_eq!(decode_meta(closed), Ok(meta(&directory)));
     }
 
     proptest! {

@@ -81,7 +81,7 @@ fn lines(refusals: &[String]) -> String {
 }
 
 /// Substrings of etcd's error texts and of TLS errors, each with its remedy.
-const REMEDIES: [(&str, &str); 27] = [
+const REMEDIES: &[(&str, &str)] = &[
     ("UnknownIssuer", "name the authority that has signed the server's certificate with --cacert"),
     ("BadSignature", "another authority of the same name has signed the server's certificate: see --cacert"),
     ("NotValidForName", "use a name or address in --endpoints that is in the server's certificate"),
@@ -116,6 +116,10 @@ const REMEDIES: [(&str, &str); 27] = [
     ("member not found", "`quorate member list` shows the ids"),
     ("bad leader transferee", "name a voting member; `quorate member list` shows the ids"),
     ("etcdserver: no leader", "a majority of the members must run; `quorate status` shows them"),
+    (
+        "once all members run release",
+        "`quorate upgrade` shows their releases; a level that is held needs `quorate upgrade resume`",
+    ),
     ("there is no such bucket", "`quorate files bucket list` shows those there are"),
     ("the new name is taken", "--replace replaces what is there"),
 ];

@@ -5,6 +5,7 @@
 //! Names of buckets are checked here by S3's rules. The store's internal buckets have names that break these
 //! rules, so these calls cannot reach them.
 
+mod buckets;
 mod keys;
 mod status;
 
@@ -21,6 +22,7 @@ use quorate_kv::{DirectoryEntry, GroupKind};
 use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status, async_trait};
 
+pub use buckets::BUCKETS;
 use quorate_etcd_host::grpc::admission::{Caller, Service};
 use quorate_s3_host::S3Service;
 use status::ProgressStream;
@@ -67,16 +69,32 @@ fn rename(from: String, to: String, may_replace: bool) -> Result<Operation, Stat
     }
 }
 
+async fn bytes_of(files: &ObjectStore, name: &str) -> Option<u64> {
+    timeout(INFO_TIMEOUT, async { files.bucket(name).await?.bytes().await }).await.ok()?.ok()?
+}
+
 /// Describes a bucket. Returns `None` if it is being deleted.
 async fn describe(files: ObjectStore, name: String, group: DirectoryEntry) -> Option<pb::Bucket> {
     let info = match timeout(INFO_TIMEOUT, async { files.bucket(&name).await?.info().await }).await {
         Ok(Err(Error::NoSuchBucket)) => return None,
         answer => answer.ok().and_then(Result::ok),
     };
-    let DirectoryEntry { replicas, joining, leaving, .. } = group;
+    let bytes = if info.is_some() { bytes_of(&files, &name).await } else { None };
+    let DirectoryEntry { replicas, joining, leaving, settings, .. } = group;
     let (answers, info) = (info.is_some(), info.unwrap_or_default());
     let (objects, created_ms) = (info.objects, info.created_ms);
-    Some(pb::Bucket { name, replicas, joining, leaving, answers, objects, created_ms })
+    Some(pb::Bucket {
+        name,
+        replicas,
+        joining,
+        leaving,
+        answers,
+        objects,
+        created_ms,
+        bytes: bytes.unwrap_or(0),
+        counted: bytes.is_some(),
+        own_replicas: settings.replicas,
+    })
 }
 
 pub const FILES: AdminService = (pb::files_server::NAME, |keyspace, call| {

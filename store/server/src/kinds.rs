@@ -15,7 +15,7 @@ use crate::start::running::Node;
 #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuilder>>, StartError> {
     Ok(match kind {
-        GroupKind::Keyspace => Some(Box::new(EtcdBuilder::new(config, &[admin::FILES])?)),
+        GroupKind::Keyspace => Some(Box::new(EtcdBuilder::new(config, &[admin::FILES, admin::BUCKETS])?)),
         GroupKind::Bucket => Some(Box::new(S3Builder)),
         GroupKind::Volume => None,
     })

@@ -69,7 +69,12 @@ fn ring_of(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bo
 /// Returns the members on which a new keyspace starts. The result is empty if no member is ready; all voters
 /// should then hold the keyspace.
 pub fn choose(members: &Members, directory: &Directory, wanted: usize) -> Vec<u64> {
-    begin(members, directory, GroupKind::Keyspace, wanted, 1).pop().unwrap_or_default()
+    choose_for(members, directory, GroupKind::Keyspace, wanted)
+}
+
+/// Like [`choose`], for a new entry of any kind.
+pub fn choose_for(members: &Members, directory: &Directory, kind: GroupKind, wanted: usize) -> Vec<u64> {
+    begin(members, directory, kind, wanted, 1).pop().unwrap_or_default()
 }
 
 /// Like [`choose`], for `count` new entries of a kind, each with the cluster's number of replicas.

@@ -28,6 +28,10 @@ pub enum Principal {
         /// The auth revision at which the user was identified.
         revision: u64,
     },
+    /// A user of the cluster, in a keyspace that has no users of its own. Only the host can check its rights,
+    /// because they are in another group's state. In this state it has those of `Anonymous`, so that it is
+    /// never taken for a user of the same name.
+    ClusterUser { name: Bytes, revision: u64 },
 }
 
 /// The rights of a principal.
@@ -106,7 +110,7 @@ impl Auth {
         match principal {
             _ if !self.enabled => Ok(Access::ALL),
             Principal::Node => Ok(Access::ALL),
-            Principal::Anonymous => Err(Error::UserNameEmpty),
+            Principal::Anonymous | Principal::ClusterUser { .. } => Err(Error::UserNameEmpty),
             Principal::User { revision, .. } if *revision < self.revision => Err(Error::AuthRevisionOld),
             Principal::User { name, .. } => {
                 let user = self.user_named(name).ok_or(Error::PermissionDenied)?;
@@ -121,7 +125,7 @@ impl Auth {
     /// [`Error::UserNameEmpty`].
     pub fn check_known(&self, principal: &Principal) -> Result<(), Error> {
         match principal {
-            Principal::Anonymous if self.enabled => Err(Error::UserNameEmpty),
+            Principal::Anonymous | Principal::ClusterUser { .. } if self.enabled => Err(Error::UserNameEmpty),
             _ => Ok(()),
         }
     }
@@ -136,7 +140,7 @@ impl Auth {
         match principal {
             _ if !self.enabled => Ok(()),
             Principal::Node => Ok(()),
-            Principal::Anonymous => Err(Error::UserNameEmpty),
+            Principal::Anonymous | Principal::ClusterUser { .. } => Err(Error::UserNameEmpty),
             Principal::User { name, revision } => {
                 let user = self.user_named(name).ok_or(Error::UserNotFound)?;
                 if *revision < user.password_revision {

@@ -6,7 +6,7 @@
 
 use super::State;
 use crate::Error;
-use crate::auth::{Access, Principal};
+use crate::auth::{Access, Auth, Principal};
 use crate::command::{Command, Op, Range, Txn};
 use crate::outcome::{RangeOutcome, TxnOutcome};
 use crate::record::LeaseId;
@@ -36,7 +36,19 @@ impl<S: Storage> State<S> {
     /// # Errors
     /// The principal lacks a permission that the command needs.
     pub fn check_command(&self, principal: &Principal, command: &Command) -> Result<(), Error> {
-        let auth = &self.meta.auth;
+        self.check_command_under(&self.meta.auth, principal, command)
+    }
+
+    /// Like [`check_command`](Self::check_command), with other users and roles than the state's own.
+    ///
+    /// # Errors
+    /// The principal lacks a permission that the command needs.
+    pub fn check_command_under(
+        &self,
+        auth: &Auth,
+        principal: &Principal,
+        command: &Command,
+    ) -> Result<(), Error> {
         if !auth.is_enabled() {
             return Ok(());
         }
@@ -44,7 +56,7 @@ impl<S: Storage> State<S> {
         match command {
             Command::Put(put) => self.check_lease_keys(auth.access(principal)?, put.lease),
             Command::Txn(txn) => self.check_leases_of(auth.access(principal)?, txn),
-            Command::LeaseRevoke { id } => self.check_lease_write(principal, *id),
+            Command::LeaseRevoke { id } => self.check_lease_write_under(auth, principal, *id),
             _ => Ok(()),
         }
     }
@@ -55,11 +67,22 @@ impl<S: Storage> State<S> {
     /// # Errors
     /// The principal may not write all of these keys.
     pub fn check_lease_write(&self, principal: &Principal, id: LeaseId) -> Result<(), Error> {
-        self.meta.auth.check_known(principal)?;
+        self.check_lease_write_under(&self.meta.auth, principal, id)
+    }
+
+    /// Like [`check_lease_write`](Self::check_lease_write), with other users and roles than the state's own.
+    ///
+    /// # Errors
+    /// The principal may not write all of the lease's keys.
+    pub fn check_lease_write_under(
+        &self,
+        auth: &Auth,
+        principal: &Principal,
+        id: LeaseId,
+    ) -> Result<(), Error> {
+        auth.check_known(principal)?;
         match self.leases.get(&id) {
-            Some(lease) if !lease.keys().is_empty() => {
-                self.meta.auth.access(principal)?.write_all(lease.keys())
-            }
+            Some(lease) if !lease.keys().is_empty() => auth.access(principal)?.write_all(lease.keys()),
             _ => Ok(()),
         }
     }
@@ -69,11 +92,22 @@ impl<S: Storage> State<S> {
     /// # Errors
     /// The principal may not read all of these keys.
     pub fn check_lease_read(&self, principal: &Principal, id: LeaseId) -> Result<(), Error> {
-        self.meta.auth.check_known(principal)?;
+        self.check_lease_read_under(&self.meta.auth, principal, id)
+    }
+
+    /// Like [`check_lease_read`](Self::check_lease_read), with other users and roles than the state's own.
+    ///
+    /// # Errors
+    /// The principal may not read all of the lease's keys.
+    pub fn check_lease_read_under(
+        &self,
+        auth: &Auth,
+        principal: &Principal,
+        id: LeaseId,
+    ) -> Result<(), Error> {
+        auth.check_known(principal)?;
         match self.leases.get(&id) {
-            Some(lease) if !lease.keys().is_empty() => {
-                self.meta.auth.access(principal)?.read_all(lease.keys())
-            }
+            Some(lease) if !lease.keys().is_empty() => auth.access(principal)?.read_all(lease.keys()),
             _ => Ok(()),
         }
     }

@@ -263,6 +263,9 @@ impl Fnv {
         if let Some(replicas) = directory.chosen_replicas() {
             self.number(i64::from(replicas));
         }
+        if directory.has_closed_keyspaces() {
+            self.raw(&[1]);
+        }
     }
 
     fn record(&mut self, revision: Revision, record: &Record) {

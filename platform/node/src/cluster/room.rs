@@ -23,13 +23,14 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub struct NoRoom {
-    member: u64,
+    /// The member's name.
+    member: String,
     pub shortage: Shortage,
 }
 
 impl fmt::Display for NoRoom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "member {:x} cannot hold another replica: {}", self.member, self.shortage)
+        write!(f, "member {} cannot hold another replica: {}", self.member, self.shortage)
     }
 }
 
@@ -41,7 +42,9 @@ impl Cluster {
     /// such member, and is logged.
     pub async fn check_room(&self, members: &[u64]) -> Result<(), NoRoom> {
         let answers = join_all(members.iter().map(|&member| async move {
-            self.shortage_of(member).await.map(|shortage| NoRoom { member, shortage })
+            self.shortage_of(member)
+                .await
+                .map(|shortage| NoRoom { member: self.members().name_of(member), shortage })
         }));
         let refusal = answers.await.into_iter().flatten().next();
         refusal.inspect(|refusal| tracing::warn!("{refusal}")).map_or(Ok(()), Err)

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 pub use quorate_group::{FIRST_GROUP, GroupId};
+use quorate_kv::{DEFAULT_KEYSPACE, GroupKind};
 use quorate_protocol::{NodeId, Seq};
 use quorate_storage::{Image, ImageWriter, StorageError};
 use quorate_wire::{PeerRequest, PeerResponse, Roster};
@@ -76,6 +77,8 @@ pub trait GroupHandle: Send + Sync {
 #[derive(Default)]
 pub struct Groups {
     by_id: RwLock<BTreeMap<GroupId, Arc<dyn GroupHandle>>>,
+    /// The kind and name of each group but the first, for the log.
+    names: RwLock<BTreeMap<GroupId, String>>,
     /// Signals that a connection to a peer has begun.
     pub connected: tokio::sync::Notify,
 }
@@ -89,6 +92,24 @@ impl Groups {
     pub fn remove(&self, id: GroupId) {
         let removed = self.by_id.write().remove(&id);
         drop(removed);
+        self.names.write().remove(&id);
+    }
+
+    /// Records the name that a group has in the directory.
+    pub fn set_name(&self, id: GroupId, name: &str) {
+        let kind = GroupKind::of(name);
+        let own = name.strip_prefix(&kind.name("")).unwrap_or(name);
+        self.names.write().insert(id, format!("{} {own}", kind.noun()));
+    }
+
+    /// Returns a group's kind and name for messages, such as `bucket photos`, or its id if it does not run
+    /// here.
+    pub fn name_of(&self, id: GroupId) -> String {
+        match self.names.read().get(&id) {
+            Some(name) => name.clone(),
+            None if id == FIRST_GROUP => format!("keyspace {DEFAULT_KEYSPACE}"),
+            None => id.to_string(),
+        }
     }
 
     pub fn get(&self, id: GroupId) -> Option<Arc<dyn GroupHandle>> {

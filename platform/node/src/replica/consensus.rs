@@ -126,7 +126,10 @@ impl<C: Core> Work for Driver<C> {
                 ConsensusInput::Orderer(input) => self.take(input),
                 ConsensusInput::WithImage(input, image) => self.take_with_image(input, *image),
                 ConsensusInput::Silent(peer) if self.orderer.rests_under(peer) => {
-                    tracing::info!(group = self.replica.id, "the leader of a resting group does not answer");
+                    tracing::info!(
+                        group = self.replica.name(),
+                        "the leader of a resting group does not answer"
+                    );
                     self.take(Event::LinkReset(peer).into());
                 }
                 ConsensusInput::Clock | ConsensusInput::Silent(_) => {}
@@ -313,7 +316,13 @@ impl<C: Core> Driver<C> {
 fn set_role(replica: &Replica, role: Role, round: u64, leader: Option<NodeId>) {
     let node = &replica.node;
     let leader_name = leader.map(|leader| node.peers.name_of(leader));
-    tracing::info!(group = replica.id, ?role, term = round, leader = leader_name, "role or leader changed");
+    tracing::info!(
+        group = replica.name(),
+        ?role,
+        term = round,
+        leader = leader_name,
+        "role or leader changed"
+    );
     replica.leadership.set(role, round, leader, node.now_ms());
     if role != Role::Leader {
         node.peers.drop_staged_images(replica.id);

@@ -77,7 +77,7 @@ impl Replica {
         let voters: Vec<String> =
             membership.voters().nodes().iter().map(|node| self.node.peers.name_of(*node)).collect();
         let (joint, write_quorum) = (membership.is_joint(), membership.write_quorum());
-        tracing::info!(group = self.id, ?voters, joint, write_quorum, "another membership is in force");
+        tracing::info!(group = self.name(), ?voters, joint, write_quorum, "another membership is in force");
         self.on_members_changed();
     }
 

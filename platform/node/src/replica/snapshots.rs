@@ -28,7 +28,7 @@ pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId
         let pinned = if wait_connected(&replica, to) { pin(&replica, &machine) } else { Ok(None) };
         match pinned {
             Ok(Some((image, id, membership))) => {
-                tracing::info!(to = name, index = id.index.0, "sending a snapshot");
+                tracing::info!(to = name, group = replica.name(), index = id.index.0, "sending a snapshot");
                 replica.node.peers.stage_image(replica.id, to, image);
                 replica.orderer().image_staged(to, Some((id, membership)));
             }

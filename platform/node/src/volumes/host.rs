@@ -79,10 +79,14 @@ impl VolumeHost {
     }
 
     async fn check_room(&self, change: &DirectoryChange) -> Result<(), Error> {
-        let DirectoryChange::CreateAll { kind, groups, .. } = change else {
-            return Ok(());
+        let placements = match change {
+            DirectoryChange::CreateAll { kind, groups, .. } if kind.has_consensus() => {
+                groups.iter().map(|(_, members)| members).collect()
+            }
+            DirectoryChange::CreateGroup { kind, replicas, .. } if kind.has_consensus() => vec![replicas],
+            _ => Vec::new(),
         };
-        for (_, members) in groups.iter().filter(|_| kind.has_consensus()) {
+        for members in placements {
             self.cluster.check_room(members).await.map_err(|refusal| match refusal.shortage {
                 Shortage::Descriptors => Error::NoDescriptors,
                 Shortage::Threads => Error::NoThreads,

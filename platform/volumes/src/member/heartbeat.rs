@@ -83,8 +83,8 @@ impl Volumes {
             peer.silent_since_ms.take().is_some()
         });
         if was_suspected {
-            self.host
-                .log(Severity::Info, format_args!("member {member:x} answers requests for blocks again"));
+            let name = self.name_of(member);
+            self.host.log(Severity::Info, format_args!("member {name} answers requests for blocks again"));
         }
     }
 
@@ -92,7 +92,7 @@ impl Volumes {
         if !self.is_suspected(member) {
             self.with_peer(member, |peer| peer.silent_since_ms = Some(since_ms));
             let message = "is connected but does not answer: blocks are read and written without it";
-            self.host.log(Severity::Warning, format_args!("member {member:x} {message}"));
+            self.host.log(Severity::Warning, format_args!("member {} {message}", self.name_of(member)));
         }
     }
 

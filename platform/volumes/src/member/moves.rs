@@ -58,7 +58,10 @@ impl Volumes {
             // twice: fetched by them, and sent from here.
             for member in &volume.joining {
                 if self.ask_moved(*member, [id].into(), Vec::new()).await.is_empty() {
-                    return Err(format!("member {member:x} has not fetched its new volumes yet"));
+                    return Err(format!(
+                        "member {} has not fetched its new volumes yet",
+                        self.name_of(*member)
+                    ));
                 }
             }
             if count == 0 {
@@ -85,7 +88,9 @@ impl Volumes {
                 1 => self.supply_last(*member, &blocks).await,
                 _ => self.supply(*member, &blocks).await,
             };
-            supplied.map_err(|error| format!("member {member:x} has not confirmed them: {error}"))?;
+            supplied.map_err(|error| {
+                format!("member {} has not confirmed them: {error}", self.name_of(*member))
+            })?;
         }
         let count = blocks.len() as u64;
         self.host.remove_blocks(blocks).await.map_err(|_| "this member's disk fails to remove them")?;

@@ -127,16 +127,18 @@ impl Volumes {
                 self.host.log(Severity::Warning, message);
             }
             Finding::FarOff { member, ahead_ms } => {
+                let name = self.name_of(member);
                 let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
                 let message = format_args!(
-                    "the clock of member {member:x} is {} s {direction} the time by which writes are dated: \
+                    "the clock of member {name} is {} s {direction} the time by which writes are dated: \
                      synchronize the clocks of all members",
                     seconds(ahead_ms)
                 );
                 self.host.log(Severity::Warning, message);
             }
             Finding::Agrees { member } => {
-                let message = format_args!("the clock of member {member:x} agrees with the others again");
+                let name = self.name_of(member);
+                let message = format_args!("the clock of member {name} agrees with the others again");
                 self.host.log(Severity::Info, message);
             }
         }

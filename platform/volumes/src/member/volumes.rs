@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::future::poll_fn;
 use core::task::Poll;
 
-use quorate_directory::{DirectoryChange, DirectoryEntry, GroupKind};
+use quorate_directory::{DirectoryChange, DirectoryEntry, GroupKind, GroupSettings};
 use quorate_group::cluster::placement;
 
 use crate::error::Error;
@@ -99,6 +99,24 @@ impl Volumes {
         self.host.change_directory(DirectoryChange::CreateAll { kind, write_quorum, groups }).await
     }
 
+    /// Adds an entry with a number of replicas of its own, or with the cluster's if `count` is 0. A number
+    /// needs level 6.
+    ///
+    /// # Errors
+    /// [`Error::NameTaken`], for example.
+    pub async fn create_group(&self, kind: GroupKind, name: String, count: u32) -> Result<(), Error> {
+        if count == 0 {
+            return self.create_groups(kind, [name].into()).await;
+        }
+        let settings = GroupSettings { replicas: count, ..GroupSettings::default() };
+        let replicas =
+            placement::choose_for(&self.host.members(), &self.host.directory(), kind, count as usize);
+        let write_quorum = self.host.write_quorum();
+        self.host
+            .change_directory(DirectoryChange::CreateGroup { kind, name, settings, write_quorum, replicas })
+            .await
+    }
+
     /// Notifies the background tasks that the directory has changed.
     pub fn on_directory(&self) {
         self.signal(|state| &mut state.directory);
@@ -143,6 +161,10 @@ impl Volumes {
     /// Returns the Unix time on this member's clock, which may be wrong.
     pub fn wall_ms(&self) -> u64 {
         self.host.now().wall_us / 1000
+    }
+
+    pub(super) fn name_of(&self, member: u64) -> String {
+        self.host.members().name_of(member)
     }
 
     /// Returns true if a member is this one, or is connected.

@@ -241,6 +241,37 @@ fn operating() {
 }
 
 #[test]
+fn runbook() {
+    let before = "
+        quorate dev
+        quorate keyspace create tenant-7
+        quorate files bucket create backups
+        quorate put greeting hello
+    ";
+    run_page("docs/operate/runbook.md", &[("export ETCDCTL_ENDPOINTS", before)]);
+}
+
+/// Each alert has a section of its own, which has commands, and each section is that of an alert.
+#[test]
+fn the_runbook_has_every_alert() {
+    let read = |file: &str| fs::read_to_string(root().join(file)).expect(file);
+    let rules = read("packaging/monitoring/alerts.yaml");
+    let runbook = read("docs/operate/runbook.md");
+    let mut alerts: Vec<&str> =
+        rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    let mut described = Vec::new();
+    for section in runbook.split("\n### ").skip(1) {
+        let (alert, text) = section.split_once('\n').expect("a heading");
+        assert!(text.contains("```sh\n"), "{alert} has no command");
+        described.push(alert);
+    }
+    alerts.sort_unstable();
+    described.sort_unstable();
+    assert!(!alerts.is_empty());
+    assert_eq!(described, alerts);
+}
+
+#[test]
 fn keyspaces() {
     run_page("docs/etcd/keyspaces.md", &[]);
 }

@@ -3,6 +3,7 @@
 //! The tests are small, and print what they measure. With `QUORATE_TEST_FULL_SIZE=1` they take minutes: 1,000
 //! contested keys, a kill every 10 s, a folder of 10,000 objects, 1,000 damaged blocks.
 
+mod buckets;
 mod budgets;
 mod conditions;
 mod copies;

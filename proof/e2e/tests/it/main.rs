@@ -10,6 +10,7 @@ mod chaos;
 mod client;
 mod client_errors;
 mod client_habits;
+mod closed_keyspaces;
 mod common;
 mod consistency;
 mod console;

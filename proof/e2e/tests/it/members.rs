@@ -180,6 +180,8 @@ async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     cluster.await_ready(lost);
     votes_again(&cluster, lost, one, &id).await;
     load.goes_on();
+    let log = cluster.log(lost);
+    assert!(!log.contains("belongs to member") && log.matches("peers expect member").count() <= 1, "{log}");
 
     // Kill another member, so that writes need the vote of the replaced one.
     cluster.kill(other);

@@ -2,6 +2,8 @@
 //! Some tests have a genuine etcd on one side. It is looked for in `$ETCD_BIN` and on PATH; without one the
 //! test says so and passes.
 
+mod limits;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use quorate_harness::{Cluster, Setup, records, upgrade};
+use quorate_harness::{Cluster, Setup, TIMEOUT, records, upgrade, wait_until};
 
 use crate::common::{Process, free_ports, ok, program, quorate, refused};
 
@@ -51,6 +51,32 @@ fn members_are_upgraded_one_by_one_and_back(protocol: &str) {
         match upgrade::run(&mut cluster, &old, new.as_ref(), records) {
             Ok(verdict) => println!("{}: {verdict:?}", release.display()),
             Err(violation) => panic!("{violation}\n{}", cluster.post_mortem()),
+        }
+    }
+}
+
+#[test]
+fn an_older_member_and_a_held_level_are_named_as_such() {
+    for release in releases() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut cluster = Cluster::start(Setup::new(program_of(&release, directory.path()), 2));
+        let upgrade = |cluster: &mut Cluster, at: usize| {
+            cluster.stop(at);
+            cluster.set_binary(at, program().as_ref());
+            cluster.restart(at);
+        };
+        upgrade(&mut cluster, 0);
+        cluster.retry(&[0], &["upgrade", "hold"], TIMEOUT);
+        let status = || cluster.retry(&[0], &["files", "status"], TIMEOUT);
+        wait_until!(status().contains("older release"), TIMEOUT, "{}", status());
+        upgrade(&mut cluster, 1);
+        cluster.await_write(&[0]);
+        for line in
+            ["files bucket create new", "files bucket create new --replicas 1", "auth keyspaces closed"]
+        {
+            let words: Vec<&str> = line.split(' ').chain(["--command-timeout=30s"]).collect();
+            let output = cluster.run(&[0], &words);
+            assert!(String::from_utf8_lossy(&output.stderr).contains("quorate upgrade resume"), "{output:?}");
         }
     }
 }

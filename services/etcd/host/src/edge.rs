@@ -8,8 +8,10 @@
 
 mod access;
 pub mod batch;
-pub mod connection;
+pub mod closing;
+mod connection;
 mod console;
+mod content_type;
 mod counting;
 mod first_message;
 mod forward;

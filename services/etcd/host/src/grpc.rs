@@ -5,6 +5,7 @@
 //! learner, whether it has a leader, the request's size, and the caller's rights. Then it is
 //! validated, and goes to the log or to a read.
 
+mod access;
 pub mod admission;
 mod auth;
 pub mod cluster;
@@ -12,7 +13,7 @@ pub mod connection;
 pub mod consistency;
 pub mod credentials;
 mod election;
-mod guards;
+pub mod guards;
 mod health;
 mod keyspace_admin;
 mod kv;
@@ -49,7 +50,7 @@ use reflection::Reflection;
 /// The name of a service, and the function that finds its handlers.
 type Route<T> = (&'static str, fn(Arc<T>, Call) -> ResponseFuture);
 
-const SERVICES: [Route<Service>; 11] = [
+const SERVICES: &[Route<Service>] = &[
     (pb::kv_server::NAME, pb::kv_server::dispatch),
     (pb::watch_server::NAME, pb::watch_server::dispatch),
     (pb::lease_server::NAME, pb::lease_server::dispatch),
@@ -58,6 +59,7 @@ const SERVICES: [Route<Service>; 11] = [
     (pb::auth_server::NAME, pb::auth_server::dispatch),
     (v3lockpb::lock_server::NAME, v3lockpb::lock_server::dispatch),
     (v3electionpb::election_server::NAME, v3electionpb::election_server::dispatch),
+    (quorate::access_server::NAME, quorate::access_server::dispatch),
     (quorate::keyspaces_server::NAME, quorate::keyspaces_server::dispatch),
     (quorate::operations_server::NAME, quorate::operations_server::dispatch),
     (quorate::transactions_server::NAME, quorate::transactions_server::dispatch),
@@ -73,7 +75,7 @@ const REFLECTION: [Route<Reflection>; 2] = [
 pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
     let accept = Accept { max_bytes: max_receive_bytes(group.node.config.max_request_bytes), gzip: true };
     let wait = axum::middleware::from_fn_with_state(Arc::clone(group), credentials::wait_for_entry);
-    let own = router(Arc::new(Service::new(Arc::clone(group))), &SERVICES, accept);
+    let own = router(Arc::new(Service::new(Arc::clone(group))), SERVICES, accept);
     own.merge(router(Arc::clone(group), group.shared.admin, accept)).layer(wait)
 }
 

@@ -1,6 +1,7 @@
 //! A keyspace on a member: its [`Replica`] and everything that serves etcd's clients. The decision logic is
 //! in `quorate-keyspace`.
 
+pub mod access;
 pub mod authenticator;
 pub mod capacity;
 pub mod compaction;
@@ -14,13 +15,14 @@ pub mod routes;
 pub mod shared;
 mod state_machine;
 pub mod transactions;
+pub mod users;
 mod waits;
 pub mod watch_stream;
 pub mod watches;
 pub mod write_limit;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use parking_lot::RwLock;
 use quorate_api::convert::Answering;
@@ -70,6 +72,8 @@ pub struct KeyspaceReplica {
     revision: AtomicI64,
     /// Identifies callers.
     pub authenticator: Authenticator,
+    /// A copy of [`users::is_closing`] that can be read without a lock.
+    is_closing: AtomicBool,
     /// Wakes the task that expires leases, which sleeps while there are none.
     leases_due: Notify,
     /// Clients that wait for their commands to be applied.
@@ -118,6 +122,7 @@ impl KeyspaceReplica {
                 replica.id,
                 Arc::clone(state.auth()),
             ),
+            is_closing: users::is_closing(&state).into(),
             state: RwLock::new(state),
             leases_due: Notify::new(),
             proposer: Proposer::new(replica),

@@ -119,6 +119,7 @@ impl Service for EtcdService {
         node.workers
             .spawn(&node.runtime, ("corruption-check", Box::pin(corruption::run(Arc::clone(&default)))));
         node.runtime.spawn(readiness::log_when_ready(Arc::clone(node)));
+        default.serve_access_calls();
         let (frontend, edge) = EtcdFrontend::new(KeyspaceRouter::new(default));
         for (ports, kind) in ports.into_iter().zip(PORT_KINDS) {
             ports.into_iter().for_each(|port| _ = opener.open(port, frontend.with_kind(kind)));

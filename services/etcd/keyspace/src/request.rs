@@ -95,7 +95,7 @@ pub fn encode_request_by(
         return Err(EncodeError::Depth);
     }
     let mut out = Writer::new();
-    let is_anonymous = *principal == Principal::Anonymous;
+    let is_anonymous = matches!(principal, Principal::Anonymous | Principal::ClusterUser { .. });
     out.u8(if is_anonymous { ANONYMOUS_VERSION } else { PRINCIPAL_VERSION });
     out.u64(origin);
     out.u64(request);
@@ -149,7 +149,7 @@ fn is_deeper(txn: &Txn, depth: usize) -> bool {
 
 fn put_principal(out: &mut Writer, principal: &Principal) {
     match principal {
-        Principal::Anonymous => {}
+        Principal::Anonymous | Principal::ClusterUser { .. } => {}
         Principal::Node => out.u8(1),
         Principal::User { name, revision } => {
             out.u8(2);

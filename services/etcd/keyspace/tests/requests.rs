@@ -160,6 +160,15 @@ fn keyspace_change() -> impl Strategy<Value = DirectoryChange> {
         strategy!(DirectoryChange::Remove { id }),
         strategy!(DirectoryChange::IdentifyStore { id }),
         (0u32..9).prop_map(DirectoryChange::DefaultReplicas),
+        any::<bool>().prop_map(DirectoryChange::CloseKeyspaces),
+        strategy!(DirectoryChange::CreateGroup {
+            kind: Just(GroupKind::Bucket),
+            name: name(),
+            settings: Just(GroupSettings { replicas: 5, ..GroupSettings::default() }),
+            write_quorum,
+            replicas
+        }),
+        strategy!(DirectoryChange::SetReplicas { id, replicas }),
         strategy!(DirectoryChange::Node {
             member,
             settings: strategy!(NodeSettings { zone: name(), is_drained })

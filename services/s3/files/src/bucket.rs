@@ -14,6 +14,7 @@ mod listing;
 mod multipart;
 mod nulls;
 mod read;
+mod usage;
 mod versions;
 
 use core::marker::PhantomData;
@@ -109,7 +110,7 @@ impl Change<'_> {
             Command::SetTags { key, version, tags } => {
                 return self.set_tags(&key, version, tags).map(|changed| Outcome::Changed([changed].into()));
             }
-            Command::IndexNullVersions => return self.index_null_versions(),
+            Command::BuildIndexes => return self.build_indexes(),
             Command::PutPart { key, upload, part } => self.put_part(&key, upload, part)?,
             Command::Abort { key, upload } => _ = self.end_upload(&key, upload)?,
             Command::SetVersioning(versioning) => {
@@ -136,6 +137,11 @@ impl Change<'_> {
             Command::ExpireUpload { key, upload, now_ms } => self.expire_upload(&key, upload, now_ms)?,
         }
         Ok(Outcome::Done)
+    }
+
+    fn build_indexes(&mut self) -> Result<Outcome, Error> {
+        let outcomes = [self.index_null_versions()?, self.count_section()?];
+        Ok(if outcomes.contains(&Outcome::Unfinished) { Outcome::Unfinished } else { Outcome::Done })
     }
 
     fn sweep(&mut self) -> Result<(), Error> {

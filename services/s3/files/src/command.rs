@@ -167,9 +167,9 @@ pub enum Command {
         upload: u64,
         now_ms: u64,
     },
-    /// Adds the next section of the noncurrent versions to the index of null versions. Yields
-    /// [`Outcome::Unfinished`] until the index is complete. Needs level 6.
-    IndexNullVersions,
+    /// Adds the next section of the records to the index of null versions, and to the count of bytes. Yields
+    /// [`Outcome::Unfinished`] until both are complete. Needs level 6.
+    BuildIndexes,
 }
 
 impl Command {
@@ -284,7 +284,7 @@ layout!(enum Command "command of a bucket: unknown kind" {
     14 => Sweep,
     15 => ExpireVersions { candidates, now_ms },
     16 => ExpireUpload { key, upload, now_ms },
-    17 => IndexNullVersions,
+    17 => BuildIndexes,
 });
 layout!(struct Proposal { origin, request, time_ms, command });
 layout!(struct Changed { version, is_delete_marker, modified_ms, moved });

@@ -78,6 +78,8 @@ pub enum Query {
     Unlisted(Vec<BlobId>),
     /// Asks for a counter that rises with every change except a sweep. Needs level 6.
     Changes,
+    /// Asks for the total size of all versions, and of the parts of uploads in progress. Needs level 6.
+    Bytes,
 }
 
 /// Each variant answers the query of the same name.
@@ -105,6 +107,8 @@ pub enum Answer {
         changes: u64,
         epoch: u32,
     },
+    /// `None` until [`Command::BuildIndexes`](crate::Command::BuildIndexes) has counted all records.
+    Bytes(Option<u64>),
 }
 
 layout!(struct List { prefix, delimiter, after, after_version, limit, revision });
@@ -121,6 +125,7 @@ layout!(enum Query "query: unknown kind" {
     9 => Blobs { volumes, after },
     10 => Unlisted(blobs),
     20 => Changes,
+    21 => Bytes,
 });
 layout!(enum Answer "answer of a bucket: unknown kind" {
     1 => Info(info),
@@ -134,6 +139,7 @@ layout!(enum Answer "answer of a bucket: unknown kind" {
     9 => Blobs(blobs),
     10 => Unlisted { blobs, epoch },
     20 => Changes { changes, epoch },
+    21 => Bytes(bytes),
 });
 
 impl<T: Encode> Encode for Page<T> {

@@ -1,9 +1,10 @@
-//! `quorate auth`: turns authentication on and off.
+//! `quorate auth`: turns authentication on and off, and closes the keyspaces without users of their own.
 
-use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::{etcdserverpb as pb, quorate};
 use quorate_client::ClientError;
 
 use super::answer::Plain;
+use super::names::Names;
 use super::{Context, json};
 
 /// Turn authentication on or off
@@ -16,18 +17,36 @@ pub struct Auth {
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Action {
     /// From now on every request needs a user; the user root must exist, and gets the role root
-    Enable,
+    Enable {
+        /// Also in all keyspaces without users of their own, as with `quorate auth keyspaces closed`
+        #[arg(long)]
+        all_keyspaces: bool,
+    },
     /// Let everybody do everything
     Disable,
     /// Show whether authentication is on
     Status,
+    /// Show or set who may use the keyspaces without users of their own, while authentication is on
+    Keyspaces { access: Option<Access> },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Access {
+    /// Everybody
+    Open,
+    /// The users of the cluster, with the rights of their roles
+    Closed,
 }
 
 impl Auth {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let client = &context.client;
         match self.action {
-            Action::Enable => {
+            Action::Enable { all_keyspaces } => {
+                // The setting comes first: afterwards this client may have no user.
+                if all_keyspaces {
+                    set_access(context, Access::Closed).await?;
+                }
                 let enable = pb::AuthEnableRequest {};
                 let answer = match client.write(&enable).await {
                     Err(error) if error.says("root user does not have root role") => {
@@ -42,6 +61,7 @@ impl Auth {
                 let answer = client.write(&pb::AuthDisableRequest {}).await?;
                 context.output.show(&Plain(answer.header), "Authentication Disabled\n")
             }
+            Action::Keyspaces { access } => keyspaces(context, access).await,
             Action::Status => {
                 let answer = client.read(&pb::AuthStatusRequest {}).await?;
                 let (enabled, revision) = (answer.enabled, answer.auth_revision);
@@ -51,6 +71,37 @@ impl Auth {
             }
         }
     }
+}
+
+async fn set_access(context: &Context, access: Access) -> Result<(), ClientError> {
+    let request = quorate::KeyspaceAccessSetRequest { closed: access == Access::Closed };
+    let unconfirmed = context.client.write(&request).await?.unconfirmed;
+    if !unconfirmed.is_empty() {
+        eprintln!(
+            "Not confirmed by {}. A member that is down learns of the setting before it serves again; one that \
+             is cut off keeps the former setting until it reaches the others.",
+            Names::read(context).await?.list(&unconfirmed)
+        );
+    }
+    Ok(())
+}
+
+async fn keyspaces(context: &Context, access: Option<Access>) -> Result<(), ClientError> {
+    if let Some(access) = access {
+        set_access(context, access).await?;
+    }
+    let is_closed = context.client.read(&quorate::KeyspaceAccessGetRequest {}).await?.closed;
+    if is_closed && !is_enabled(context).await? {
+        eprintln!(
+            "Authentication is off, so all keyspaces without users stay open until `quorate auth enable`."
+        );
+    }
+    let access = if is_closed { "closed" } else { "open" };
+    context.output.show(&serde_json::json!({ "keyspaces": access }), format!("{access}\n"))
+}
+
+pub(super) async fn is_enabled(context: &Context) -> Result<bool, ClientError> {
+    Ok(context.client.read(&pb::AuthStatusRequest {}).await?.enabled)
 }
 
 /// Gives the user root the role root, which is created if it does not exist.

@@ -21,7 +21,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Show or set how many members have a replica of each keyspace, bucket and volume
 #[derive(Debug, Clone, clap::Args)]
 pub struct Replicas {
-    /// The new number. Keyspaces with a number of their own keep it
+    /// The new number. Keyspaces and buckets with a number of their own keep it
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     number: Option<u32>,
     #[command(flatten)]
@@ -86,6 +86,7 @@ pub(super) async fn show_groups(context: &Context) -> Result<(), ClientError> {
         "tolerance": status.tolerance,
         "default_tolerance": status.default_tolerance,
         "replicas": status.replicas,
+        "open_keyspaces": status.open_keyspaces,
     });
     let names = Findings::new(&status).names;
     let row = |group: &pb::GroupHealth| {

@@ -28,7 +28,7 @@ enum Action {
     /// Create, list and delete the access keys of S3 clients
     #[command(subcommand)]
     Key(keys::Action),
-    /// Create, list and delete buckets
+    /// Create, list, change and delete buckets
     #[command(subcommand)]
     Bucket(buckets::Action),
     /// Show what each member stores, what is being repaired or moved, and the buckets

@@ -2,8 +2,9 @@
 //!
 //! Everything goes through the API, so either side may be etcd or Quorate. A target that has never been
 //! written is filled from a snapshot ([`fill`]). From then on each revision of the source becomes the same
-//! revision of the target ([`change`], [`copy`]), with the same leases ([`leases`]). With `--switch`, the
-//! source is closed to writes once the target has caught up, so that the clients can move ([`switch`]).
+//! revision of the target ([`change`], [`copy`]), with the same leases ([`leases`]) and [`compaction`]. With
+//! `--switch`, the source is closed to writes once the target has caught up, so that the clients can move
+//! ([`switch`]).
 //!
 //! There is no state besides the two clusters: a command that is started again continues from the target's
 //! revision.
@@ -25,12 +26,14 @@ use tonic::Code;
 use super::{ZERO, interrupted};
 
 mod change;
+mod compaction;
 mod copy;
 mod fill;
 mod leases;
 mod switch;
 
 use change::{Change, changes};
+use compaction::Compaction;
 use copy::Copier;
 use leases::Leases;
 
@@ -61,6 +64,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The maximum number of revisions by which the target may lag when the source is closed to writes.
 const MAX_BEHIND: i64 = 64;
+
+/// How often a revision is tried again while the target is full. A compaction needs a moment to free space.
+const MAX_FULL_RETRIES: u32 = 10;
 
 /// The maximum number of changes that are read ahead.
 const MAX_READ: usize = 256;
@@ -118,6 +124,7 @@ struct Following {
     source: Client,
     target: Client,
     leases: Arc<Leases>,
+    compaction: Compaction,
     is_switching: bool,
     moving: Cell<Move>,
 }
@@ -149,6 +156,7 @@ impl Follow {
             source,
             target,
             leases,
+            compaction: Compaction::default(),
             is_switching: self.switch,
             moving: Cell::new(Move::NotBegun),
         };
@@ -162,6 +170,8 @@ impl Following {
         let mut keeping = pin!(Arc::clone(&self.leases).keep(applied.subscribe()));
         let mut stopped = pin!(interrupted());
         let mut lost_at = None;
+        let mut full_at = None;
+        let mut full_retries = 0;
         loop {
             let ended = tokio::select! {
                 ended = self.session(&applied) => ended,
@@ -184,9 +194,23 @@ impl Following {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                     self.target.start_over();
                 }
+                Err(error) if error.says(compaction::FULL) => {
+                    let at = *applied.borrow();
+                    full_retries = if full_at.replace(at) == Some(at) { full_retries + 1 } else { 1 };
+                    if full_retries > MAX_FULL_RETRIES {
+                        return Err(compaction::full(&self.target));
+                    }
+                    self.compact(at).await;
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                }
                 ended => return ended,
             }
         }
+    }
+
+    /// Ignores errors: copying reports a server that is lost, and the next call tries again.
+    async fn compact(&self, applied: i64) {
+        let _ = self.compaction.follow(&self.source, &self.target, applied).await;
     }
 
     /// Ends the command early. Returns `result`, or success if the clients have already moved. If their move
@@ -226,6 +250,8 @@ impl Following {
     async fn copy(&self, copier: &mut Copier, changes: &mut Changes) -> Result<(), ClientError> {
         let mut check = tokio::time::interval(CHECK_INTERVAL);
         let (mut was_level, mut progress) = (false, Progress::default());
+        // The source's revision when the target first came close to it.
+        let mut goal = None;
         loop {
             tokio::select! {
                 change = changes.recv() => copier.copy(next(change)?).await?,
@@ -234,6 +260,7 @@ impl Following {
                     // Ignore an error here: if the source is lost, the task that reads its
                     // changes reports that.
                     let Ok(newest) = revision(&self.source).await else { continue };
+                    self.compact(copier.applied()).await;
                     let behind = newest - copier.applied();
                     progress.show(copier.applied(), newest);
                     if behind > MAX_BEHIND {
@@ -242,9 +269,10 @@ impl Following {
                     if self.is_switching {
                         return switch::switch(self, copier, changes).await;
                     }
-                    if !std::mem::replace(&mut was_level, true) {
+                    let goal = *goal.get_or_insert(newest);
+                    if copier.applied() >= goal && !std::mem::replace(&mut was_level, true) {
                         say(&format!(
-                            "the target has caught up with the source at revision {newest}, and follows it; the same command with \
+                            "the target has caught up with the source at revision {goal}, and follows it; the same command with \
                              --switch moves the clients"
                         ));
                     }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::endpoint::targets;
 use super::names::{MemberArgument, Names};
 use super::output::{size, with_commas};
-use super::{Context, Force, incomplete, load};
+use super::{Context, Force, access, incomplete, load};
 
 /// The interval between checks whether a keyspace has moved.
 const MOVE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -112,6 +112,7 @@ impl Keyspaces {
                     loaded.map_err(|error| ClientError::Explained(Box::new(error), why()))?;
                     created = Some(find(context, &name).await?);
                 }
+                warn_if_open(context, created.as_ref()).await;
                 done(context, "created", created)
             }
             Action::Load { name, file } => {
@@ -142,6 +143,23 @@ impl Keyspaces {
             }
         }
     }
+}
+
+/// Warns if a new keyspace is open although the cluster's authentication is on.
+async fn warn_if_open(context: &Context, created: Option<&pb::Keyspace>) {
+    if let Some(keyspace) = created.filter(|keyspace| keyspace.access() == pb::keyspace::Access::Open)
+        && access::is_enabled(context).await.unwrap_or(false)
+    {
+        eprintln!(
+            "The keyspace {} is open: every client may read and write it. Give it users of its own, or run \
+             `quorate auth keyspaces closed`.",
+            keyspace.name
+        );
+    }
+}
+
+fn access_name(keyspace: &pb::Keyspace) -> String {
+    keyspace.access().as_str_name().to_lowercase().replace('_', "-")
 }
 
 /// Waits until a keyspace has moved, and prints the remaining work whenever it changes.
@@ -210,7 +228,7 @@ fn done(context: &Context, what: &str, keyspace: Option<pb::Keyspace>) -> Result
 async fn show(context: &Context, keyspaces: &[pb::Keyspace]) -> Result<(), ClientError> {
     let names = Names::for_table(context).await?;
     let rows: Vec<Vec<String>> = keyspaces.iter().map(|keyspace| row(keyspace, &names)).collect();
-    let columns = ["NAME", "ID", "PORT", "QUOTA", "LEADER", "REPLICAS", "REVISION", "IN USE"];
+    let columns = ["NAME", "ID", "PORT", "QUOTA", "LEADER", "REPLICAS", "REVISION", "IN USE", "ACCESS"];
     let json = json!({ "keyspaces": keyspaces.iter().map(in_json).collect::<Vec<_>>() });
     context.output.show_rows(&json, &columns, &rows, with_commas)
 }
@@ -228,6 +246,7 @@ fn row(keyspace: &pb::Keyspace, names: &Names) -> Vec<String> {
         replicas(names, &keyspace.replicas, &keyspace.joining, &keyspace.leaving),
         keyspace.revision.to_string(),
         bytes(keyspace.in_use_bytes),
+        access_name(keyspace),
     ]
 }
 
@@ -253,5 +272,6 @@ fn in_json(keyspace: &pb::Keyspace) -> Value {
         "leaving": keyspace.leaving,
         "revision": keyspace.revision,
         "in_use_bytes": keyspace.in_use_bytes,
+        "access": access_name(keyspace),
     })
 }

@@ -143,7 +143,9 @@ async fn blocks_left(context: &Context, id: u64) -> String {
 }
 
 fn done(context: &Context, node: &pb::Node, what: &str) -> Result<(), ClientError> {
-    context.output.show(&in_json(node, None), format!("Member {:x} {what}\n", node.id))
+    let is_named = context.output.is_table() && !node.name.is_empty();
+    let member = if is_named { node.name.clone() } else { format!("{:x}", node.id) };
+    context.output.show(&in_json(node, None), format!("Member {member} {what}\n"))
 }
 
 async fn show(context: &Context) -> Result<(), ClientError> {

@@ -267,7 +267,12 @@ pub(super) const FLAGS: &[Flag] = &[
     // TLS for clients.
     honoured("cert-file", Text, "", "certificate for client URLs with https, and its chain, in PEM"),
     honoured("key-file", Text, "", "its key, in PEM"),
-    honoured("client-cert-auth", Bool, "false", "ask clients for a certificate of --trusted-ca-file"),
+    honoured(
+        "client-cert-auth",
+        Bool,
+        "false",
+        "a client without a token is the user that its certificate names; needs --trusted-ca-file",
+    ),
     honoured(
         "trusted-ca-file",
         Text,

@@ -28,6 +28,9 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 const REPORT_TIMEOUT_MS: u64 = 2_000;
 
+/// The cluster level that introduced the object store.
+const LEVEL: u32 = 5;
+
 fn message(report: Report) -> pb::FilesReport {
     pb::FilesReport {
         blocks: report.blocks,
@@ -59,7 +62,14 @@ fn health_message(health: Health) -> pb::FilesHealth {
 /// Returns the current status. Every wait has a timeout, so it returns soon even if members hang.
 pub async fn current(group: &KeyspaceReplica, files: &ObjectStore) -> pb::FilesStatusResponse {
     let _ = group.confirm_read_by(group.replica.deadline(Some(CONFIRM_TIMEOUT))).await;
-    describe(group, files.volumes().survey_members(Some(REPORT_TIMEOUT_MS)).await)
+    let mut status = describe(group, files.volumes().survey_members(Some(REPORT_TIMEOUT_MS)).await);
+    if group.node.level.get() < LEVEL {
+        let assessed = group.cluster.survey(Duration::ZERO).await;
+        for member in status.members.iter_mut().filter(|member| member.report.is_none()) {
+            member.older_release = assessed.survey.answers.get(&member.id) == Some(&None);
+        }
+    }
+    status
 }
 
 fn describe(
@@ -82,6 +92,7 @@ fn describe(
         leaving: count(&|volume| volume.leaving.contains(&id)),
         report: report.map(message),
         health: health.map(health_message),
+        older_release: false,
     };
     pb::FilesStatusResponse {
         members: reports.into_iter().map(member).collect(),

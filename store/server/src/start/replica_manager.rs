@@ -152,7 +152,7 @@ impl ReplicaManager {
                     self.waiting.suspend(id, is_suspended);
                     cluster.first.other(id).inspect(|replica| replica.orderer().suspend(is_suspended));
                 }
-                Action::Leave => self.leave(names[&id].0, id)?,
+                Action::Leave => self.leave(id)?,
                 Action::Delete => self.delete(id)?,
             }
         }
@@ -233,6 +233,7 @@ impl ReplicaManager {
             (None, Origin::Founding(members)) => data_dir::create_state(&node.config, id, Some(&members))?,
             (None, _) => data_dir::create_state(&node.config, id, None)?,
         };
+        node.groups.set_name(id, name);
         let (replica, store, recovered) = opened.into_replica(node, Some(first));
         let service = self.cluster.service(GroupKind::of(name)).expect("a kind with consensus has a service");
         let hosted =
@@ -254,7 +255,7 @@ impl ReplicaManager {
             let clock = std::thread::Builder::new().name(name).spawn(move || run_clock(&first));
             clock.expect("the system has room for a thread");
         }
-        tracing::info!(keyspace = name, group = id, "serving");
+        tracing::info!(group = replica.name(), id, "serving");
         Ok(())
     }
 
@@ -265,9 +266,10 @@ impl ReplicaManager {
         data_dir::remove_state(&data_dir::files(&self.cluster.node.config, id))
     }
 
-    fn leave(&mut self, name: &str, id: GroupId) -> Result<(), StartError> {
+    fn leave(&mut self, id: GroupId) -> Result<(), StartError> {
+        let group = self.cluster.node.groups.name_of(id);
         self.end(id);
-        tracing::info!(keyspace = name, group = id, "other members have it now");
+        tracing::info!(group, id, "other members have it now");
         let (node, (kept, promises)) = (&self.cluster.node, crossbeam_channel::bounded(1));
         node.log.send(LogInput::Leave { group: id, kept });
         while !node.stop_signal.has_failed() {
@@ -329,7 +331,7 @@ impl ReplicaManager {
             moves.leaderships.into_iter().filter(|(_, to)| !self.cluster.node.peers.is_silent(*to))
         {
             tracing::info!(
-                group = id,
+                group = self.cluster.node.groups.name_of(id),
                 "the leadership goes to member {}",
                 self.cluster.node.peers.name_of(to)
             );

@@ -281,7 +281,8 @@ impl InboundConnection<'_> {
         let mut incoming = match self.incoming.take() {
             Some(incoming) => incoming,
             None => {
-                tracing::info!(from = self.peers.name_of(self.from), group, "receiving a snapshot");
+                let name = self.peers.groups.name_of(group);
+                tracing::info!(from = self.peers.name_of(self.from), group = name, "receiving a snapshot");
                 let writer = self.group(group)?.image_writer().map_err(io::Error::other)?;
                 Incoming { group, writer, offset: 0 }
             }

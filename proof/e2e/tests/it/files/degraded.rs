@@ -98,15 +98,14 @@ fn no_leadership_is_given_back_to_a_member_that_hangs() {
     let store = Store::start("raft");
     let names = ["one", "two", "three", "four", "five"];
     names.iter().for_each(|name| store.create_bucket(name));
-    let id = store.cluster.id(2, 0);
     let transfer = "the leadership goes to member m2";
     store.cluster.hang(2, true);
     // On a busy machine, a member may have been suspected before, and have answered again. So look only at
     // the latest of these two log lines about member 2.
     let has_noticed = |at| {
         let log = store.cluster.log(at);
-        let suspected = log.rfind(&format!("member {id} is connected but does not answer"));
-        suspected > log.rfind(&format!("member {id} answers requests for blocks again"))
+        let suspected = log.rfind("member m2 is connected but does not answer");
+        suspected > log.rfind("member m2 answers requests for blocks again")
     };
     wait_until!(has_noticed(0) && has_noticed(1), TIMEOUT, "no suspicion");
     std::thread::sleep(Duration::from_secs(1));
@@ -131,14 +130,19 @@ fn resting_buckets_elect_another_leader_when_theirs_hangs() {
     let leaderships = |at| -> BTreeSet<String> {
         let log = store.cluster.log(at);
         let changes = log.lines().filter_map(|line| line.split_once("role or leader changed group="));
-        let roles: BTreeMap<&str, &str> = changes.filter_map(|(_, change)| change.split_once(' ')).collect();
-        roles.iter().filter(|(_, role)| role.starts_with("role=Leader")).map(|(id, _)| (*id).into()).collect()
+        let roles: BTreeMap<&str, &str> =
+            changes.filter_map(|(_, change)| change.split_once(" role=")).collect();
+        roles.iter().filter(|(_, role)| role.starts_with("Leader")).map(|(id, _)| (*id).into()).collect()
     };
     let has_woken = |at| store.cluster.log(at).contains("the leader of a resting group does not answer");
     // A group becomes quiescent after 2 s, but does not report that, so the test can only sleep. On a busy
     // machine the group may still be active when its leader is paused, so there are several attempts.
     for _ in 0..5 {
-        wait_until!(leaderships(2).iter().any(|group| group != "1"), TIMEOUT, "it leads no bucket");
+        wait_until!(
+            leaderships(2).iter().any(|group| group.contains("bucket")),
+            TIMEOUT,
+            "it leads no bucket"
+        );
         std::thread::sleep(Duration::from_secs(4));
         store.cluster.hang(2, true);
         let orphans = leaderships(2);

@@ -137,6 +137,8 @@ fn the_data_of_release_0_3_open_whole() {
         assert_eq!(found.len(), saved.len(), "{:?}", found.keys());
         saved.iter().for_each(|(name, value)| assert_eq!(found.get(name), Some(value), "{name}"));
         wait_until!(levels(&command(&["upgrade"])) == ["6"; 3], TIMEOUT, "{}", command(&["upgrade"]));
+        let is_counted = || !command(&["files", "bucket", "list", "-w", "json"]).contains("\"bytes\":null");
+        wait_until!(is_counted(), TIMEOUT, "{}", command(&["files", "bucket", "list"]));
         dev.stop(rustix::process::Signal::INT);
     }
 }

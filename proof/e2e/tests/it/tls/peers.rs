@@ -95,6 +95,16 @@ fn members_make_certificates_themselves() {
 /// client claims itself.
 #[test]
 fn a_certificate_names_the_user_of_a_keyspace_that_another_member_has() {
+    certificates_name_users(&["--keyspace", "t"], &["--keyspace", "t"]);
+}
+
+#[test]
+fn a_certificate_names_the_clusters_user_in_a_closed_keyspace() {
+    certificates_name_users(&[], &["--all-keyspaces"]);
+}
+
+/// Adds users with the flags `adding`, and turns authentication on with the flags `enabling`.
+fn certificates_name_users(adding: &[&str], enabling: &[&str]) {
     let office = Office::new();
     office.server();
     let files = [
@@ -125,10 +135,10 @@ fn a_certificate_names_the_user_of_a_keyspace_that_another_member_has() {
         &["role", "add", "r"],
         &["role", "grant-permission", "r", "readwrite", "a"],
         &["user", "grant-role", "alice", "r"],
-        &["auth", "enable"],
     ] {
-        done(by("root", 0, &[words, &["--keyspace", "t"]].concat()));
+        done(by("root", 0, &[words, adding].concat()));
     }
+    done(by("root", 0, &[&["auth", "enable"], enabling].concat()));
     for at in 0..3 {
         done(by("alice", at, &["put", "a", "1", "--keyspace", "t"]));
         let denied = by("alice", at, &["put", "z", "1", "--keyspace", "t"]);

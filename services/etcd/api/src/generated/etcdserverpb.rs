@@ -979,6 +979,10 @@ pub struct AuthStatusResponse {
     pub enabled: bool,
     #[prost(uint64, tag = "3")]
     pub auth_revision: u64,
+    /// Not in etcd, whose clients skip it. The keyspace is closed: `enabled` is true because it requires the users of the default
+    /// keyspace. `authRevision` is that of its own users.
+    #[prost(bool, tag = "1001")]
+    pub cluster_users: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthenticateResponse {

@@ -118,6 +118,15 @@ pub struct Bucket {
     /// Since 1970.
     #[prost(uint64, tag = "7")]
     pub created_ms: u64,
+    /// The size of all versions, and of the parts of uploads in progress, without their replicas. It is 0 unless `counted`.
+    #[prost(uint64, tag = "8")]
+    pub bytes: u64,
+    /// False below level 6, while a bucket of an earlier level is being counted, and unless it `answers`.
+    #[prost(bool, tag = "9")]
+    pub counted: bool,
+    /// Its own number of replicas; 0 if it has the cluster's.
+    #[prost(uint32, tag = "10")]
+    pub own_replicas: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketCreateRequest {
@@ -181,6 +190,9 @@ pub struct FilesMember {
     /// Absent also if it cannot be asked for this, below level 6.
     #[prost(message, optional, tag = "7")]
     pub health: ::core::option::Option<FilesHealth>,
+    /// It runs, but has no report because its release has no object store.
+    #[prost(bool, tag = "8")]
+    pub older_release: bool,
 }
 /// How far a member's report can be trusted, and what is wrong with the member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -277,7 +289,7 @@ pub struct KeyspaceSettings {
     /// Bytes of data above which writes are refused. 0 for the node's --quota-backend-bytes.
     #[prost(uint64, tag = "2")]
     pub quota_bytes: u64,
-    /// How many members have a replica. 0 for three, or for all if there are fewer.
+    /// How many members have a replica. 0 for the cluster's number.
     #[prost(uint32, tag = "3")]
     pub replicas: u32,
     /// Writes that each member takes per second; a second's worth can come at once. 0 for no limit.
@@ -311,6 +323,57 @@ pub struct Keyspace {
     /// Others that still have a replica.
     #[prost(uint64, repeated, tag = "9")]
     pub leaving: ::prost::alloc::vec::Vec<u64>,
+    #[prost(enumeration = "keyspace::Access", tag = "10")]
+    pub access: i32,
+}
+/// Nested message and enum types in `Keyspace`.
+pub mod keyspace {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Access {
+        /// No member that has a replica has answered.
+        Unknown = 0,
+        /// Every client may do everything.
+        Open = 1,
+        /// It requires the users of the default keyspace.
+        Closed = 2,
+        /// Its own authentication is on.
+        OwnUsers = 3,
+    }
+    impl Access {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unknown => "UNKNOWN",
+                Self::Open => "OPEN",
+                Self::Closed => "CLOSED",
+                Self::OwnUsers => "OWN_USERS",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "UNKNOWN" => Some(Self::Unknown),
+                "OPEN" => Some(Self::Open),
+                "CLOSED" => Some(Self::Closed),
+                "OWN_USERS" => Some(Self::OwnUsers),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceCreateRequest {
@@ -451,6 +514,9 @@ pub struct ClusterStatusResponse {
     /// The cluster's number of replicas.
     #[prost(uint32, tag = "6")]
     pub replicas: u32,
+    /// The keyspaces that every client may use, although the cluster's authentication is on.
+    #[prost(string, repeated, tag = "7")]
+    pub open_keyspaces: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberHealth {
@@ -600,6 +666,38 @@ pub struct ReplicasSetRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicasSetResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyspaceAccessGetRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyspaceAccessGetResponse {
+    #[prost(bool, tag = "1")]
+    pub closed: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyspaceAccessSetRequest {
+    /// The keyspaces require the users and roles of the default keyspace, while authentication is on there.
+    #[prost(bool, tag = "1")]
+    pub closed: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyspaceAccessSetResponse {
+    /// The members that have not confirmed the change. One that is down learns of it before it serves again.
+    #[prost(uint64, repeated, tag = "1")]
+    pub unconfirmed: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketSetRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// How many members have a replica of its records; 0 for the cluster's number. Its blocks always have the cluster's number.
+    #[prost(uint32, tag = "2")]
+    pub replicas: u32,
+    /// Creates the bucket, which must not exist. Otherwise it must exist.
+    #[prost(bool, tag = "3")]
+    pub create: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketSetResponse {}
 /// What is to be done in one keyspace. Puts cannot have a lease nor keep a value, ranges read the newest revision, and transactions
 /// do not nest.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -818,7 +916,7 @@ pub mod operations_server {
     pub trait Operations: Send + Sync + 'static {
         /// Assesses the cluster from the reports of the members that the called one reaches. It needs no quorum.
         async fn cluster_status(&self, request: Request<ClusterStatusRequest>) -> RpcResult<ClusterStatusResponse>;
-        /// Sets the number of replicas of all buckets and volumes, and of the keyspaces without a number of their own.
+        /// Sets the number of replicas of all volumes, and of the keyspaces and buckets without a number of their own.
         async fn replicas_set(&self, request: Request<ReplicasSetRequest>) -> RpcResult<ReplicasSetResponse>;
     }
 
@@ -826,6 +924,51 @@ pub mod operations_server {
         match call.method() {
             "ClusterStatus" => call.unary(|request| async move { service.cluster_status(request).await }),
             "ReplicasSet" => call.unary(|request| async move { service.replicas_set(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
+pub mod access_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Access";
+
+    rpc!(Unary, "/quorate.v1.Access/KeyspaceAccessGet", KeyspaceAccessGetRequest => KeyspaceAccessGetResponse);
+    rpc!(Unary, "/quorate.v1.Access/KeyspaceAccessSet", KeyspaceAccessSetRequest => KeyspaceAccessSetResponse);
+
+    #[tonic::async_trait]
+    pub trait Access: Send + Sync + 'static {
+        async fn keyspace_access_get(&self, request: Request<KeyspaceAccessGetRequest>) -> RpcResult<KeyspaceAccessGetResponse>;
+        /// Closes or opens all keyspaces without users of their own, also those that are created later.
+        async fn keyspace_access_set(&self, request: Request<KeyspaceAccessSetRequest>) -> RpcResult<KeyspaceAccessSetResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Access>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "KeyspaceAccessGet" => call.unary(|request| async move { service.keyspace_access_get(request).await }),
+            "KeyspaceAccessSet" => call.unary(|request| async move { service.keyspace_access_set(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
+pub mod buckets_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Buckets";
+
+    rpc!(Unary, "/quorate.v1.Buckets/BucketSet", BucketSetRequest => BucketSetResponse);
+
+    #[tonic::async_trait]
+    pub trait Buckets: Send + Sync + 'static {
+        /// Changes the settings of a bucket, or creates one with them. Replicas move after it has returned.
+        async fn bucket_set(&self, request: Request<BucketSetRequest>) -> RpcResult<BucketSetResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Buckets>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "BucketSet" => call.unary(|request| async move { service.bucket_set(request).await }),
             _ => call.unknown(),
         }
     }

@@ -37,6 +37,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tonic::Status;
 
+use super::closing;
 use super::counting::CountedReply;
 pub use super::reply::Reply;
 use crate::grpc::admission::Service;
@@ -155,9 +156,12 @@ impl<R: Reply> Batch<R> {
 
     /// Adds a call to the next run. Gives the reply back if the gRPC services must handle the call instead:
     /// its message is malformed (the gRPC library produces that error), this member has yet to apply the
-    /// entry that issued its token, or it requests a consistency level.
+    /// entry that issued its token or closed its keyspace, or it requests a consistency level.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
-        if early_entry(&self.group, context.headers).is_some() || context.headers.contains_key(&CONSISTENCY) {
+        if early_entry(&self.group, context.headers).is_some()
+            || closing::is_in_doubt(&self.group, context.headers)
+            || context.headers.contains_key(&CONSISTENCY)
+        {
             return Some(reply);
         }
         match method {

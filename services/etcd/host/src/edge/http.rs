@@ -27,8 +27,9 @@ use quorate_api::version::{CLUSTER_VERSION, STORAGE_VERSION, VERSION};
 use quorate_node::readings::MAX_SURVEY_AGE;
 
 use super::access::{self, Access};
+use super::content_type::is_grpc;
 use super::port_kind::PortKind;
-use super::{console, counting, first_message, gateway, health, metrics, websocket};
+use super::{closing, console, counting, first_message, gateway, health, metrics, websocket};
 use crate::grpc;
 use crate::keyspace::KeyspaceReplica;
 
@@ -43,11 +44,15 @@ pub fn app(group: &Arc<KeyspaceReplica>, content: PortKind) -> App {
     let has_http_ports = !group.node.config.listen_client_http_urls.is_empty();
     let calls =
         || services(group).layer(from_fn_with_state(Access::new(&group.node.config), access::check_call));
-    match content {
+    let app = match content {
         PortKind::Clients if has_http_ports => calls().fallback(only_grpc),
         PortKind::Clients => calls().merge(plain(group)).fallback(not_found),
         PortKind::Http => plain(group).fallback(not_found),
         PortKind::Metrics => observation(group).fallback(not_found),
+    };
+    match group.default_keyspace() {
+        Some(_) => app.layer(from_fn_with_state(Arc::clone(group), closing::resolve)),
+        None => app,
     }
 }
 
@@ -96,11 +101,6 @@ async fn only_grpc(request: Request) -> Response {
         )
             .into_response(),
     }
-}
-
-pub fn is_grpc(request: &Request) -> bool {
-    let content_type = request.headers().get(header::CONTENT_TYPE);
-    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
 pub async fn not_found(request: Request) -> Response {

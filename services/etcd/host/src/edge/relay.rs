@@ -25,7 +25,8 @@ use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
 use super::access::{self, Access};
-use super::http::{App, is_grpc, not_found};
+use super::content_type::is_grpc;
+use super::http::{App, not_found};
 use super::routing::KEYSPACE;
 use super::{console, gateway, websocket};
 use crate::grpc::cluster::AskedHost;

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use quorate_api::ApiError;
 use quorate_kv::DEFAULT_KEYSPACE;
 
+use super::closing;
 use super::http::{App, app};
 use super::port_kind::PortKind;
 use super::relay::{Relays, recall_client};
@@ -119,6 +120,7 @@ impl KeyspaceRouter {
         Ok(Some(match self.default.shared.keyspaces.route(name).ok_or(ApiError::KeyspaceNotFound)? {
             Route::Here(group) => Target::Here(group),
             Route::RemoteKeyspace(remote) => {
+                closing::mark(&self.default, request.headers_mut());
                 request.extensions_mut().insert(remote);
                 Target::RemoteKeyspace
             }

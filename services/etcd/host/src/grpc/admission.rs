@@ -26,6 +26,7 @@ use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::StateMachine;
 use crate::keyspace::authenticator::Authenticator;
 use crate::keyspace::routes::Keyspaces;
+use crate::keyspace::users::{Users, in_default_keyspace};
 use quorate_config::Config;
 use quorate_node::replica::conditions::Deadline;
 use quorate_node::replica::leadership::Leadership;
@@ -112,6 +113,7 @@ unary! {
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, TransactionListRequest,
         AccessKeyListRequest, AccessKeyDeleteRequest, BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
         FilesStatusRequest, ReplicasSetRequest,
+        KeyspaceAccessGetRequest, KeyspaceAccessSetRequest, BucketSetRequest,
 }
 
 impl UnaryRequest for pb::RangeRequest {
@@ -198,11 +200,7 @@ impl Service {
         if requires_leader && self.group.replica.leadership.leader().is_none() {
             return Err(ApiError::NoLeader);
         }
-        let authenticator = &self.group.authenticator;
-        let principal = match authenticator.is_enabled() {
-            true => authenticator.identify(credentials::of(headers, extensions), self.group.node.now_ms()),
-            false => Ok(Principal::Anonymous),
-        };
+        let principal = self.group.identify(|| credentials::of(headers, extensions));
         let timeout = client_timeout(headers);
         let call_ends = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         Ok(Admission {
@@ -339,9 +337,10 @@ impl<'s> Caller<'s> {
     }
 
     fn check(&self, need: Need) -> Result<(), ApiError> {
-        match self.group.authenticator.is_enabled() {
-            true => need.check(&self.admission.principal, &self.group.authenticator.auth()),
-            false => Ok(()),
+        match self.group.users() {
+            Users::None => Ok(()),
+            Users::Own(auth) => need.check(&self.admission.principal, &auth),
+            Users::Cluster(auth) => need.check(&self.principal().and_then(in_default_keyspace), &auth),
         }
     }
 

@@ -2,6 +2,9 @@
 //!
 //! Changes are commands; the state machine checks them and the caller's right to make them. Queries are
 //! answered from the state, once that is confirmed to be current.
+//!
+//! In a [closed](crate::keyspace::users) keyspace, `Authenticate` concerns the cluster's users. The calls
+//! that manage users concern the keyspace's own, and need the cluster's role `root`.
 
 use std::sync::Arc;
 
@@ -41,6 +44,7 @@ impl Caller<'_> {
     /// Checks that the caller has the role `root`, or asks for information about itself.
     fn check_root_or(&self, auth: &Auth, is_own: impl Fn(&[u8]) -> bool) -> Result<(), ApiError> {
         let caller = self.principal()?;
+        self.as_node().check_if_closed(caller, Auth::check_root)?;
         match (auth.check_root(caller), caller) {
             (Err(_), Principal::User { name, .. }) if is_own(name) => Ok(()),
             (checked, _) => Ok(checked?),
@@ -86,6 +90,19 @@ impl Caller<'_> {
         Err(ApiError::AuthRevisionOld)
     }
 
+    /// Like [`authenticate`](Self::authenticate), but a closed keyspace asks the default one.
+    async fn log_in(&mut self, name: &str, password: &str) -> Result<(Header, String), ApiError> {
+        match (self.authenticate(name, password).await, self.as_node().closed_by()) {
+            (Err(ApiError::AuthNotEnabled), Some(default)) => {
+                let default = Service::new(Arc::clone(default));
+                let (_, token) =
+                    default.resume(self.admission().clone()).authenticate(name, password).await?;
+                Ok((Some(self.answering().header(self.revision())), token))
+            }
+            (result, _) => result,
+        }
+    }
+
     /// Returns the hash of a new password, computed here or supplied by the client.
     async fn password_hash(&mut self, user: &str, password: String, hashed: &str) -> Result<Secret, Status> {
         if !password.is_empty() || hashed.is_empty() {
@@ -106,6 +123,9 @@ impl pb::auth_server::Auth for Service {
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
         let (caller, _) = self.admit(request)?;
         let header = caller.change_auth(AuthChange::Enable).await?;
+        if caller.check_cluster().is_ok() && caller.as_node().is_cluster_closed() {
+            caller.await_closing().await;
+        }
         Ok(Response::new(pb::AuthEnableResponse { header }))
     }
 
@@ -124,8 +144,9 @@ impl pb::auth_server::Auth for Service {
     ) -> Result<Response<pb::AuthStatusResponse>, Status> {
         let (caller, _) = self.admit(request)?;
         let (auth, header) = caller.read_auth().await?;
-        let (enabled, auth_revision) = (auth.is_enabled(), auth.revision());
-        Ok(Response::new(pb::AuthStatusResponse { header, enabled, auth_revision }))
+        let cluster_users = !auth.is_enabled() && caller.as_node().closed_by().is_some();
+        let (enabled, auth_revision) = (auth.is_enabled() || cluster_users, auth.revision());
+        Ok(Response::new(pb::AuthStatusResponse { header, enabled, auth_revision, cluster_users }))
     }
 
     async fn authenticate(
@@ -133,7 +154,7 @@ impl pb::auth_server::Auth for Service {
         request: Request<pb::AuthenticateRequest>,
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
         let (mut caller, pb::AuthenticateRequest { name, password }) = self.admit(request)?;
-        let (header, token) = caller.authenticate(&name, &password).await?;
+        let (header, token) = caller.log_in(&name, &password).await?;
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }
 

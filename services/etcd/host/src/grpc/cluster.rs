@@ -88,15 +88,16 @@ async fn remove(
         )));
     }
     let strict = group.node.config.strict_reconfig_check;
+    let name = group.cluster.members().name_of(id);
     let removed = group.change_members(MemberChange::Remove { id, strict }).await;
     match (&removed, removal.blocks_without_copy) {
         (Err(error), _) if !error.is_ambiguous() => volumes.cancel_removal(removal),
         (Err(_), _) | (_, Some(0)) => {}
         (_, Some(count)) => tracing::warn!(
-            "member {id:x} is removed, and {count} blocks of objects have no copy at a member that answers: keep its disk"
+            "member {name} is removed, and {count} blocks of objects have no copy at a member that answers: keep its disk"
         ),
         (_, None) => tracing::warn!(
-            "member {id:x} is removed, and blocks of objects may have no other copy: keep its disk, and see `quorate files status`"
+            "member {name} is removed, and blocks of objects may have no other copy: keep its disk, and see `quorate files status`"
         ),
     }
     Ok((removed?, removal.blocks_without_copy))

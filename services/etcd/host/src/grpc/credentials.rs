@@ -59,15 +59,22 @@ impl StreamCredentials {
     /// [`ApiError::InvalidAuthToken`].
     pub fn identify(&self, group: &KeyspaceReplica) -> Result<Principal, ApiError> {
         let name = self.connection.as_ref().and_then(|connection| connection.certificate_name.as_deref());
-        let credentials =
-            Credentials { token: self.token.as_ref().map(without_scheme), certificate_name: name };
-        group.authenticator.identify(credentials, group.node.now_ms())
+        group.identify(|| Credentials {
+            token: self.token.as_ref().map(without_scheme),
+            certificate_name: name,
+        })
     }
+}
+
+/// Returns the keyspace that issues the tokens for this one.
+fn issuer(group: &KeyspaceReplica) -> &KeyspaceReplica {
+    group.closed_by().map_or(group, |default| default)
 }
 
 /// Returns the index of the log entry that issued the call's token, if this member has yet to apply it. The
 /// call must then wait for that entry; [`routes`](super::routes) does so.
 pub fn early_entry(group: &KeyspaceReplica, headers: &HeaderMap) -> Option<u64> {
+    let group = issuer(group);
     if !group.authenticator.is_enabled() {
         return None;
     }
@@ -83,6 +90,7 @@ pub async fn wait_for_entry(
     next: Next,
 ) -> Response {
     if let Some(entry) = early_entry(&group, request.headers()) {
+        let group = issuer(&group);
         // A timeout is ignored here: the services then refuse the token if it is still invalid.
         let _ = group
             .wait_until(group.replica.deadline(Some(EARLY_TIMEOUT)), || !group.replica.is_ahead(entry))

@@ -51,7 +51,7 @@ impl Caller<'_> {
             };
             let Some((revision, leader)) = found else { continue };
             let key = leader.key.clone();
-            if self.answer(answers, revision, leader).await {
+            if self.answer(answers, revision, leader).await? {
                 self.follow(&key, revision, answers).await?;
             }
         }
@@ -81,7 +81,7 @@ impl Caller<'_> {
         while let Some(message) = next(&mut stream, answers).await? {
             for (event, _) in message.events {
                 let Some(kv) = put_of(event) else { return Ok(()) };
-                if !self.answer(answers, message.revision, kv).await {
+                if !self.answer(answers, message.revision, kv).await? {
                     return Ok(());
                 }
             }
@@ -96,8 +96,12 @@ impl Caller<'_> {
     }
 
     /// Sends an answer. Returns false if the client has gone.
-    async fn answer(&self, answers: &Answers, revision: i64, kv: KeyValue) -> bool {
-        answers.send(Ok(response(self.answering().header(revision), kv))).await.is_ok()
+    ///
+    /// # Errors
+    /// The keyspace has been closed since the call began.
+    async fn answer(&self, answers: &Answers, revision: i64, kv: KeyValue) -> Result<bool, ApiError> {
+        self.as_node().check_if_closed(self.principal()?, |auth, principal| auth.check_known(principal))?;
+        Ok(answers.send(Ok(response(self.answering().header(revision), kv))).await.is_ok())
     }
 }
 

@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 use super::admission::{Caller, Service};
 use super::guards::{Guard, is_forced};
 use super::load::{self, LoadStream};
-use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::{KeyspaceReplica, access};
 use quorate_node::groups::GroupId;
 
 /// The interval between two checks of whether a new keyspace is ready.
@@ -92,13 +92,17 @@ impl Caller<'_> {
     async fn change_keyspace(&self, name: &str, change: DirectoryChange) -> Result<pb::Keyspace, ApiError> {
         self.check_cluster()?;
         self.propose(&Command::Keyspace(change)).await?.outcome?;
-        self.keyspace(name).await
-    }
-
-    async fn keyspace(&self, name: &str) -> Result<pb::Keyspace, ApiError> {
+        let survey = self.as_node().survey_access().await;
         let directory = self.directory();
         let keyspace = directory.keyspace(name).ok_or(ApiError::KeyspaceNotFound)?;
-        Ok(self.describe(name, keyspace).await)
+        Ok(self.describe(name, keyspace, survey.of(keyspace)).await)
+    }
+
+    /// Describes a keyspace that has just been created, and so has no users.
+    async fn new_keyspace(&self, name: &str) -> Result<pb::Keyspace, ApiError> {
+        let directory = self.directory();
+        let keyspace = directory.keyspace(name).ok_or(ApiError::KeyspaceNotFound)?;
+        Ok(self.describe(name, keyspace, access::without_users(self.as_node().is_cluster_closed())).await)
     }
 
     /// Returns the status of a keyspace. It looks up the replicas in the directory, because this member's
@@ -112,7 +116,12 @@ impl Caller<'_> {
         }
     }
 
-    async fn describe(&self, name: &str, keyspace: &DirectoryEntry) -> pb::Keyspace {
+    async fn describe(
+        &self,
+        name: &str,
+        keyspace: &DirectoryEntry,
+        access: pb::keyspace::Access,
+    ) -> pb::Keyspace {
         let Condition { leader, revision, in_use_bytes, .. } =
             self.condition(name, keyspace).await.unwrap_or_default();
         let GroupSettings { port, quota_bytes, replicas, writes_per_second } = keyspace.settings;
@@ -127,6 +136,7 @@ impl Caller<'_> {
             replicas: keyspace.replicas.clone(),
             joining: keyspace.joining.clone(),
             leaving: keyspace.leaving.clone(),
+            access: access.into(),
         }
     }
 
@@ -135,7 +145,7 @@ impl Caller<'_> {
         let is_served =
             || self.keyspaces().route(&created.name).is_some_and(|route| route.id() == created.id);
         loop {
-            match self.keyspace(&created.name).await? {
+            match self.new_keyspace(&created.name).await? {
                 keyspace if keyspace.leader != 0 && is_served() => return Ok(keyspace),
                 _ => self.pause(CHECK_INTERVAL).await?,
             }
@@ -198,7 +208,8 @@ impl pb::keyspaces_server::Keyspaces for Service {
             room.map_err(|refusal| Status::resource_exhausted(format!("quorate: {refusal}")))?;
         }
         let change = DirectoryChange::Create { name: name.clone(), settings, write_quorum, replicas };
-        let created = caller.change_keyspace(&name, change).await?;
+        caller.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;
+        let created = caller.new_keyspace(&name).await?;
         let keyspace = caller.wait_for_leader(created).await?;
         caller.wait_for_replicas(&keyspace).await;
         Ok(Response::new(pb::KeyspaceCreateResponse { keyspace: Some(keyspace) }))
@@ -212,8 +223,9 @@ impl pb::keyspaces_server::Keyspaces for Service {
         caller.check_cluster()?;
         caller.confirm_read().await?;
         let (directory, mut keyspaces) = (caller.directory(), Vec::new());
+        let survey = caller.as_node().survey_access().await;
         for (name, keyspace) in directory.of_kind(GroupKind::Keyspace) {
-            keyspaces.push(caller.describe(name, keyspace).await);
+            keyspaces.push(caller.describe(name, keyspace, survey.of(keyspace)).await);
         }
         Ok(Response::new(pb::KeyspaceListResponse { keyspaces }))
     }

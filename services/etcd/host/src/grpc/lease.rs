@@ -16,7 +16,8 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::admission::{Caller, Service};
 use super::credentials::StreamCredentials;
-use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::users::Users;
+use crate::keyspace::{KeyspaceReplica, StateMachine};
 
 /// The maximum number of renewals on one stream that are in progress or unread by the client.
 const MAX_RENEWALS: usize = 64;
@@ -39,13 +40,18 @@ impl Caller<'_> {
         Ok(pb::LeaseGrantResponse { header, id, ttl, error: String::new() })
     }
 
+    fn check_lease_read(&self, state: &StateMachine, id: LeaseId) -> Result<(), ApiError> {
+        let users = self.as_node().users();
+        users.check(self.principal()?, |auth, principal| state.check_lease_read_under(auth, principal, id))
+    }
+
     async fn time_to_live(&self, id: LeaseId, keys: bool) -> Result<pb::LeaseTimeToLiveResponse, ApiError> {
         self.confirm_read().await?;
         let remaining = self.as_node().remaining(id, self.deadline()).await?;
         let (revision, lease) = {
             let state = self.state();
             if keys {
-                state.check_lease_read(self.principal()?, id)?;
+                self.check_lease_read(&state, id)?;
             }
             (state.revision(), state.lease(id))
         };
@@ -71,8 +77,10 @@ async fn keep_alive(
     caller: &StreamCredentials,
     id: LeaseId,
 ) -> Result<pb::LeaseKeepAliveResponse, ApiError> {
-    if group.authenticator.is_enabled() {
-        group.state.read().check_lease_write(&caller.identify(group)?, id)?;
+    let users = group.users();
+    if !matches!(users, Users::None) {
+        let principal = caller.identify(group)?;
+        users.check(&principal, |auth, user| group.state.read().check_lease_write_under(auth, user, id))?;
     }
     // The header is filled before the renewal, as in etcd.
     let header = Some(group.answering().header(group.revision()));
@@ -98,6 +106,10 @@ impl pb::lease_server::Lease for Service {
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
         let (caller, pb::LeaseRevokeRequest { id }) = self.admit(request)?;
+        if caller.as_node().closed_by().is_some() {
+            // The rights to the lease's keys are checked here only, so this replica must know all of them.
+            caller.confirm_read().await?;
+        }
         let Applied { revision, outcome, .. } = caller.propose(&Command::LeaseRevoke { id }).await?;
         match outcome.map_err(ApiError::from)? {
             Outcome::LeaseRevoke => {
@@ -159,7 +171,7 @@ impl pb::lease_server::Lease for Service {
         // Listing leases needs read permission for all their keys: otherwise the caller could
         // tell which keys exist.
         for (id, _) in state.leases() {
-            state.check_lease_read(caller.principal()?, id).map_err(ApiError::from)?;
+            caller.check_lease_read(&state, id)?;
         }
         let leases = state.leases().map(|(id, _)| pb::LeaseStatus { id }).collect();
         let header = Some(caller.answering().header(state.revision()));

@@ -64,6 +64,7 @@ needs! {
     Root: quorate {
         KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, ClusterStatusRequest, ReplicasSetRequest,
+        KeyspaceAccessGetRequest, KeyspaceAccessSetRequest, BucketSetRequest,
         TransactionCommitRequest, TransactionListRequest,
         AccessKeyCreateRequest, AccessKeyListRequest, AccessKeyDeleteRequest,
         BucketCreateRequest, BucketListRequest, BucketDeleteRequest,

@@ -118,6 +118,10 @@ impl Read {
         group: &KeyspaceReplica,
         state: &State<Store>,
     ) -> Result<KvResponse, ApiError> {
+        group.check_if_closed(principal, |auth, principal| match self {
+            Read::Range(range) => auth.access(principal)?.read(&range.range),
+            Read::Txn(txn) => auth.access(principal)?.txn(txn),
+        })?;
         let header = group.answering().header(state.revision());
         match self {
             Read::Range(range) => {

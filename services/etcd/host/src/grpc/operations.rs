@@ -58,7 +58,11 @@ fn group_message(group: Health) -> pb::GroupHealth {
     }
 }
 
-fn status(assessed: &Assessed, request: &pb::ClusterStatusRequest) -> pb::ClusterStatusResponse {
+fn status(
+    assessed: &Assessed,
+    request: &pb::ClusterStatusRequest,
+    open_keyspaces: Vec<String>,
+) -> pb::ClusterStatusResponse {
     let Assessed { survey, groups } = assessed;
     let blocking =
         if request.stopping.is_empty() { Vec::new() } else { survey.against_stop(&request.stopping) };
@@ -70,6 +74,7 @@ fn status(assessed: &Assessed, request: &pb::ClusterStatusRequest) -> pb::Cluste
         tolerance: tolerance(groups),
         default_tolerance: tolerance(&groups[..1]),
         replicas: survey.directory.default_replicas(),
+        open_keyspaces,
         groups: groups.iter().filter(is_listed).cloned().map(group_message).collect(),
     }
 }
@@ -86,13 +91,13 @@ impl pb::operations_server::Operations for Service {
         if group.replica.leadership.leader().is_some() {
             let _ = group.confirm_read_by(group.replica.deadline(Some(CONFIRM_TIMEOUT))).await;
         }
-        let assessed = group.cluster.survey(Duration::ZERO).await;
+        let (assessed, open) = tokio::join!(group.cluster.survey(Duration::ZERO), caller.open_keyspaces());
         request.stopping.sort_unstable();
         request.stopping.dedup();
         if request.stopping.iter().any(|id| assessed.survey.members.get(*id).is_none()) {
             return Err(ApiError::MemberNotFound.into());
         }
-        Ok(Response::new(status(&assessed, &request)))
+        Ok(Response::new(status(&assessed, &request, open)))
     }
 
     async fn replicas_set(

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use super::admission::Service;
 use super::credentials::StreamCredentials;
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::inputs::WatchInput;
+use crate::keyspace::users::Users;
 use crate::keyspace::watch_stream::WatchStream;
 
 /// A stream's requests are not read while its client has more than this many messages unread.
@@ -33,12 +34,27 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// has the headers gets them after this time.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Records whether a stream has watchers that the cluster's users have not admitted. As in etcd, a watcher is
+/// checked only when it is created. So such a stream ends when its keyspace is closed, and its client creates
+/// the watchers again.
+#[derive(Clone, Default)]
+struct Admitted {
+    without_cluster: Arc<AtomicBool>,
+}
+
+impl Admitted {
+    fn is_revoked(&self, group: &KeyspaceReplica) -> bool {
+        group.closed_by().is_some() && self.without_cluster.load(Ordering::SeqCst)
+    }
+}
+
 /// The responses of one stream. Its watchers end when this is dropped.
 pub struct Responses {
     /// The first response, if the handler has already awaited it before sending the response headers.
     first: Option<Result<pb::WatchResponse, Status>>,
     stream: WatchStream,
     unread: Arc<AtomicU64>,
+    admitted: Admitted,
     /// Ends the stream with an error.
     end: tokio::sync::oneshot::Receiver<Status>,
     ended: bool,
@@ -55,6 +71,10 @@ impl Stream for Responses {
             return Poll::Ready(None);
         }
         if let Poll::Ready(Some(message)) = self.stream.poll_next(context) {
+            if self.admitted.is_revoked(&self.stream.group) {
+                self.ended = true;
+                return Poll::Ready(Some(Err(ApiError::KeyspaceClosed.status())));
+            }
             self.unread.store(self.stream.unread() as u64, Ordering::Relaxed);
             return Poll::Ready(Some(Ok(response(&self.stream.group, message))));
         }
@@ -86,8 +106,11 @@ impl pb::watch_server::Watch for Service {
         let group = Arc::clone(caller.as_node());
         let stream = WatchStream::open(&group);
         let id = stream.id;
-        let mut responses = Responses { first: None, stream, unread: Arc::clone(&unread), end, ended: false };
-        let client = Client { credentials, requires_leader: caller.requires_leader() };
+        let client =
+            Client { credentials, requires_leader: caller.requires_leader(), admitted: Admitted::default() };
+        let admitted = client.admitted.clone();
+        let mut responses =
+            Responses { first: None, stream, unread: Arc::clone(&unread), admitted, end, ended: false };
         tokio::spawn(serve_requests(group, client, id, requests, unread, ender));
         // Returning sends the headers. etcd sends them with its first response, so its clients may take them
         // as proof that the watcher exists and will see their next write.
@@ -107,16 +130,18 @@ struct Client {
     credentials: StreamCredentials,
     /// True if the client wants the stream to end when there is no leader.
     requires_leader: bool,
+    admitted: Admitted,
 }
 
 impl Client {
     /// Checks that the client currently may read a range of keys.
     fn check_read(&self, group: &KeyspaceReplica, range: &KeyRange) -> Result<(), ApiError> {
-        if !group.authenticator.is_enabled() {
-            return Ok(());
+        let users = group.users();
+        users.check(&self.credentials.identify(group)?, |auth, user| auth.access(user)?.read(range))?;
+        if !matches!(users, Users::Cluster(_)) {
+            self.admitted.without_cluster.store(true, Ordering::SeqCst);
         }
-        let principal = self.credentials.identify(group)?;
-        Ok(group.authenticator.auth().access(&principal)?.read(range)?)
+        Ok(())
     }
 }
 
@@ -153,6 +178,10 @@ async fn serve_requests(
                 return;
             }
             _ = check.tick() => {
+                if client.admitted.is_revoked(&group) {
+                    let _ = ender.send(ApiError::KeyspaceClosed.status());
+                    return;
+                }
                 if group.replica.leadership.leader().is_some() {
                     had_leader = tokio::time::Instant::now();
                 }

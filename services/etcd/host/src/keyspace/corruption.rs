@@ -165,8 +165,9 @@ impl KeyspaceReplica {
                 continue;
             }
             tracing::error!(
-                group = self.replica.id,
-                "the data of member {member:x} differ from those of others: {census:x?}"
+                group = self.replica.name(),
+                "the data of member {} differ from those of others: {census:x?}",
+                self.cluster.members().name_of(member)
             );
             let raise = Command::Alarm(AlarmChange { alarm, raise: true, automatic: false });
             if let Err(error) = self.propose_as_node(&raise).await {

@@ -10,6 +10,7 @@ use quorate_api::ApiError;
 use quorate_keyspace::request::{EncodeError, encode_request_by};
 use quorate_kv::{Applied, Command, Principal};
 
+use super::users::{Users, in_default_keyspace};
 use super::{KeyspaceReplica, StateMachine, api_error};
 use quorate_node::Task;
 use quorate_node::cluster::{FirstGroup, NotApplied};
@@ -29,7 +30,9 @@ impl KeyspaceReplica {
     /// Like [`propose_by`](Self::propose_by), with the member's own rights. Used for commands that no client
     /// has requested.
     pub async fn propose_as_node(&self, command: &Command) -> Result<Applied, ApiError> {
-        self.propose_by(&self.authenticator.own_principal(), command, self.replica.deadline(None)).await
+        let growth = self.check_capacity(command)?;
+        self.replicate(&self.authenticator.own_principal(), command, growth, self.replica.deadline(None))
+            .await
     }
 
     /// Replicates a command and waits until it is applied here.
@@ -108,14 +111,18 @@ impl KeyspaceReplica {
         self.proposer.result(waited, deadline).map_err(|error| api_error(error.cause()))
     }
 
-    /// Refuses a command that would be refused when it is applied, so that it does not fill the log. Costs
-    /// one atomic load while authentication is off.
+    /// Refuses a command that would be refused when it is applied, so that it does not fill the log. In a
+    /// [closed](super::users) keyspace this is the only check. It takes no lock while authentication is off.
     ///
     /// # Errors
     /// The principal may not execute the command.
     pub fn check_permission(&self, principal: &Principal, command: &Command) -> Result<(), ApiError> {
-        if self.authenticator.is_enabled() {
-            self.authenticator.auth().check_command(principal, command)?;
+        match self.users() {
+            Users::None => {}
+            Users::Own(auth) => auth.check_command(principal, command)?,
+            Users::Cluster(auth) => {
+                self.state.read().check_command_under(&auth, &in_default_keyspace(principal)?, command)?;
+            }
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use quorate_storage::Store;
 use quorate_wire::{PeerRequest, PeerResponse};
 
 use super::inputs::WatchInput;
-use super::{KeyspaceReplica, StateMachine};
+use super::{KeyspaceReplica, StateMachine, users};
 use quorate_node::replica::Replica;
 use quorate_node::replica::apply::{KindHost, SharedMachine};
 
@@ -60,6 +60,7 @@ impl KindHost for KeyspaceReplica {
                 _ => {}
             }
         }
+        self.is_closing.store(users::is_closing(state), Ordering::SeqCst);
         self.capacity.stage(state);
         self.revision.store(state.revision(), Ordering::SeqCst);
     }
@@ -67,6 +68,7 @@ impl KindHost for KeyspaceReplica {
     fn on_installed(&self, state: &StateMachine) {
         self.capacity.update(state);
         self.authenticator.replace(state.auth());
+        self.is_closing.store(users::is_closing(state), Ordering::SeqCst);
         self.revision.store(state.revision(), Ordering::SeqCst);
         self.watches.send(WatchInput::Jump(state.revision()));
     }

@@ -43,7 +43,7 @@ pub struct View<'a> {
     pub revision: i64,
 }
 
-fn decode<T: Decode>(value: Option<Bytes>) -> Result<Option<T>, Error> {
+pub fn decode<T: Decode>(value: Option<Bytes>) -> Result<Option<T>, Error> {
     value.map(|value| T::decode(&mut Reader::new(value))).transpose().map_err(|_| Error::Damaged)
 }
 
@@ -57,7 +57,11 @@ impl<'a> View<'a> {
     /// Returns the decoded value of a key. `T` may decode only the first fields of the value, such as the
     /// summary of an object.
     pub fn get<T: Decode>(&self, key: &[u8]) -> Result<Option<T>, Error> {
-        decode(self.store.value(key, self.revision))
+        decode(self.value(key))
+    }
+
+    pub fn value(&self, key: &[u8]) -> Option<Bytes> {
+        self.store.value(key, self.revision)
     }
 
     /// Visits the keys with a prefix, from a key on, until `visit` returns false.
@@ -147,10 +151,7 @@ impl<'a> Change<'a> {
     }
 
     pub fn get<T: Decode>(&self, key: &[u8]) -> Result<Option<T>, Error> {
-        match self.writes.get(key) {
-            Some(written) => decode(written.clone()),
-            None => self.before.get(key),
-        }
+        decode(self.value(key))
     }
 
     /// Returns the first `limit` keys with a prefix.
@@ -205,8 +206,19 @@ impl<'a> Change<'a> {
         }
     }
 
+    /// Returns the keys that the command has put or removed.
+    pub fn written(&self) -> impl Iterator<Item = &[u8]> {
+        self.writes.keys().map(|key| &key[..])
+    }
+
+    /// Returns the value of a key without decoding it.
+    pub fn value(&self, key: &[u8]) -> Option<Bytes> {
+        self.writes.get(key).cloned().unwrap_or_else(|| self.before.value(key))
+    }
+
     /// Returns the commands that apply this change to the store.
     pub fn finish(mut self) -> Result<Vec<kv::Command>, Error> {
+        self.count_writes()?;
         for (blob, by) in core::mem::take(&mut self.references).into_iter().filter(|(_, by)| *by != 0) {
             let key = keys::blob(&blob);
             let before: i64 = self.get(&key)?.unwrap_or(0);

@@ -7,6 +7,7 @@
 //! | `v`, name with end, inverted sequence | any other version, newest first |
 //! | `n`, name | the sequence of the null version, if that is under `v` |
 //! | `i` | how far the index `n` has been built; absent until the index is begun |
+//! | `c` | the count of bytes, and how far it has been built; absent until it is begun |
 //! | `u`, name with end, id | a multipart upload |
 //! | `p`, upload's id, number | a part |
 //! | `b`, blob's id, number of blocks | how many records name the blob |
@@ -27,13 +28,14 @@ use crate::object::Versioning;
 pub const SETTINGS: &[u8] = b"s";
 pub const LIFECYCLE: &[u8] = b"l";
 pub const INDEXED: &[u8] = b"i";
+pub const USAGE: &[u8] = b"c";
 pub const LATEST: u8 = b'o';
 pub const NONCURRENT: u8 = b'v';
 pub const UPLOAD: u8 = b'u';
 pub const BLOB: u8 = b'b';
 pub const RESERVATION: u8 = b'r';
 const NULL: u8 = b'n';
-const PART: u8 = b'p';
+pub const PART: u8 = b'p';
 const DOCUMENT: u8 = b'd';
 
 /// A byte that is greater than every byte of UTF-8.

@@ -41,6 +41,7 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
             blobs: blobs.iter().copied().filter(|blob| !view.is_listed(*blob)).collect(),
             epoch: settings.epoch,
         },
+        Query::Bytes => Answer::Bytes(view.bytes()?),
         // Every change adds one revision, and a sweep also adds one epoch. So the revision minus the epoch
         // counts the changes other than sweeps.
         Query::Changes => Answer::Changes {

@@ -71,13 +71,22 @@ impl ObjectStore {
     /// # Errors
     /// [`Error::BucketExists`], for example.
     pub async fn create_bucket(&self, name: &str) -> Result<(), Error> {
+        self.create_bucket_with(name, 0).await
+    }
+
+    /// Creates a bucket whose records have this number of replicas; 0 for the cluster's. Any other number
+    /// needs level 6.
+    ///
+    /// # Errors
+    /// [`Error::BucketExists`], for example.
+    pub async fn create_bucket_with(&self, name: &str, replicas: u32) -> Result<(), Error> {
         match async { self.bucket(name).await?.info().await }.await {
             Ok(_) => return Err(Error::BucketExists),
             Err(Error::NoSuchBucket) => {}
             Err(error) => return Err(error),
         }
         self.volumes.create_volumes().await?;
-        self.volumes.create_groups(GroupKind::Bucket, [name.into()].into()).await?;
+        self.volumes.create_group(GroupKind::Bucket, name.into(), replicas).await?;
         // The bucket exists at this point. This waits for its first leader, so that the client's next request
         // need not.
         _ = async { self.bucket(name).await?.execute(Command::Open).await }.await;
@@ -129,6 +138,20 @@ macro_rules! ask {
 impl Bucket {
     pub async fn info(&mut self) -> Result<Info, Error> {
         ask!(self, Query::Info, Answer::Info(info) => info)
+    }
+
+    /// Returns `None` below level 6, and while the count is being built.
+    pub async fn bytes(&mut self) -> Result<Option<u64>, Error> {
+        if self.store.host().level() < 6 {
+            return Ok(None);
+        }
+        if let Answer::Bytes(Some(bytes)) = self.query(Query::Bytes).await? {
+            return Ok(Some(bytes));
+        }
+        // The leader builds the count by itself, but only after a moment. One step completes it in a new
+        // bucket.
+        self.execute(Command::BuildIndexes).await?;
+        ask!(self, Query::Bytes, Answer::Bytes(bytes) => bytes)
     }
 
     pub async fn object(&mut self, key: &str, version: Option<VersionId>) -> Result<Object, Error> {

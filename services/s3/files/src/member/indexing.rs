@@ -1,5 +1,5 @@
-//! Makes the buckets that this member leads build their index of null versions, as soon as the level allows
-//! it.
+//! Makes the buckets that this member leads build their index of null versions and their count of bytes, as
+//! soon as the level allows it.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -11,7 +11,7 @@ use super::store::ObjectStore;
 use crate::command::{Command, Outcome};
 use crate::error::Error;
 
-/// The cluster level that [`Command::IndexNullVersions`] needs.
+/// The cluster level that [`Command::BuildIndexes`] needs.
 const LEVEL: u32 = 6;
 
 /// The interval between two checks for buckets that are new, or newly led by this member.
@@ -44,7 +44,7 @@ impl ObjectStore {
 
     async fn index(&self, name: &str) -> Result<(), Error> {
         let mut bucket = self.bucket(name).await?;
-        while bucket.execute(Command::IndexNullVersions).await? == Outcome::Unfinished {}
+        while bucket.execute(Command::BuildIndexes).await? == Outcome::Unfinished {}
         Ok(())
     }
 }

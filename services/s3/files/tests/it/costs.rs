@@ -100,7 +100,7 @@ fn costs(versions: usize) -> Vec<usize> {
     let (mut state, null) = (filled(versions), Some(VersionId::Null));
     let (mut longest, mut outcome) = (0, Outcome::Unfinished);
     while outcome == Outcome::Unfinished {
-        longest = longest.max(reads(|| outcome = apply(&mut state, Command::IndexNullVersions)));
+        longest = longest.max(reads(|| outcome = apply(&mut state, Command::BuildIndexes)));
     }
     let mut costs = vec![longest];
     for key in ["none", "null"] {
@@ -149,7 +149,7 @@ fn null_versions_that_come_and_go_while_the_index_is_built_are_found() {
         matches!(bucket::query(state, &query), Ok(Answer::Object(_)))
     };
     for step in 0.. {
-        let outcome = apply(&mut state, Command::IndexNullVersions);
+        let outcome = apply(&mut state, Command::BuildIndexes);
         // Alternately add and remove a null version (a delete marker) of two keys. The key `a` lies in the
         // part that the index has covered, and `z` in the part that it covers last.
         for key in ["a", "z"] {
@@ -176,5 +176,5 @@ fn the_leader_has_the_index_built_once_the_level_is_6() {
     cluster.world().level = 6;
     cluster.run_tasks(1, 3_000);
     let built = revision();
-    assert_eq!((cluster.execute(1, Command::IndexNullVersions), revision()), (Ok(Outcome::Done), built));
+    assert_eq!((cluster.execute(1, Command::BuildIndexes), revision()), (Ok(Outcome::Done), built));
 }

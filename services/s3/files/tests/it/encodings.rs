@@ -138,7 +138,7 @@ fn expiry_the_index_of_null_versions_clocks_and_dates() {
     let commands = [
         Command::ExpireVersions { candidates: vec![candidate(None), candidate(Some(2))], now_ms: 3 },
         Command::ExpireUpload { key: "k".into(), upload: 1, now_ms: 2 },
-        Command::IndexNullVersions,
+        Command::BuildIndexes,
     ];
     check("commands", commands);
     check("requests", [Request::Clock, Request::Dates(vec![1, 2])]);
@@ -150,11 +150,16 @@ fn expiry_the_index_of_null_versions_clocks_and_dates() {
     bucket.apply(Command::SetVersioning(Versioning::Enabled)).expect("versioning");
     bucket.apply(Command::Change(vec![write; MAX_OPERATIONS])).expect("a section of versions");
     for expected in [Outcome::Unfinished, Outcome::Done] {
-        assert_eq!(bucket.apply(Command::IndexNullVersions), Ok(expected));
+        assert_eq!(bucket.apply(Command::BuildIndexes), Ok(expected));
         let range = KeyRange { key: "i".into(), end: "o".into() };
         let records = bucket.0.range(&Range { range, ..Range::default() }).expect("the present").kvs;
         check("records", records.into_iter().map(|record| (record.key, record.value)));
+        let range = KeyRange::single("c");
+        let count = bucket.0.range(&Range { range, ..Range::default() }).expect("the present").kvs;
+        check("usage-records", count.into_iter().map(|record| (record.key, record.value)));
     }
+    check("usage-queries", [Query::Bytes]);
+    check("usage-answers", [Answer::Bytes(Some(1))]);
 }
 
 #[test]

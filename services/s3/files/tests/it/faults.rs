@@ -45,7 +45,7 @@ fn a_member_that_has_hung_catches_up_at_once() {
     assert!(!is_well(&cluster, 3));
     cluster.pass(1_500);
     assert!(cluster.block_count(3) == 2 && is_well(&cluster, 3));
-    assert!(cluster.has_logged(1, "member 3 is connected but does not answer"));
+    assert!(cluster.has_logged(1, "member m3 is connected but does not answer"));
 }
 
 #[test]

@@ -14,3 +14,4 @@ mod removal;
 mod rules;
 mod running;
 mod upkeep;
+mod usage;

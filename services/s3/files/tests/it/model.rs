@@ -200,7 +200,7 @@ fn write(random: &mut Random, bucket: &mut Bucket, model: &mut Model) {
     }
     // This is random, so that some seeds have the index from the start, some get it late, and some never.
     if random.percent(3) {
-        assert_eq!(bucket.apply(Command::IndexNullVersions), Ok(Outcome::Done));
+        assert_eq!(bucket.apply(Command::BuildIndexes), Ok(Outcome::Done));
     }
     let operations: Vec<_> = (0..random.between(1, 3)).map(|_| operation(random, model)).collect();
     let (mut changed, first) = (model.clone(), bucket.0.revision() as u64 * 1000);
@@ -238,6 +238,10 @@ fn a_bucket_is_like_its_model_and_a_listing_shows_one_moment() {
             let named: BTreeSet<u64> =
                 model.keys.values().flatten().filter_map(|version| version.nonce).collect();
             assert_eq!(bucket.blobs(), Vec::from_iter(named), "seed {seed}");
+            if let Ok(Answer::Bytes(Some(bytes))) = bucket.query(Query::Bytes) {
+                let versions = model.keys.values().flatten().filter(|version| version.nonce.is_some());
+                assert_eq!(bytes, versions.count() as u64 * blob(0, 0).size, "seed {seed}");
+            }
             for (key, versions) in &model.keys {
                 let read = bucket.query(Query::Object { key: key.clone(), version: None });
                 let is_latest =

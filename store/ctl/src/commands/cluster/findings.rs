@@ -51,6 +51,7 @@ impl<'a> Findings<'a> {
                 .extend((!members.is_empty()).then(|| format!("{what}: {}.", self.names.list(&members))));
         }
         sentences.extend(self.status.members.iter().filter_map(|member| self.of_disks(member)));
+        sentences.extend(self.of_open_keyspaces());
         sentences.extend(self.of_tolerance());
         sentences
     }
@@ -105,6 +106,17 @@ impl<'a> Findings<'a> {
         let name = self.names.of(member.id);
         (percent(fullest) >= NEARLY_FULL_PERCENT)
             .then(|| format!("A disk of {name} is {} % full, with {free} free.", percent(fullest)))
+    }
+
+    fn of_open_keyspaces(&self) -> Option<String> {
+        let open = &self.status.open_keyspaces;
+        let mut parts: Vec<String> =
+            open.iter().take(MAX_NAMED).map(|name| format!("keyspace {name}")).collect();
+        if open.len() > MAX_NAMED {
+            parts.push(format!("{} more (see `quorate keyspace list`)", open.len() - MAX_NAMED));
+        }
+        let remedy = "`quorate auth keyspaces closed` makes them require the cluster's users";
+        (!open.is_empty()).then(|| format!("Open to every client: {}. {remedy}.", parts.join(", ")))
     }
 
     fn of_tolerance(&self) -> Option<String> {

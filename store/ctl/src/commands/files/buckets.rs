@@ -4,12 +4,12 @@ use quorate_api::proto::quorate as pb;
 use quorate_client::ClientError;
 use serde_json::{Value, json};
 
-use super::date;
+use super::{bytes, date};
 use crate::commands::names::Names;
 use crate::commands::output::with_commas;
-use crate::commands::{Context, keyspace};
+use crate::commands::{Context, Force, cluster, keyspace};
 
-pub(super) const COLUMNS: [&str; 4] = ["BUCKET", "CREATED", "OBJECTS", "REPLICAS"];
+pub(super) const COLUMNS: [&str; 5] = ["BUCKET", "CREATED", "OBJECTS", "REPLICAS", "SIZE"];
 
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(super) enum Action {
@@ -17,8 +17,22 @@ pub(super) enum Action {
     Create {
         /// 3 to 63 lower-case letters, digits, and hyphens or dots inside
         name: String,
+        /// How many members have a replica of its records [default: what `quorate replicas` shows]
+        #[arg(long, value_name = "NUMBER")]
+        replicas: Option<u32>,
     },
-    /// List the buckets, with their objects and the members that have their records
+    /// Change how many members have a replica of a bucket's records
+    ///
+    /// The blocks of all buckets have the number of replicas that `quorate replicas` shows.
+    Set {
+        name: String,
+        /// 0 for the number that `quorate replicas` shows
+        #[arg(long, value_name = "NUMBER")]
+        replicas: u32,
+        #[command(flatten)]
+        force: Force,
+    },
+    /// List the buckets, with their objects, their size and the members that have their records
     List,
     /// Delete a bucket that is empty
     Delete { name: String },
@@ -30,7 +44,21 @@ impl Action {
             context.output.show(&json!({ "name": name }), format!("Bucket {name} {what}\n"))
         };
         match self {
-            Action::Create { name } => {
+            Action::Create { name, replicas: Some(replicas @ 1..) } => {
+                context
+                    .client
+                    .write(&pb::BucketSetRequest { name: name.clone(), replicas, create: true })
+                    .await?;
+                explain_blocks(context, replicas).await;
+                done(&name, "created")
+            }
+            Action::Set { name, replicas, force } => {
+                let request = pb::BucketSetRequest { name: name.clone(), replicas, create: false };
+                force.client(context).write(&request).await?;
+                explain_blocks(context, replicas).await;
+                done(&name, "changed")
+            }
+            Action::Create { name, .. } => {
                 context.client.write(&pb::BucketCreateRequest { name: name.clone() }).await?;
                 done(&name, "created")
             }
@@ -49,6 +77,20 @@ impl Action {
     }
 }
 
+/// Says that a bucket's own number of replicas does not apply to its blocks, if theirs is another.
+async fn explain_blocks(context: &Context, replicas: u32) {
+    if replicas > 0
+        && let Ok(status) = cluster::status(context).await
+        && status.replicas != replicas
+    {
+        eprintln!(
+            "This number applies to the bucket's records. The data of objects above 8 KiB and of multipart \
+             uploads keep the cluster's number of replicas, {}: see `quorate replicas`.",
+            status.replicas
+        );
+    }
+}
+
 pub(super) async fn list(context: &Context) -> Result<Vec<pb::Bucket>, ClientError> {
     Ok(context.client.read(&pb::BucketListRequest {}).await?.buckets)
 }
@@ -59,6 +101,7 @@ pub(super) fn row(bucket: &pb::Bucket, names: &Names) -> Vec<String> {
         date(bucket.created_ms),
         if bucket.answers { bucket.objects.to_string() } else { "no answer".into() },
         keyspace::replicas(names, &bucket.replicas, &bucket.joining, &bucket.leaving),
+        if bucket.counted { bytes(bucket.bytes) } else { "-".into() },
     ]
 }
 
@@ -68,6 +111,8 @@ pub(super) fn in_json(bucket: &pb::Bucket) -> Value {
         "answers": bucket.answers,
         "created_ms": bucket.answers.then_some(bucket.created_ms),
         "objects": bucket.answers.then_some(bucket.objects),
+        "bytes": bucket.counted.then_some(bucket.bytes),
+        "own_replicas": bucket.own_replicas,
         "replicas": bucket.replicas,
         "joining": bucket.joining,
         "leaving": bucket.leaving,

@@ -116,7 +116,9 @@ fn row(member: &pb::FilesMember) -> Vec<String> {
 }
 
 fn state(member: &pb::FilesMember) -> String {
-    let Some(report) = &member.report else { return "no answer".into() };
+    let Some(report) = &member.report else {
+        return if member.older_release { "older release" } else { "no answer" }.into();
+    };
     let (volumes, blocks) = (|count: u32| counted(count.into(), "volume"), u128::from(report.blocks));
     let percent = || blocks * 100 / (blocks + u128::from(report.missing));
     let health = member.health.clone().unwrap_or_default();

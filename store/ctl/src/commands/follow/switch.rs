@@ -101,7 +101,7 @@ async fn check_users(following: &Following) -> Result<(), ClientError> {
     let mut found = Vec::new();
     for client in [&following.source, &following.target] {
         match client.read(&pb::AuthStatusRequest {}).await {
-            Ok(status) => found.push((status.enabled, status.auth_revision)),
+            Ok(status) => found.push((status.enabled && !status.cluster_users, status.auth_revision)),
             // etcd 3.4 does not report the auth status.
             Err(ClientError::Refused { code: tonic::Code::Unimplemented, .. }) => return Ok(()),
             Err(error) => return Err(error),

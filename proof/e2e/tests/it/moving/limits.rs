@@ -1,0 +1,64 @@
+//! Targets with a quota, or with a limit on their rate of writes.
+
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
+
+use super::{Follower, level};
+use crate::common::{free_ports, run, start};
+
+const VALUE_BYTES: usize = 100_000;
+
+/// Starts a cluster with a key, and a keyspace `t` with these settings. Returns the endpoint of the keyspace,
+/// too.
+fn with_target(settings: &[&str]) -> (Cluster, String) {
+    let cluster = start(1);
+    let port = free_ports(1).to_string();
+    cluster.ok(0, &["put", "k", "v"]);
+    cluster.ok(0, &[&["keyspace", "create", "t", "--port", &port], settings].concat());
+    let to = format!("http://127.0.0.1:{port}");
+    wait_until!(run(&["get", "k", "--endpoints", &to]).status.success(), TIMEOUT, "{to} is not served");
+    (cluster, to)
+}
+
+/// Overwrites one key, and returns the last revision.
+async fn overwrite(cluster: &Cluster, times: usize, bytes: usize) -> i64 {
+    let mut revision = 0;
+    for _ in 0..times {
+        let answer = cluster.raw(0).call(raw::put("k", vec![0; bytes])).await.expect("a put");
+        revision = answer.header.expect("a header").revision;
+    }
+    revision
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_target_is_compacted_like_the_source_and_says_what_to_do_when_it_is_full() {
+    let (cluster, to) = with_target(&["--quota", &(20 * VALUE_BYTES).to_string()]);
+    let from = cluster.endpoint(0);
+    let mut follower = Follower::start(&from, &to);
+    for _ in 0..5 {
+        let last = overwrite(&cluster, 10, VALUE_BYTES).await;
+        level(&from, &to).await;
+        let revision = last - 3;
+        cluster.raw(0).call(pb::CompactionRequest { revision, physical: true }).await.expect("compacted");
+        level(&from, &to).await;
+        assert_eq!(raw::hash_kv(&to, 0).await.expect("a hash").2, revision);
+    }
+    overwrite(&cluster, 30, VALUE_BYTES).await;
+    follower.0.says("Delete no keys there");
+    assert_eq!(follower.0.ends().code(), Some(1));
+    cluster.ok(0, &["keyspace", "set", "t", "--quota", "0"]);
+    Follower::start(&from, &to).stop();
+    level(&from, &to).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_target_has_caught_up_when_that_is_said() {
+    let (cluster, to) = with_target(&[]);
+    let from = cluster.endpoint(0);
+    Follower::start(&from, &to).stop();
+    cluster.ok(0, &["keyspace", "set", "t", "--writes-per-second", "20"]);
+    let last = overwrite(&cluster, 50, 1).await;
+    let follower = Follower::start(&from, &to);
+    assert_eq!(raw::hash_kv(&to, 0).await.expect("a hash").1, last);
+    follower.stop();
+}

@@ -1,0 +1,49 @@
+//! Keeps a member that does not know yet that keyspaces are [closed](crate::keyspace::users) from serving
+//! relayed calls as if they were open.
+//!
+//! A member opens its client ports only once it has caught up with the default keyspace, but it takes relayed
+//! calls earlier. So the member that relays a call marks it if keyspaces are closed. The mark can only delay
+//! a call, so it does no harm if a client sets it.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+
+use super::content_type::is_grpc;
+use crate::keyspace::KeyspaceReplica;
+
+const CLOSED: HeaderName = HeaderName::from_static("quorate-closed");
+
+/// Marks a call that is about to be relayed.
+pub fn mark(default: &KeyspaceReplica, headers: &mut HeaderMap) {
+    if default.is_cluster_closed() {
+        headers.insert(CLOSED, HeaderValue::from_static("true"));
+    }
+}
+
+/// Returns true if the call has the mark, although this member takes the keyspace for open.
+pub fn is_in_doubt(group: &KeyspaceReplica, headers: &HeaderMap) -> bool {
+    group.default_keyspace().is_some()
+        && !group.is_cluster_closed()
+        && !group.authenticator.is_enabled()
+        && headers.contains_key(CLOSED)
+}
+
+/// Delays such a call until this member has caught up with the default keyspace. This is a middleware for all
+/// routes of a keyspace.
+pub async fn resolve(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
+    if let Some(default) = group.default_keyspace()
+        && is_in_doubt(&group, request.headers())
+        && let Err(error) = default.confirm_read().await
+    {
+        return match is_grpc(&request) {
+            true => error.status().into_http::<Body>(),
+            false => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
+        };
+    }
+    next.run(request).await
+}

@@ -1,0 +1,60 @@
+//! Access: the cluster's setting that [closes](crate::keyspace::users) the keyspaces without users of their
+//! own.
+
+use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
+use quorate_kv::{Command, DirectoryChange, GroupKind};
+use tonic::{Request, Response, Status, async_trait};
+
+use super::admission::{Caller, Service};
+
+impl Caller<'_> {
+    /// Waits until the members know whether keyspaces are closed. Returns and logs those that might not.
+    pub(super) async fn await_closing(&self) -> Vec<u64> {
+        let unconfirmed = self.as_node().await_members().await;
+        for member in &unconfirmed {
+            let member = self.members().name_of(*member);
+            tracing::warn!(member, "a member has not confirmed who may use the keyspaces");
+        }
+        unconfirmed
+    }
+
+    /// Returns the keyspaces that are open although the cluster's authentication is on.
+    pub(super) async fn open_keyspaces(&self) -> Vec<String> {
+        let default = self.as_node();
+        let directory = default.cluster.directory();
+        let mut keyspaces = directory.of_kind(GroupKind::Keyspace).peekable();
+        if !default.authenticator.is_enabled() || default.is_cluster_closed() || keyspaces.peek().is_none() {
+            return Vec::new();
+        }
+        let survey = default.survey_access().await;
+        let open = keyspaces.filter(|(_, keyspace)| survey.of(keyspace) == pb::keyspace::Access::Open);
+        open.map(|(name, _)| name.to_owned()).collect()
+    }
+}
+
+#[async_trait]
+impl pb::access_server::Access for Service {
+    async fn keyspace_access_get(
+        &self,
+        request: Request<pb::KeyspaceAccessGetRequest>,
+    ) -> Result<Response<pb::KeyspaceAccessGetResponse>, Status> {
+        let (caller, pb::KeyspaceAccessGetRequest {}) = self.admit(request)?;
+        caller.check_cluster()?;
+        caller.confirm_read().await?;
+        let closed = caller.as_node().cluster.directory().has_closed_keyspaces();
+        Ok(Response::new(pb::KeyspaceAccessGetResponse { closed }))
+    }
+
+    async fn keyspace_access_set(
+        &self,
+        request: Request<pb::KeyspaceAccessSetRequest>,
+    ) -> Result<Response<pb::KeyspaceAccessSetResponse>, Status> {
+        let (caller, pb::KeyspaceAccessSetRequest { closed }) = self.admit(request)?;
+        caller.check_cluster()?;
+        let change = Command::Keyspace(DirectoryChange::CloseKeyspaces(closed));
+        caller.as_node().cluster.wait_for_level(&change).await;
+        caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
+        Ok(Response::new(pb::KeyspaceAccessSetResponse { unconfirmed: caller.await_closing().await }))
+    }
+}

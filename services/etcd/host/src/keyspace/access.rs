@@ -1,0 +1,146 @@
+//! Asks the members which keyspaces have users of their own, and whether they know that the others are
+//! closed.
+//!
+//! One call to each member covers all keyspaces. It reads published values only, so it wakes no idle group.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_api::proto::quorate::keyspace::Access;
+use quorate_kv::DirectoryEntry;
+use quorate_node::groups::GroupId;
+use quorate_node::rpc::Interface;
+use quorate_protocol::{NodeId, layout};
+use tokio::time::timeout;
+
+use super::KeyspaceReplica;
+
+/// The cluster level that introduced [`AccessCalls`].
+const LEVEL: u32 = 6;
+
+/// How long a member may take to answer.
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+
+struct AccessCalls;
+
+#[derive(Clone, Copy)]
+enum Request {
+    /// Asks for the member's replicas of keyspaces.
+    Replicas,
+    /// Returns once the member has applied all that the default keyspace has committed.
+    CatchUp,
+}
+
+struct ReplicaUsers {
+    applied: u64,
+    has_users: bool,
+}
+
+type Replicas = BTreeMap<GroupId, ReplicaUsers>;
+
+/// The member has not reached a majority.
+struct NotCurrent {}
+
+layout!(enum Request "access: unknown request" { 1 => Replicas, 2 => CatchUp });
+layout!(struct ReplicaUsers { applied, has_users });
+layout!(
+    struct NotCurrent {}
+);
+
+impl Interface for AccessCalls {
+    const PREFIX: &'static [u8] = b"\0access";
+
+    type Request = Request;
+    type Response = Replicas;
+    type Error = NotCurrent;
+}
+
+/// What the members have said about their replicas of keyspaces.
+pub struct AccessSurvey {
+    is_cluster_closed: bool,
+    members: BTreeMap<u64, Replicas>,
+}
+
+impl AccessSurvey {
+    /// Returns who may use a keyspace, according to its most advanced replica.
+    pub fn of(&self, keyspace: &DirectoryEntry) -> Access {
+        let replicas = keyspace.serving().filter_map(|member| self.members.get(&member)?.get(&keyspace.id));
+        match replicas.max_by_key(|replica| replica.applied) {
+            None => Access::Unknown,
+            Some(replica) if replica.has_users => Access::OwnUsers,
+            Some(_) => without_users(self.is_cluster_closed),
+        }
+    }
+}
+
+/// Returns who may use a keyspace without users of its own.
+pub fn without_users(is_cluster_closed: bool) -> Access {
+    if is_cluster_closed { Access::Closed } else { Access::Open }
+}
+
+/// These are called on the default keyspace.
+impl KeyspaceReplica {
+    pub fn serve_access_calls(self: &Arc<Self>) {
+        let default = Arc::clone(self);
+        self.cluster.rpc.serve::<AccessCalls, _>(&self.node.runtime, move |request| {
+            let default = Arc::clone(&default);
+            async move { default.answer_access(request).await }
+        });
+    }
+
+    pub async fn survey_access(self: &Arc<Self>) -> AccessSurvey {
+        AccessSurvey {
+            members: self.ask_all(Request::Replicas).await,
+            is_cluster_closed: self.is_cluster_closed(),
+        }
+    }
+
+    /// Waits until all members have applied what the default keyspace has committed, such as the closing of
+    /// keyspaces. Returns those that have not confirmed it in time.
+    pub async fn await_members(self: &Arc<Self>) -> Vec<u64> {
+        let confirmed = self.ask_all(Request::CatchUp).await;
+        let members = self.cluster.members();
+        let started = members.iter().filter(|member| member.is_started()).map(|member| member.id);
+        started.filter(|member| !confirmed.contains_key(member)).collect()
+    }
+
+    async fn answer_access(&self, request: Request) -> Result<Replicas, NotCurrent> {
+        let users = |keyspace: Arc<KeyspaceReplica>| {
+            let applied = keyspace.replica.applied.load(Ordering::SeqCst);
+            (keyspace.replica.id, ReplicaUsers { applied, has_users: keyspace.authenticator.is_enabled() })
+        };
+        match request {
+            Request::Replicas => Ok(self.shared.keyspaces.all().into_iter().map(users).collect()),
+            Request::CatchUp => {
+                self.confirm_read().await.map(|()| Replicas::new()).map_err(|_| NotCurrent {})
+            }
+        }
+    }
+
+    async fn ask_all(self: &Arc<Self>, request: Request) -> BTreeMap<u64, Replicas> {
+        let ask = |member: u64| {
+            // A call between members must not be dropped early, so it outlives the timeout in a task.
+            let answer = self.node.runtime.spawn(Arc::clone(self).ask_member(member, request));
+            async move { Some((member, timeout(ASK_TIMEOUT, answer).await.ok()?.ok()??)) }
+        };
+        let members = self.cluster.members();
+        join_all(members.iter().map(|member| ask(member.id))).await.into_iter().flatten().collect()
+    }
+
+    async fn ask_member(self: Arc<Self>, member: u64, request: Request) -> Option<Replicas> {
+        if member == self.cluster.member() {
+            return self.answer_access(request).await.ok();
+        }
+        let peers = &self.node.peers;
+        if self.node.level.get() < LEVEL
+            || !peers.is_connected(NodeId(member))
+            || peers.is_silent(NodeId(member))
+        {
+            return None;
+        }
+        self.cluster.rpc.call::<AccessCalls>(member, &request).await.ok()?.ok()
+    }
+}

@@ -1,0 +1,119 @@
+//! Decides whose users and roles a keyspace checks its callers against.
+//!
+//! | its own authentication | the cluster's, and its setting | the keyspace | callers are checked |
+//! |---|---|---|---|
+//! | on | | has its own users | by its state, when a command is applied |
+//! | off | on, and keyspaces are closed | is *closed* | by this member, against the default keyspace's state |
+//! | off | otherwise | is *open* | not at all |
+//!
+//! The two groups have separate logs, so the replicas of a closed keyspace could not agree on the cluster's
+//! users at the moment that they apply a command. The member that takes a request therefore checks it, with
+//! the users that it has applied. It does not confirm that they are current, because a keyspace must keep
+//! serving while the default keyspace has no majority.
+//!
+//! Rights are checked whenever they are used, since a call can outlast the closing of its keyspace.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use quorate_api::ApiError;
+use quorate_kv::{Auth, Error, Principal};
+
+use super::authenticator::Credentials;
+use super::{KeyspaceReplica, StateMachine};
+
+/// The users that a keyspace requires at one moment.
+pub enum Users {
+    None,
+    Own(Arc<Auth>),
+    Cluster(Arc<Auth>),
+}
+
+impl Users {
+    /// Runs a check of a principal's rights against these users.
+    ///
+    /// # Errors
+    /// The check fails.
+    pub fn check(
+        &self,
+        principal: &Principal,
+        check: impl FnOnce(&Auth, &Principal) -> Result<(), Error>,
+    ) -> Result<(), ApiError> {
+        match self {
+            Users::None => Ok(()),
+            Users::Own(auth) => Ok(check(auth, principal)?),
+            Users::Cluster(auth) => Ok(check(auth, &in_default_keyspace(principal)?)?),
+        }
+    }
+}
+
+/// Returns the principal that a caller of a closed keyspace is in the default keyspace.
+///
+/// # Errors
+/// The caller was identified by the keyspace's own users, whose authentication is off now.
+pub fn in_default_keyspace(principal: &Principal) -> Result<Principal, ApiError> {
+    match principal.clone() {
+        Principal::ClusterUser { name, revision } => Ok(Principal::User { name, revision }),
+        Principal::User { .. } => Err(ApiError::InvalidAuthToken),
+        other => Ok(other),
+    }
+}
+
+/// Returns true if this state, which is the default keyspace's, closes the other keyspaces.
+pub(super) fn is_closing(state: &StateMachine) -> bool {
+    let directory = state.meta().directory.as_ref();
+    state.auth().is_enabled() && directory.is_some_and(|directory| directory.has_closed_keyspaces())
+}
+
+impl KeyspaceReplica {
+    /// Returns true if the keyspaces without users of their own are closed, as far as this member knows.
+    pub fn is_cluster_closed(&self) -> bool {
+        self.default_keyspace().map_or(self, |default| default).is_closing.load(Ordering::SeqCst)
+    }
+
+    /// Returns the default keyspace if this keyspace is closed.
+    pub fn closed_by(&self) -> Option<&Arc<KeyspaceReplica>> {
+        self.default_keyspace().filter(|_| self.is_cluster_closed() && !self.authenticator.is_enabled())
+    }
+
+    pub fn users(&self) -> Users {
+        let own = self.authenticator.is_enabled().then(|| self.authenticator.auth());
+        match (own.filter(|auth| auth.is_enabled()), self.default_keyspace()) {
+            (Some(auth), _) => Users::Own(auth),
+            (None, Some(default)) if self.is_cluster_closed() => Users::Cluster(default.authenticator.auth()),
+            (None, _) => Users::None,
+        }
+    }
+
+    /// Like [`Users::check`], but only in a closed keyspace.
+    ///
+    /// # Errors
+    /// The check fails.
+    pub fn check_if_closed(
+        &self,
+        principal: &Principal,
+        check: impl FnOnce(&Auth, &Principal) -> Result<(), Error>,
+    ) -> Result<(), ApiError> {
+        match self.closed_by() {
+            Some(default) => Users::Cluster(default.authenticator.auth()).check(principal, check),
+            None => Ok(()),
+        }
+    }
+
+    /// Identifies a caller. `credentials` is not called for an open keyspace.
+    ///
+    /// # Errors
+    /// [`ApiError::InvalidAuthToken`].
+    pub fn identify<'c>(&self, credentials: impl FnOnce() -> Credentials<'c>) -> Result<Principal, ApiError> {
+        match self.closed_by() {
+            Some(default) => Ok(match default.authenticator.identify(credentials(), self.node.now_ms())? {
+                Principal::User { name, revision } => Principal::ClusterUser { name, revision },
+                other => other,
+            }),
+            None if self.authenticator.is_enabled() => {
+                self.authenticator.identify(credentials(), self.node.now_ms())
+            }
+            None => Ok(Principal::Anonymous),
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Keeps the count of a bucket's bytes, so that asking for it reads one record.
+//!
+//! The count is the total size of all versions and of the parts of uploads in progress, as clients see them.
+//! Copies that share their blocks count separately.
+//!
+//! Like the [index of null versions](super::nulls), the count starts at the bucket's first
+//! [`Command::BuildIndexes`](crate::Command::BuildIndexes), since release 0.3 does not keep it. Each of these
+//! commands adds a section of the records. Every other command adds the difference that it makes to the
+//! records counted so far. That is derived from its writes, so no command has to remember it.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::layout;
+
+use super::change::{Change, View, decode};
+use super::keys;
+use crate::command::Outcome;
+use crate::error::Error;
+use crate::object::{Part, Summary};
+
+/// The number of records that one command reads to build the count.
+const SECTION: usize = 1000;
+
+/// The tables whose records have a size, in the order of their keys.
+const TABLES: [u8; 3] = [keys::LATEST, keys::PART, keys::NONCURRENT];
+
+struct Usage {
+    /// The sum wraps around, so that no size can make a command fail.
+    bytes: u64,
+    /// The records from this key on are not counted yet. `None` if all are.
+    uncounted: Option<Bytes>,
+}
+
+layout!(struct Usage { bytes, uncounted });
+
+fn size(key: &[u8], value: Option<Bytes>) -> Result<u64, Error> {
+    Ok(match key.first() {
+        Some(&keys::PART) => decode::<Part>(value)?.map_or(0, |part| part.blob.size),
+        _ => decode::<Summary>(value)?.map_or(0, |version| version.size),
+    })
+}
+
+impl View<'_> {
+    /// Returns the count, or `None` unless it is complete.
+    pub fn bytes(&self) -> Result<Option<u64>, Error> {
+        Ok(self.get::<Usage>(keys::USAGE)?.filter(|usage| usage.uncounted.is_none()).map(|usage| usage.bytes))
+    }
+}
+
+impl Change<'_> {
+    /// Adds the next section of the records to the count.
+    pub fn count_section(&mut self) -> Result<Outcome, Error> {
+        let usage = self.get(keys::USAGE)?.unwrap_or(Usage { bytes: 0, uncounted: Some(Bytes::new()) });
+        let Usage { mut bytes, uncounted: Some(from) } = usage else { return Ok(Outcome::Done) };
+        let mut section = Vec::new();
+        for table in TABLES.into_iter().filter(|table| from.first().is_none_or(|first| first <= table)) {
+            section.extend(self.before.keys(&from, &[table], SECTION - section.len()));
+        }
+        for key in &section {
+            bytes = bytes.wrapping_add(size(key, self.before.value(key))?);
+        }
+        let uncounted = section.get(SECTION - 1).map(|last| keys::after(last).into());
+        let outcome = if uncounted.is_some() { Outcome::Unfinished } else { Outcome::Done };
+        self.put(keys::USAGE.into(), &Usage { bytes, uncounted });
+        Ok(outcome)
+    }
+
+    /// Adds the command's writes to the count.
+    pub fn count_writes(&mut self) -> Result<(), Error> {
+        let has_size = |key: &&[u8]| key.first().is_some_and(|table| TABLES.contains(table));
+        let Some(Usage { bytes: before, uncounted }) = self.get(keys::USAGE)? else { return Ok(()) };
+        let is_counted = |key: &&[u8]| uncounted.as_deref().is_none_or(|from| *key < from);
+        let mut bytes = before;
+        for key in self.written().filter(has_size).filter(is_counted) {
+            bytes = bytes.wrapping_sub(size(key, self.before.value(key))?);
+            bytes = bytes.wrapping_add(size(key, self.value(key))?);
+        }
+        if bytes != before {
+            self.put(keys::USAGE.into(), &Usage { bytes, uncounted });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,66 @@
+//! Buckets: a bucket's own number of replicas. It concerns the bucket's group, which has its records. Its
+//! blocks are in the volumes, which all buckets share.
+
+use std::sync::Arc;
+
+use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
+use quorate_etcd_host::grpc::admission::{Caller, Service};
+use quorate_etcd_host::grpc::guards::{Guard, is_forced};
+use quorate_etcd_host::keyspace::shared::AdminService;
+use quorate_files::Error;
+use quorate_kv::{Command, DirectoryChange, GroupKind, GroupSettings};
+use quorate_s3_host::S3Service;
+use tonic::{Request, Response, Status, async_trait};
+
+use super::{check_bucket_name, in_object_store, status_of};
+
+pub const BUCKETS: AdminService = (pb::buckets_server::NAME, |keyspace, call| {
+    pb::buckets_server::dispatch(Arc::new(BucketsAdmin(Service::new(keyspace))), call)
+});
+
+struct BucketsAdmin(Service);
+
+async fn create(caller: &Caller<'_>, name: String, replicas: u32) -> Result<(), Status> {
+    let create = |store: Arc<S3Service>| async move { store.files.create_bucket_with(&name, replicas).await };
+    in_object_store(caller, create).await?.map_err(status_of)
+}
+
+async fn change(caller: &Caller<'_>, name: &str, replicas: u32, is_forced: bool) -> Result<(), Status> {
+    caller.confirm_read().await?;
+    let directory = caller.as_node().cluster.directory();
+    let entry = directory.get(&GroupKind::Bucket.name(name)).ok_or_else(|| status_of(Error::NoSuchBucket))?;
+    let wanted = directory.replicas_for(&GroupSettings { replicas, ..entry.settings });
+    if wanted < directory.replicas_for(&entry.settings) {
+        let is_this = |kind, other: &str| kind == GroupKind::Bucket && other == name;
+        caller.guard(Guard::Shrinking, is_forced, |survey| survey.against_shrinking(wanted, is_this)).await?;
+    }
+    let change = Command::Keyspace(DirectoryChange::SetReplicas { id: entry.id, replicas });
+    match caller.propose(&change).await?.outcome.map_err(ApiError::from) {
+        Err(ApiError::KeyspaceNotFound) => Err(status_of(Error::NoSuchBucket)),
+        outcome => Ok(outcome.map(drop)?),
+    }
+}
+
+#[async_trait]
+impl pb::buckets_server::Buckets for BucketsAdmin {
+    async fn bucket_set(
+        &self,
+        request: Request<pb::BucketSetRequest>,
+    ) -> Result<Response<pb::BucketSetResponse>, Status> {
+        let is_forced = is_forced(&request);
+        let (caller, request) = self.0.admit(request)?;
+        caller.check_cluster()?;
+        check_bucket_name(&request.name)?;
+        let needed = Command::Keyspace(DirectoryChange::SetReplicas { id: 0, replicas: 0 });
+        caller.as_node().cluster.wait_for_level(&needed).await;
+        if caller.as_node().node.level.get() < needed.level() {
+            return Err(ApiError::NeedsLevel6.into());
+        }
+        match request.create {
+            true => create(&caller, request.name, request.replicas).await?,
+            false => change(&caller, &request.name, request.replicas, is_forced).await?,
+        }
+        Ok(Response::new(pb::BucketSetResponse {}))
+    }
+}
