@@ -25,10 +25,10 @@ mod entry;
 mod error;
 mod kind;
 mod layout;
+mod recovery;
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
-use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Bound;
@@ -36,6 +36,7 @@ use core::ops::Bound;
 pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
 pub use error::Error;
 pub use kind::{GroupKind, is_system_group};
+pub use recovery::{Rebuild, Recovery};
 
 /// The name of the keyspace that is always there: the first group's store.
 pub const DEFAULT_KEYSPACE: &str = "default";
@@ -98,6 +99,8 @@ pub enum DirectoryChange {
     },
     /// Sets the number of replicas of the entries whose settings have none. Requires level 6.
     DefaultReplicas(u32),
+    /// See [`Directory::recover`]. The lost members also leave the members table. Requires level 6.
+    Recover(Recovery),
     /// Sets whether keyspaces without users of their own require the cluster's. Requires level 6.
     CloseKeyspaces(bool),
     /// Like [`Create`](Self::Create), for an entry of any kind. Requires level 6.
@@ -125,10 +128,11 @@ pub struct Directory {
     /// The cluster's number of replicas, if it has been set.
     replicas: Option<u32>,
     has_closed_keyspaces: bool,
+    recovery: Recovery,
 }
 
-/// Omits the fields that are not set. Tests compare this `Debug` output with recordings from cluster levels
-/// below 6, which did not have them.
+/// Omits the fields that are not in use. Tests compare this `Debug` output with recordings from cluster
+/// levels below 6, which did not have them.
 impl fmt::Debug for Directory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Directory");
@@ -141,6 +145,9 @@ impl fmt::Debug for Directory {
         }
         if self.has_closed_keyspaces {
             out.field("has_closed_keyspaces", &true);
+        }
+        if !self.recovery.is_empty() {
+            out.field("recovery", &self.recovery);
         }
         out.finish()
     }
@@ -155,6 +162,7 @@ impl Default for Directory {
             store_id: None,
             replicas: None,
             has_closed_keyspaces: false,
+            recovery: Recovery::default(),
         }
     }
 }
@@ -294,6 +302,7 @@ impl Directory {
                 let entry = self.keyspaces.values_mut().find(|entry| entry.id == *id);
                 entry.ok_or(Error::NotFound)?.settings.replicas = *replicas;
             }
+            DirectoryChange::Recover(recovery) => self.recover(recovery),
             DirectoryChange::Set { name, .. } | DirectoryChange::Delete { name }
                 if self.get(name).is_some() && self.keyspace(name).is_none() =>
             {
@@ -398,17 +407,11 @@ impl Directory {
         self.keyspaces.values().any(|keyspace| keyspace.serving().eq([member]))
     }
 
-    /// Reduces the directory to one member, which continues alone with all volumes and with the groups for
-    /// which `has` returns true. Removes the other groups, which are lost, and returns their names.
+    /// Like [`continue_alone`](Self::continue_alone), but removes the groups that are lost, and returns their
+    /// names.
     pub fn reduce_to(&mut self, member: u64, has: impl Fn(u32) -> bool) -> Vec<String> {
-        self.nodes.clear();
-        let is_lost =
-            |name: &String, group: &mut DirectoryEntry| GroupKind::of(name).has_consensus() && !has(group.id);
-        let lost: Vec<String> = self.keyspaces.extract_if(.., is_lost).map(|(name, _)| name).collect();
-        for keyspace in self.keyspaces.values_mut() {
-            (keyspace.replicas, keyspace.joining, keyspace.leaving) = (vec![member], Vec::new(), Vec::new());
-        }
-        lost
+        self.continue_alone(member, has);
+        self.keyspaces.extract_if(.., |_, entry| entry.replicas.is_empty()).map(|(name, _)| name).collect()
     }
 
     /// Removes a member that has left the cluster from all placements.

@@ -13,10 +13,9 @@
 //! use quorate_kv::{Command, KeyRange, MemoryStorage, Put, Range, State};
 //!
 //! let mut state = State::restore(MemoryStorage::default());
-//! let put = |value: &str| Command::Put(Put { key: "x".into(), value: value.to_owned().into(), ..Put::default() });
-//! // The index of the command's entry in the log, and the ballot under which that was accepted.
-//! let first = state.apply(1, (1, 1), &put("1")).revision;
-//! state.apply(2, (1, 1), &put("2"));
+//! let put = |value: &str| Command::Put(Put { key: "x".into(), value: value.to_owned().into(),
+//! ..Put::default() }); // The index of the command's entry in the log, and the ballot under which that was
+//! accepted. let first = state.apply(1, (1, 1), &put("1")).revision; state.apply(2, (1, 1), &put("2"));
 //!
 //! let range = KeyRange { key: "x".into(), ..KeyRange::default() };
 //! let now = state.range(&Range { range: range.clone(), ..Range::default() })?;
@@ -66,7 +65,7 @@ pub use memory::MemoryStorage;
 pub use outcome::{Applied, OpOutcome, OpResult, Outcome, RangeOutcome, TxnOutcome};
 pub use quorate_directory::{
     DEFAULT_KEYSPACE, Directory, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move,
-    NodeSettings, Placement, is_system_group,
+    NodeSettings, Placement, Rebuild, Recovery, is_system_group,
 };
 pub use record::{Event, KeyValue, LeaseId, Record, Revision};
 pub use state::{HashKv, HashingKv, History, LeaseView, MAX_TTL, State, clamp_ttl, txn_is_read_only};

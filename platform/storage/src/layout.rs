@@ -148,6 +148,7 @@ const GENERATIONS: u8 = 6;
 const STORE_ID: u8 = 7;
 const REPLICAS: u8 = 8;
 const CLOSED_KEYSPACES: u8 = 9;
+const RECOVERY: u8 = 10;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -197,6 +198,10 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     if meta.directory.as_ref().is_some_and(|directory| directory.has_closed_keyspaces()) {
         out.u8(CLOSED_KEYSPACES);
     }
+    if let Some(recovery) = meta.directory.as_deref().map(Directory::recovery).filter(|it| !it.is_empty()) {
+        out.u8(RECOVERY);
+        recovery.encode(&mut out);
+    }
     out.into_bytes()
 }
 
@@ -229,6 +234,8 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
                 Arc::make_mut(meta.directory.get_or_insert_default()).set_default_replicas(input.u32()?)
             }
             CLOSED_KEYSPACES => Arc::make_mut(meta.directory.get_or_insert_default()).close_keyspaces(true),
+            RECOVERY => Arc::make_mut(meta.directory.get_or_insert_default())
+                .set_recovery(Decode::decode(&mut input)?),
             _ => return Err(Malformed("metadata: unknown part")),
         }
         last = tag;

@@ -8,6 +8,7 @@ use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 use quorate_volumes::BlobId;
 
+use crate::backup::Saved;
 use crate::lifecycle::Rule;
 use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
 
@@ -74,12 +75,21 @@ pub enum Query {
         volumes: Vec<u32>,
         after: Option<BlobId>,
     },
-    /// Asks which of these blobs are neither named by a record nor reserved.
+    /// Asks which of these blobs are neither named by a record nor reserved, now or at a held revision.
     Unlisted(Vec<BlobId>),
     /// Asks for a counter that rises with every change except a sweep. Needs level 6.
     Changes,
     /// Asks for the total size of all versions, and of the parts of uploads in progress. Needs level 6.
     Bytes,
+    /// Reads a page of everything that the bucket had at a [held](crate::Command::Hold) revision. `from` is
+    /// empty for the first page. Needs level 6.
+    Export {
+        revision: i64,
+        from: Bytes,
+    },
+    /// Asks which of a backup's blobs the restore in progress has not [recorded](crate::Import::Blob). Needs
+    /// level 6.
+    Unrestored(Vec<BlobId>),
 }
 
 /// Each variant answers the query of the same name.
@@ -109,6 +119,12 @@ pub enum Answer {
     },
     /// `None` until [`Command::BuildIndexes`](crate::Command::BuildIndexes) has counted all records.
     Bytes(Option<u64>),
+    Export {
+        items: Vec<Saved>,
+        /// Where the next page begins, if there is one.
+        next: Option<Bytes>,
+    },
+    Unrestored(Vec<BlobId>),
 }
 
 layout!(struct List { prefix, delimiter, after, after_version, limit, revision });
@@ -126,6 +142,8 @@ layout!(enum Query "query: unknown kind" {
     10 => Unlisted(blobs),
     20 => Changes,
     21 => Bytes,
+    30 => Export { revision, from },
+    31 => Unrestored(blobs),
 });
 layout!(enum Answer "answer of a bucket: unknown kind" {
     1 => Info(info),
@@ -140,6 +158,8 @@ layout!(enum Answer "answer of a bucket: unknown kind" {
     10 => Unlisted { blobs, epoch },
     20 => Changes { changes, epoch },
     21 => Bytes(bytes),
+    30 => Export { items, next },
+    31 => Unrestored(blobs),
 });
 
 impl<T: Encode> Encode for Page<T> {

@@ -10,7 +10,7 @@ use super::admission::{Caller, Service};
 
 impl Caller<'_> {
     /// Waits until the members know whether keyspaces are closed. Returns and logs those that might not.
-    pub(super) async fn await_closing(&self) -> Vec<u64> {
+    pub async fn await_closing(&self) -> Vec<u64> {
         let unconfirmed = self.as_node().await_members().await;
         for member in &unconfirmed {
             let member = self.members().name_of(*member);

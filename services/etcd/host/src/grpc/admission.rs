@@ -100,6 +100,12 @@ unary! {
         AuthRoleDeleteRequest, AuthRoleRevokePermissionRequest,
 }
 
+unary! {
+    quorate, writes: ;
+    others: BackupPlanRequest, SettingsRestoreRequest, KeyspaceSaveRequest, BucketHoldRequest, BucketSaveRequest,
+        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest,
+}
+
 unary! { v3lockpb, writes: LockRequest, UnlockRequest; others: }
 unary! {
     v3electionpb,
@@ -112,7 +118,7 @@ unary! {
     others: KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, TransactionListRequest,
         AccessKeyListRequest, AccessKeyDeleteRequest, BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
-        FilesStatusRequest, ReplicasSetRequest,
+        FilesStatusRequest, ReplicasSetRequest, RecoverRequest,
         KeyspaceAccessGetRequest, KeyspaceAccessSetRequest, BucketSetRequest,
 }
 
@@ -336,7 +342,7 @@ impl<'s> Caller<'s> {
         self.admission.principal.as_ref().map_err(|error| *error)
     }
 
-    fn check(&self, need: Need) -> Result<(), ApiError> {
+    pub(super) fn check(&self, need: Need) -> Result<(), ApiError> {
         match self.group.users() {
             Users::None => Ok(()),
             Users::Own(auth) => need.check(&self.admission.principal, &auth),
