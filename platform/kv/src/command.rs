@@ -258,6 +258,9 @@ impl Command {
             Command::Keyspace(
                 DirectoryChange::IdentifyStore { .. }
                 | DirectoryChange::DefaultReplicas(_)
+                | DirectoryChange::CloseKeyspaces(_)
+                | DirectoryChange::CreateGroup { .. }
+                | DirectoryChange::SetReplicas { .. }
                 | DirectoryChange::Recover(_),
             ) => 6,
             _ => 3,

@@ -44,7 +44,7 @@ fn saved_kind(kind: GroupKind, settings: GroupSettings) -> Option<pb::saved_grou
             let port = port.into();
             Some(Kind::Keyspace(pb::KeyspaceSettings { port, quota_bytes, replicas, writes_per_second }))
         }
-        GroupKind::Bucket => Some(Kind::Bucket(pb::SavedBucket {})),
+        GroupKind::Bucket => Some(Kind::Bucket(pb::SavedBucket { replicas })),
         // Blocks are saved with the groups that own them.
         GroupKind::Volume => None,
     }
@@ -58,7 +58,10 @@ fn plan(directory: &Directory) -> pb::BackupPlanResponse {
     let groups = all.filter_map(|(kind, name, settings)| {
         Some(pb::SavedGroup { name: name.into(), kind: Some(saved_kind(kind, settings)?) })
     });
-    let settings = pb::SavedSettings { replicas: directory.chosen_replicas().unwrap_or(0) };
+    let settings = pb::SavedSettings {
+        replicas: directory.chosen_replicas().unwrap_or(0),
+        closed_keyspaces: directory.has_closed_keyspaces(),
+    };
     pb::BackupPlanResponse { settings: Some(settings), groups: groups.collect() }
 }
 
@@ -102,9 +105,14 @@ impl pb::backups_server::Backups for Backups {
         request: Request<pb::SettingsRestoreRequest>,
     ) -> Result<Response<pb::SettingsRestoreResponse>, Status> {
         let (caller, pb::SettingsRestoreRequest { settings }) = self.admit(request).await?;
-        let pb::SavedSettings { replicas } = settings.unwrap_or_default();
+        let pb::SavedSettings { replicas, closed_keyspaces } = settings.unwrap_or_default();
         caller.confirm_read().await?;
         let directory = caller.as_node().cluster.directory();
+        if closed_keyspaces && !directory.has_closed_keyspaces() {
+            let change = Command::Keyspace(DirectoryChange::CloseKeyspaces(true));
+            caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
+            caller.await_closing().await;
+        }
         // Taking replicas from groups that exist is left to `quorate replicas`, which has the guards for it.
         let is_safe = directory.is_empty() || replicas >= directory.default_replicas();
         if replicas > 0 && directory.chosen_replicas().is_none() && is_safe {

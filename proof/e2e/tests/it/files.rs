@@ -4,6 +4,7 @@
 //! contested keys, a kill every 10 s, a folder of 10,000 objects, 1,000 damaged blocks.
 
 mod backups;
+mod buckets;
 mod budgets;
 mod conditions;
 mod copies;

@@ -164,6 +164,15 @@ fn keyspace_change() -> impl Strategy<Value = DirectoryChange> {
             let rebuilds = [(id, quorate_kv::Rebuild { member, index })].into();
             DirectoryChange::Recover(quorate_kv::Recovery { lost: [lost].into(), rebuilds })
         }),
+        any::<bool>().prop_map(DirectoryChange::CloseKeyspaces),
+        strategy!(DirectoryChange::CreateGroup {
+            kind: Just(GroupKind::Bucket),
+            name: name(),
+            settings: Just(GroupSettings { replicas: 5, ..GroupSettings::default() }),
+            write_quorum,
+            replicas
+        }),
+        strategy!(DirectoryChange::SetReplicas { id, replicas }),
         strategy!(DirectoryChange::Node {
             member,
             settings: strategy!(NodeSettings { zone: name(), is_drained })

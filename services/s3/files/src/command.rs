@@ -168,9 +168,9 @@ pub enum Command {
         upload: u64,
         now_ms: u64,
     },
-    /// Adds the next section of the noncurrent versions to the index of null versions. Yields
-    /// [`Outcome::Unfinished`] until the index is complete. Needs level 6.
-    IndexNullVersions,
+    /// Adds the next section of the records to the index of null versions, and to the count of bytes. Yields
+    /// [`Outcome::Unfinished`] until both are complete. Needs level 6.
+    BuildIndexes,
     /// Keeps the current revision readable for a backup, with its blobs. The hold ends after
     /// [`HOLD_EPOCHS`](crate::bucket::HOLD_EPOCHS) sweeps without a renewal. This and the following commands
     /// need level 6.
@@ -300,7 +300,7 @@ layout!(enum Command "command of a bucket: unknown kind" {
     14 => Sweep,
     15 => ExpireVersions { candidates, now_ms },
     16 => ExpireUpload { key, upload, now_ms },
-    17 => IndexNullVersions,
+    17 => BuildIndexes,
     30 => Hold,
     31 => RenewHold(revision),
     32 => ReleaseHold(revision),

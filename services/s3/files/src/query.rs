@@ -79,6 +79,8 @@ pub enum Query {
     Unlisted(Vec<BlobId>),
     /// Asks for a counter that rises with every change except a sweep. Needs level 6.
     Changes,
+    /// Asks for the total size of all versions, and of the parts of uploads in progress. Needs level 6.
+    Bytes,
     /// Reads a page of everything that the bucket had at a [held](crate::Command::Hold) revision. `from` is
     /// empty for the first page. Needs level 6.
     Export {
@@ -115,6 +117,8 @@ pub enum Answer {
         changes: u64,
         epoch: u32,
     },
+    /// `None` until [`Command::BuildIndexes`](crate::Command::BuildIndexes) has counted all records.
+    Bytes(Option<u64>),
     Export {
         items: Vec<Saved>,
         /// Where the next page begins, if there is one.
@@ -137,6 +141,7 @@ layout!(enum Query "query: unknown kind" {
     9 => Blobs { volumes, after },
     10 => Unlisted(blobs),
     20 => Changes,
+    21 => Bytes,
     30 => Export { revision, from },
     31 => Unrestored(blobs),
 });
@@ -152,6 +157,7 @@ layout!(enum Answer "answer of a bucket: unknown kind" {
     9 => Blobs(blobs),
     10 => Unlisted { blobs, epoch },
     20 => Changes { changes, epoch },
+    21 => Bytes(bytes),
     30 => Export { items, next },
     31 => Unrestored(blobs),
 });

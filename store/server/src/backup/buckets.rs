@@ -103,8 +103,10 @@ pub async fn restore(
         check_bucket_name(&name)?;
         check_bucket_name(&saved.name)?;
     }
+    let replicas =
+        if let Some(pb::saved_group::Kind::Bucket(bucket)) = saved.kind { bucket.replicas } else { 0 };
     let step = match Step::try_from(step).map_err(|_| Status::invalid_argument("quorate: unknown step"))? {
-        Step::Begin => match store.files.create_bucket(&name).await {
+        Step::Begin => match store.files.create_bucket_with(&name, replicas).await {
             Ok(()) | Err(Error::BucketExists) => Import::Begin,
             Err(error) => return Err(status_of(error)),
         },

@@ -1,6 +1,7 @@
 //! `quorate backup` and `quorate restore`.
 
 mod folder;
+mod settings;
 mod whole;
 
 use std::path::{Path, PathBuf};

@@ -8,7 +8,7 @@ pub struct KeyspaceSettings {
     /// Bytes of data above which writes are refused. 0 for the node's --quota-backend-bytes.
     #[prost(uint64, tag = "2")]
     pub quota_bytes: u64,
-    /// How many members have a replica. 0 for three, or for all if there are fewer.
+    /// How many members have a replica. 0 for the cluster's number.
     #[prost(uint32, tag = "3")]
     pub replicas: u32,
     /// Writes that each member takes per second; a second's worth can come at once. 0 for no limit.
@@ -42,6 +42,57 @@ pub struct Keyspace {
     /// Others that still have a replica.
     #[prost(uint64, repeated, tag = "9")]
     pub leaving: ::prost::alloc::vec::Vec<u64>,
+    #[prost(enumeration = "keyspace::Access", tag = "10")]
+    pub access: i32,
+}
+/// Nested message and enum types in `Keyspace`.
+pub mod keyspace {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Access {
+        /// No member that has a replica has answered.
+        Unknown = 0,
+        /// Every client may do everything.
+        Open = 1,
+        /// It requires the users of the default keyspace.
+        Closed = 2,
+        /// Its own authentication is on.
+        OwnUsers = 3,
+    }
+    impl Access {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unknown => "UNKNOWN",
+                Self::Open => "OPEN",
+                Self::Closed => "CLOSED",
+                Self::OwnUsers => "OWN_USERS",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "UNKNOWN" => Some(Self::Unknown),
+                "OPEN" => Some(Self::Open),
+                "CLOSED" => Some(Self::Closed),
+                "OWN_USERS" => Some(Self::OwnUsers),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceCreateRequest {
@@ -169,6 +220,9 @@ pub struct SavedSettings {
     /// 0 if the cluster has not set a number.
     #[prost(uint32, tag = "1")]
     pub replicas: u32,
+    /// See `KeyspaceAccessSet`. A restore can close the keyspaces, but never opens them.
+    #[prost(bool, tag = "2")]
+    pub closed_keyspaces: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavedGroup {
@@ -189,7 +243,11 @@ pub mod saved_group {
 }
 /// What the directory has of a bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SavedBucket {}
+pub struct SavedBucket {
+    /// 0 for the cluster's number. A restore into a bucket that exists keeps that bucket's.
+    #[prost(uint32, tag = "1")]
+    pub replicas: u32,
+}
 /// A setting that the cluster has chosen itself stays.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SettingsRestoreRequest {
@@ -419,6 +477,148 @@ pub struct BackupEntry {
     pub failure: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectSummary {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub size: u64,
+    /// Since 1970.
+    #[prost(uint64, tag = "3")]
+    pub modified_ms: u64,
+    #[prost(string, tag = "4")]
+    pub etag: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectListRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// Keys that have a `/` after it are rolled up into folders.
+    #[prost(string, tag = "2")]
+    pub prefix: ::prost::alloc::string::String,
+    /// The `next` of the page before.
+    #[prost(string, tag = "3")]
+    pub after: ::prost::alloc::string::String,
+    /// Objects and folders together. At most 1,000, which 0 means, too.
+    #[prost(uint32, tag = "4")]
+    pub limit: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ObjectListResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub objects: ::prost::alloc::vec::Vec<ObjectSummary>,
+    /// Each ends in `/`.
+    #[prost(string, repeated, tag = "2")]
+    pub folders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Empty on the last page.
+    #[prost(string, tag = "3")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectReadRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// If it is set, the call fails unless the object still has this ETag.
+    #[prost(string, tag = "4")]
+    pub etag: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectReadResponse {
+    #[prost(message, optional, tag = "1")]
+    pub object: ::core::option::Option<ObjectSummary>,
+    /// Empty only at the end of the object.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectPutRequest {
+    /// The next bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+    /// The following counts in the first request only.
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub key: ::prost::alloc::string::String,
+    /// The length of all `data` together.
+    #[prost(uint64, tag = "4")]
+    pub size: u64,
+    #[prost(string, tag = "5")]
+    pub content_type: ::prost::alloc::string::String,
+    /// Without it, the object must not exist.
+    #[prost(bool, tag = "6")]
+    pub replace: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectPutResponse {
+    #[prost(string, tag = "1")]
+    pub etag: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectDeleteRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectDeleteResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ActivityListRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ActivityListResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub members: ::prost::alloc::vec::Vec<MemberActivity>,
+    /// The leader of the default keyspace; 0 if none is known.
+    #[prost(uint64, tag = "2")]
+    pub leader: u64,
+    /// The level of the cluster, and whether `quorate upgrade hold` keeps it there.
+    #[prost(uint32, tag = "3")]
+    pub level: u32,
+    #[prost(bool, tag = "4")]
+    pub held: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MemberActivity {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(bool, tag = "2")]
+    pub learner: bool,
+    #[prost(bool, tag = "3")]
+    pub drained: bool,
+    #[prost(string, tag = "4")]
+    pub zone: ::prost::alloc::string::String,
+    /// Of the default keyspace, such as `NOSPACE`.
+    #[prost(string, repeated, tag = "5")]
+    pub alarms: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The highest level that it can do. 0 if it does not answer.
+    #[prost(uint32, tag = "6")]
+    pub max_level: u32,
+    /// The following is empty if it does not answer, or has a release without a history.
+    #[prost(string, tag = "7")]
+    pub release: ::prost::alloc::string::String,
+    /// The last entry of the default keyspace's log that it has applied.
+    #[prost(uint64, tag = "8")]
+    pub applied: u64,
+    /// How long ago each sample was taken, the oldest first.
+    #[prost(uint64, repeated, tag = "9")]
+    pub ages_ms: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "10")]
+    pub series: ::prost::alloc::vec::Vec<Series>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Series {
+    /// A name that ends in `_total` is that of a counter, which begins at 0 when the member starts.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// One for each of `ages_ms`.
+    #[prost(uint64, repeated, tag = "2")]
+    pub values: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Grant {
     /// The name of a bucket, or a prefix of names followed by `*`.
     #[prost(string, tag = "1")]
@@ -536,6 +736,15 @@ pub struct Bucket {
     /// Since 1970.
     #[prost(uint64, tag = "7")]
     pub created_ms: u64,
+    /// The size of all versions, and of the parts of uploads in progress, without their replicas. It is 0 unless `counted`.
+    #[prost(uint64, tag = "8")]
+    pub bytes: u64,
+    /// False below level 6, while a bucket of an earlier level is being counted, and unless it `answers`.
+    #[prost(bool, tag = "9")]
+    pub counted: bool,
+    /// Its own number of replicas; 0 if it has the cluster's.
+    #[prost(uint32, tag = "10")]
+    pub own_replicas: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketCreateRequest {
@@ -599,6 +808,9 @@ pub struct FilesMember {
     /// Absent also if it cannot be asked for this, below level 6.
     #[prost(message, optional, tag = "7")]
     pub health: ::core::option::Option<FilesHealth>,
+    /// It runs, but has no report because its release has no object store.
+    #[prost(bool, tag = "8")]
+    pub older_release: bool,
 }
 /// How far a member's report can be trusted, and what is wrong with the member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -715,6 +927,9 @@ pub struct ClusterStatusResponse {
     /// The cluster's number of replicas.
     #[prost(uint32, tag = "6")]
     pub replicas: u32,
+    /// The keyspaces that every client may use, although the cluster's authentication is on.
+    #[prost(string, repeated, tag = "7")]
+    pub open_keyspaces: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberHealth {
@@ -938,6 +1153,38 @@ pub mod affected_group {
         }
     }
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyspaceAccessGetRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyspaceAccessGetResponse {
+    #[prost(bool, tag = "1")]
+    pub closed: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyspaceAccessSetRequest {
+    /// The keyspaces require the users and roles of the default keyspace, while authentication is on there.
+    #[prost(bool, tag = "1")]
+    pub closed: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyspaceAccessSetResponse {
+    /// The members that have not confirmed the change. One that is down learns of it before it serves again.
+    #[prost(uint64, repeated, tag = "1")]
+    pub unconfirmed: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketSetRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// How many members have a replica of its records; 0 for the cluster's number. Its blocks always have the cluster's number.
+    #[prost(uint32, tag = "2")]
+    pub replicas: u32,
+    /// Creates the bucket, which must not exist. Otherwise it must exist.
+    #[prost(bool, tag = "3")]
+    pub create: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketSetResponse {}
 /// What is to be done in one keyspace. Puts cannot have a lease nor keep a value, ranges read the newest revision, and transactions
 /// do not nest.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1145,6 +1392,62 @@ pub mod backups_server {
         }
     }
 }
+/// The current versions of objects, for operators. As for S3's root key, no bucket's policy applies.
+pub mod objects_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Objects";
+
+    rpc!(Unary, "/quorate.v1.Objects/ObjectList", ObjectListRequest => ObjectListResponse);
+    rpc!(Unary, "/quorate.v1.Objects/ObjectRead", ObjectReadRequest => ObjectReadResponse);
+    rpc!(Bidirectional, "/quorate.v1.Objects/ObjectPut", ObjectPutRequest => ObjectPutResponse);
+    rpc!(Unary, "/quorate.v1.Objects/ObjectDelete", ObjectDeleteRequest => ObjectDeleteResponse);
+
+    #[tonic::async_trait]
+    pub trait Objects: Send + Sync + 'static {
+        /// One page of a folder, in the order of the keys' bytes.
+        async fn object_list(&self, request: Request<ObjectListRequest>) -> RpcResult<ObjectListResponse>;
+        /// Up to 1 MiB of an object.
+        async fn object_read(&self, request: Request<ObjectReadRequest>) -> RpcResult<ObjectReadResponse>;
+        type ObjectPutStream: ResponseStream<ObjectPutResponse>;
+        /// Stores an object of up to 5 GiB, whole or not at all. There is one answer, after the last request.
+        async fn object_put(&self, request: Request<Streaming<ObjectPutRequest>>) -> RpcResult<Self::ObjectPutStream>;
+        /// In a bucket with versioning, this adds a delete marker.
+        async fn object_delete(&self, request: Request<ObjectDeleteRequest>) -> RpcResult<ObjectDeleteResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Objects>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "ObjectList" => call.unary(|request| async move { service.object_list(request).await }),
+            "ObjectRead" => call.unary(|request| async move { service.object_read(request).await }),
+            "ObjectPut" => call.bidirectional(|request| async move { service.object_put(request).await }),
+            "ObjectDelete" => call.unary(|request| async move { service.object_delete(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
+pub mod activity_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Activity";
+
+    rpc!(Unary, "/quorate.v1.Activity/ActivityList", ActivityListRequest => ActivityListResponse);
+
+    #[tonic::async_trait]
+    pub trait Activity: Send + Sync + 'static {
+        /// The members' settings and alarms as the called member knows them, and the last minutes of each. It needs no quorum.
+        async fn activity_list(&self, request: Request<ActivityListRequest>) -> RpcResult<ActivityListResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Activity>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "ActivityList" => call.unary(|request| async move { service.activity_list(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
 pub mod files_server {
     use super::*;
     use crate::rpc::*;
@@ -1216,7 +1519,7 @@ pub mod operations_server {
     pub trait Operations: Send + Sync + 'static {
         /// Assesses the cluster from the reports of the members that the called one reaches. It needs no quorum.
         async fn cluster_status(&self, request: Request<ClusterStatusRequest>) -> RpcResult<ClusterStatusResponse>;
-        /// Sets the number of replicas of all buckets and volumes, and of the keyspaces without a number of their own.
+        /// Sets the number of replicas of all volumes, and of the keyspaces and buckets without a number of their own.
         async fn replicas_set(&self, request: Request<ReplicasSetRequest>) -> RpcResult<ReplicasSetResponse>;
         /// Plans, and on request carries out, the recovery from members that are lost for good. The default keyspace must have a quorum.
         async fn recover(&self, request: Request<RecoverRequest>) -> RpcResult<RecoverResponse>;
@@ -1227,6 +1530,51 @@ pub mod operations_server {
             "ClusterStatus" => call.unary(|request| async move { service.cluster_status(request).await }),
             "ReplicasSet" => call.unary(|request| async move { service.replicas_set(request).await }),
             "Recover" => call.unary(|request| async move { service.recover(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
+pub mod access_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Access";
+
+    rpc!(Unary, "/quorate.v1.Access/KeyspaceAccessGet", KeyspaceAccessGetRequest => KeyspaceAccessGetResponse);
+    rpc!(Unary, "/quorate.v1.Access/KeyspaceAccessSet", KeyspaceAccessSetRequest => KeyspaceAccessSetResponse);
+
+    #[tonic::async_trait]
+    pub trait Access: Send + Sync + 'static {
+        async fn keyspace_access_get(&self, request: Request<KeyspaceAccessGetRequest>) -> RpcResult<KeyspaceAccessGetResponse>;
+        /// Closes or opens all keyspaces without users of their own, also those that are created later.
+        async fn keyspace_access_set(&self, request: Request<KeyspaceAccessSetRequest>) -> RpcResult<KeyspaceAccessSetResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Access>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "KeyspaceAccessGet" => call.unary(|request| async move { service.keyspace_access_get(request).await }),
+            "KeyspaceAccessSet" => call.unary(|request| async move { service.keyspace_access_set(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
+pub mod buckets_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Buckets";
+
+    rpc!(Unary, "/quorate.v1.Buckets/BucketSet", BucketSetRequest => BucketSetResponse);
+
+    #[tonic::async_trait]
+    pub trait Buckets: Send + Sync + 'static {
+        /// Changes the settings of a bucket, or creates one with them. Replicas move after it has returned.
+        async fn bucket_set(&self, request: Request<BucketSetRequest>) -> RpcResult<BucketSetResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Buckets>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "BucketSet" => call.unary(|request| async move { service.bucket_set(request).await }),
             _ => call.unknown(),
         }
     }

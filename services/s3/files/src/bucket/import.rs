@@ -45,7 +45,7 @@ impl Command {
                 | Command::Close
                 | Command::Reserve(_)
                 | Command::Sweep
-                | Command::IndexNullVersions
+                | Command::BuildIndexes
         )
     }
 }

@@ -7,6 +7,7 @@
 //! | `v`, name with end, inverted sequence | any other version, newest first |
 //! | `n`, name | the sequence of the null version, if that is under `v` |
 //! | `i` | how far the index `n` has been built; absent until the index is begun |
+//! | `c` | the count of bytes, and how far it has been built; absent until it is begun |
 //! | `u`, name with end, id | a multipart upload |
 //! | `p`, upload's id, number | a part |
 //! | `b`, blob's id, number of blocks | how many records name the blob |
@@ -31,6 +32,7 @@ use crate::object::Versioning;
 pub const SETTINGS: &[u8] = b"s";
 pub const LIFECYCLE: &[u8] = b"l";
 pub const INDEXED: &[u8] = b"i";
+pub const USAGE: &[u8] = b"c";
 pub const EXPIRED_HOLDS: &[u8] = b"e";
 pub const RESTORING: &[u8] = b"f";
 pub const RESTORED: &[u8] = b"q";
@@ -43,7 +45,7 @@ pub const DOCUMENT: u8 = b'd';
 pub const HOLD: u8 = b'h';
 pub const RESTORED_BLOB: u8 = b'm';
 const NULL: u8 = b'n';
-const PART: u8 = b'p';
+pub const PART: u8 = b'p';
 
 /// A byte that is greater than every byte of UTF-8.
 pub const BEYOND: u8 = 0xf8;

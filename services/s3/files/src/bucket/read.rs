@@ -43,6 +43,7 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
         Query::Unlisted(blobs) => Answer::Unlisted { blobs: view.unlisted(blobs), epoch: settings.epoch },
         Query::Export { revision, from } => view.export(*revision, from)?,
         Query::Unrestored(blobs) => Answer::Unrestored(view.unrestored(blobs)),
+        Query::Bytes => Answer::Bytes(view.bytes()?),
         // Every change adds one revision, and a sweep also adds one epoch. So the revision minus the epoch
         // counts the changes other than sweeps. A hold expires in a sweep, and that can leave garbage.
         Query::Changes => Answer::Changes {

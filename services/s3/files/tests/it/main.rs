@@ -15,3 +15,4 @@ mod removal;
 mod rules;
 mod running;
 mod upkeep;
+mod usage;

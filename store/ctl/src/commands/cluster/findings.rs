@@ -62,6 +62,7 @@ impl<'a> Findings<'a> {
                 .push("If members are lost for good, `quorate recover` brings back what is left.".into());
         }
         sentences.extend(self.status.members.iter().filter_map(|member| self.of_disks(member)));
+        sentences.extend(self.of_open_keyspaces());
         sentences.extend(self.of_tolerance());
         sentences
     }
@@ -116,6 +117,17 @@ impl<'a> Findings<'a> {
         let name = self.names.of(member.id);
         (percent(fullest) >= NEARLY_FULL_PERCENT)
             .then(|| format!("A disk of {name} is {} % full, with {free} free.", percent(fullest)))
+    }
+
+    fn of_open_keyspaces(&self) -> Option<String> {
+        let open = &self.status.open_keyspaces;
+        let mut parts: Vec<String> =
+            open.iter().take(MAX_NAMED).map(|name| format!("keyspace {name}")).collect();
+        if open.len() > MAX_NAMED {
+            parts.push(format!("{} more (see `quorate keyspace list`)", open.len() - MAX_NAMED));
+        }
+        let remedy = "`quorate auth keyspaces closed` makes them require the cluster's users";
+        (!open.is_empty()).then(|| format!("Open to every client: {}. {remedy}.", parts.join(", ")))
     }
 
     fn of_tolerance(&self) -> Option<String> {
