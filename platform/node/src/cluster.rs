@@ -143,6 +143,12 @@ impl Cluster {
         }
     }
 
+    /// Begins to answer the other members' requests for this member's report and history.
+    pub fn serve_peers(self: &Arc<Self>) {
+        self.serve_reports();
+        self.serve_history();
+    }
+
     /// Returns the cluster's own background tasks.
     pub fn workers(self: &Arc<Self>) -> Vec<Worker> {
         vec![

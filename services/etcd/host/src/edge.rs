@@ -9,7 +9,7 @@
 mod access;
 pub mod batch;
 pub mod closing;
-mod connection;
+pub mod connection;
 mod console;
 mod content_type;
 mod counting;

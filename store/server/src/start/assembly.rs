@@ -84,8 +84,7 @@ fn assemble(
     let first = start_group(&cluster, replica, recovered, hosted, false);
     start_log(&mut threads, &node, wal, inputs.log);
     cluster.first.update_links();
-    cluster.serve_reports();
-    cluster.serve_history();
+    cluster.serve_peers();
     volumes.start();
 
     let (ports, opener) = ClientPorts::new(&node, binder);
