@@ -1,5 +1,7 @@
 //! Tests of the directory.
 
+use alloc::vec;
+
 use super::*;
 
 fn create(directory: &mut Directory, name: &str, port: u16) -> Result<(), Error> {
