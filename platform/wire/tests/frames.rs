@@ -55,7 +55,6 @@ fn ask_first() -> impl Strategy<Value = PeerRequest> {
         Just(PeerRequest::Probe),
         Just(PeerRequest::Members),
         Just(PeerRequest::Keyspace),
-        Just(PeerRequest::Progress),
         strategy!(PeerRequest::Rest { leader, round, last }),
         strategy!(PeerRequest::Commit { message: bytes(), to_leader }),
         strategy!(PeerRequest::HashKv { applied, revision }),
@@ -93,7 +92,6 @@ fn answer() -> impl Strategy<Value = PeerResponse> {
         Just(PeerResponse::Unsupported),
         roster().prop_map(PeerResponse::Members),
         strategy!(PeerResponse::InSync { ready }),
-        strategy!(PeerResponse::Progress { cluster, member, chosen, round, last, has_leader }),
         strategy!(PeerResponse::Replaced { cluster, id }),
         strategy!(PeerResponse::Refused { why: ".{0,30}" }),
         strategy!(PeerResponse::Keyspace { leader, revision, in_use_bytes, is_full }),
@@ -432,9 +430,15 @@ fn an_encoding_never_changes() {
         &answers,
         [PeerResponse::Levels(Levels { min: 3, max: 4 })],
     );
-    encodings::check("tests/encodings/questions-level-6.txt", &asks, [PeerRequest::Room]);
+    encodings::check(
+        "tests/encodings/questions-level-6.txt",
+        &asks,
+        [PeerRequest::Room, PeerRequest::Progress],
+    );
     let room = PeerResponse::Room { lacks_descriptors: true, lacks_threads: false };
-    encodings::check("tests/encodings/answers-level-6.txt", &answers, [room]);
+    let progress =
+        PeerResponse::Progress { cluster: 1, member: 2, chosen: 3, round: 4, last: 5, has_leader: true };
+    encodings::check("tests/encodings/answers-level-6.txt", &answers, [room, progress]);
     let frames = Form {
         kind: variant,
         encode: |packet: &Packet| packet.encode().expect("a small packet").concat().into(),
