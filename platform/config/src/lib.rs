@@ -23,6 +23,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 mod auth_token;
@@ -190,6 +191,8 @@ pub struct Config {
     pub replace_lost_disk: bool,
     /// Keep the data, and become the only member of the cluster.
     pub force_new_cluster: bool,
+    /// With `force_new_cluster`: the names or ids of the members that are not lost, and stay members.
+    pub surviving_members: Vec<String>,
     /// New peer URLs, by member id, that replace the stored ones. For a cluster whose addresses change while
     /// all its members are stopped.
     pub moved_members: BTreeMap<u64, Vec<Url>>,
@@ -221,67 +224,70 @@ fn local(port: u16) -> Vec<Url> {
     vec![Url::http("localhost", port)]
 }
 
+/// The default of every setting: a single member named `default` on etcd's ports.
+static DEFAULTS: LazyLock<Config> = LazyLock::new(|| Config {
+    name: "default".into(),
+    data_dir: "default.etcd".into(),
+    wal_dir: None,
+    files: FileSettings::default(),
+    listen_client_urls: local(2379),
+    advertise_client_urls: local(2379),
+    listen_client_http_urls: Vec::new(),
+    listen_metrics_urls: Vec::new(),
+    has_extensive_metrics: false,
+    warning_apply_duration: Duration::from_millis(100),
+    cors: Vec::new(),
+    host_whitelist: Vec::new(),
+    listen_peer_urls: local(2380),
+    initial_advertise_peer_urls: local(2380),
+    initial_cluster: vec![("default".into(), local(2380))],
+    initial_cluster_state: ClusterState::New,
+    protocol: Protocol::default(),
+    write_quorum: None,
+    election_quorum: None,
+    initial_cluster_token: "etcd-cluster".into(),
+    heartbeat_interval_ms: 100,
+    election_timeout_ms: 1000,
+    snapshot_count: 10_000,
+    quota_backend_bytes: 0,
+    auto_compaction: AutoCompaction::Off,
+    max_txn_ops: 128,
+    max_request_bytes: DEFAULT_MAX_REQUEST_BYTES,
+    request_timeout: Duration::from_secs(5),
+    max_concurrent_streams: u32::MAX,
+    watch_progress_notify_interval: Duration::from_secs(600),
+    wal_segment_bytes: 64 << 20,
+    nodes_in_process: 1,
+    corrupt_check_time: Duration::ZERO,
+    has_initial_corrupt_check: false,
+    strict_reconfig_check: true,
+    enable_grpc_gateway: true,
+    enable_console: true,
+    max_learners: 1,
+    election_priority: 0,
+    read_lease_drift_percent: None,
+    snapshot_rate_bytes: 64 << 20,
+    replace_lost_disk: false,
+    force_new_cluster: false,
+    surviving_members: Vec::new(),
+    moved_members: BTreeMap::new(),
+    client_tls: Tls::default(),
+    peer_tls: Tls::default(),
+    tls_policy: TlsPolicy::default(),
+    self_signed_cert_validity: 1,
+    keyspace_domain: String::new(),
+    first_client_port: None,
+    max_level: quorate_protocol::Levels::OWN.max,
+    log: LogSettings { level: LogLevel::Info, format: LogFormat::Json },
+    unsafe_no_fsync: false,
+    auth_token: AuthToken::Simple,
+    auth_token_ttl: Duration::from_secs(300),
+    bcrypt_cost: 10,
+});
+
 impl Default for Config {
-    /// Returns the configuration of a single member named `default` on etcd's ports.
     fn default() -> Config {
-        Config {
-            name: "default".into(),
-            data_dir: "default.etcd".into(),
-            wal_dir: None,
-            files: FileSettings::default(),
-            listen_client_urls: local(2379),
-            advertise_client_urls: local(2379),
-            listen_client_http_urls: Vec::new(),
-            listen_metrics_urls: Vec::new(),
-            has_extensive_metrics: false,
-            warning_apply_duration: Duration::from_millis(100),
-            cors: Vec::new(),
-            host_whitelist: Vec::new(),
-            listen_peer_urls: local(2380),
-            initial_advertise_peer_urls: local(2380),
-            initial_cluster: vec![("default".into(), local(2380))],
-            initial_cluster_state: ClusterState::New,
-            protocol: Protocol::default(),
-            write_quorum: None,
-            election_quorum: None,
-            initial_cluster_token: "etcd-cluster".into(),
-            heartbeat_interval_ms: 100,
-            election_timeout_ms: 1000,
-            snapshot_count: 10_000,
-            quota_backend_bytes: 0,
-            auto_compaction: AutoCompaction::Off,
-            max_txn_ops: 128,
-            max_request_bytes: DEFAULT_MAX_REQUEST_BYTES,
-            request_timeout: Duration::from_secs(5),
-            max_concurrent_streams: u32::MAX,
-            watch_progress_notify_interval: Duration::from_secs(600),
-            wal_segment_bytes: 64 << 20,
-            nodes_in_process: 1,
-            corrupt_check_time: Duration::ZERO,
-            has_initial_corrupt_check: false,
-            strict_reconfig_check: true,
-            enable_grpc_gateway: true,
-            enable_console: true,
-            max_learners: 1,
-            election_priority: 0,
-            read_lease_drift_percent: None,
-            snapshot_rate_bytes: 64 << 20,
-            replace_lost_disk: false,
-            force_new_cluster: false,
-            moved_members: BTreeMap::new(),
-            client_tls: Tls::default(),
-            peer_tls: Tls::default(),
-            tls_policy: TlsPolicy::default(),
-            self_signed_cert_validity: 1,
-            keyspace_domain: String::new(),
-            first_client_port: None,
-            max_level: quorate_protocol::Levels::OWN.max,
-            log: LogSettings { level: LogLevel::Info, format: LogFormat::Json },
-            unsafe_no_fsync: false,
-            auth_token: AuthToken::Simple,
-            auth_token_ttl: Duration::from_secs(300),
-            bcrypt_cost: 10,
-        }
+        DEFAULTS.clone()
     }
 }
 

@@ -260,7 +260,8 @@ impl Command {
                 | DirectoryChange::DefaultReplicas(_)
                 | DirectoryChange::CloseKeyspaces(_)
                 | DirectoryChange::CreateGroup { .. }
-                | DirectoryChange::SetReplicas { .. },
+                | DirectoryChange::SetReplicas { .. }
+                | DirectoryChange::Recover(_),
             ) => 6,
             _ => 3,
         }

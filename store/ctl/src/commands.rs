@@ -16,6 +16,7 @@ use crate::restore::RestoreFn;
 
 mod access;
 mod answer;
+mod backup;
 mod cluster;
 mod del;
 mod elect;
@@ -67,10 +68,13 @@ pub enum Command {
     Files(files::Files),
     Node(node::Nodes),
     Replicas(cluster::Replicas),
+    Recover(cluster::Recover),
     Alarm(maintenance::Alarm),
     Defrag(maintenance::Defrag),
     Upgrade(upgrade::Upgrade),
     Downgrade(maintenance::Downgrade),
+    Backup(backup::Backup),
+    Restore(backup::Restore),
     Snapshot(snapshot::Snapshot),
     User(user::User),
     Role(role::Role),
@@ -161,10 +165,13 @@ impl Command {
             Command::Files(files) => files.run(context).await,
             Command::Node(node) => node.run(context).await,
             Command::Replicas(replicas) => replicas.run(context).await,
+            Command::Recover(recover) => recover.run(context).await,
             Command::Alarm(alarm) => alarm.run(context).await,
             Command::Defrag(defrag) => defrag.run(context).await,
             Command::Upgrade(upgrade) => upgrade.run(context).await,
             Command::Downgrade(downgrade) => downgrade.run(context).await,
+            Command::Backup(backup) => backup.run(context).await,
+            Command::Restore(restore) => restore.run(context).await,
             Command::Snapshot(snapshot) => snapshot.run(context).await,
             Command::User(user) => user.run(context).await,
             Command::Role(role) => role.run(context).await,

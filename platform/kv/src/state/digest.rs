@@ -266,6 +266,10 @@ impl Fnv {
         if directory.has_closed_keyspaces() {
             self.raw(&[1]);
         }
+        directory.recovery().lost.iter().for_each(|member| self.number(*member as i64));
+        for (id, rebuild) in &directory.recovery().rebuilds {
+            [u64::from(*id), rebuild.member, rebuild.index].into_iter().for_each(|it| self.number(it as i64));
+        }
     }
 
     fn record(&mut self, revision: Revision, record: &Record) {

@@ -8,6 +8,7 @@
 mod access;
 pub mod admission;
 mod auth;
+pub mod backup;
 pub mod cluster;
 pub mod connection;
 pub mod consistency;

@@ -25,12 +25,9 @@ pub fn mark(default: &KeyspaceReplica, headers: &mut HeaderMap) {
     }
 }
 
-/// Returns true if the call has the mark, although this member takes the keyspace for open.
+/// Returns true if the call has the mark, although this member does not know that keyspaces are closed.
 pub fn is_in_doubt(group: &KeyspaceReplica, headers: &HeaderMap) -> bool {
-    group.default_keyspace().is_some()
-        && !group.is_cluster_closed()
-        && !group.authenticator.is_enabled()
-        && headers.contains_key(CLOSED)
+    group.default_keyspace().is_some() && !group.is_cluster_closed() && headers.contains_key(CLOSED)
 }
 
 /// Delays such a call until this member has caught up with the default keyspace. This is a middleware for all

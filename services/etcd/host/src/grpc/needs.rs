@@ -62,10 +62,14 @@ needs! {
         AuthRoleListRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest
     }
     Root: quorate {
+        BackupPlanRequest, SettingsRestoreRequest, KeyspaceSaveRequest, BucketHoldRequest, BucketSaveRequest,
+        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest
+    }
+    Root: quorate {
         KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, ClusterStatusRequest, ReplicasSetRequest,
         KeyspaceAccessGetRequest, KeyspaceAccessSetRequest, BucketSetRequest,
-        TransactionCommitRequest, TransactionListRequest,
+        RecoverRequest, TransactionCommitRequest, TransactionListRequest,
         AccessKeyCreateRequest, AccessKeyListRequest, AccessKeyDeleteRequest,
         BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
         FilesRenameRequest, FilesStatusRequest, FilesSweepRequest, FilesScrubRequest

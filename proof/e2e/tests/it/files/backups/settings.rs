@@ -1,0 +1,40 @@
+//! Closed keyspaces, and a bucket's own number of replicas.
+
+use quorate_harness::{Cluster, TIMEOUT};
+
+use super::{blank, fails, json, single, text};
+use crate::files::store::small_blobs;
+
+const ROOT: &str = "--user=root:secret";
+
+fn ok(cluster: &Cluster, line: &str) -> String {
+    cluster.retry(&[0], &line.split(' ').chain([ROOT]).collect::<Vec<_>>(), TIMEOUT)
+}
+
+#[test]
+fn keyspaces_come_back_closed_and_buckets_with_their_replicas_and_size() {
+    let store = single();
+    let objects = small_blobs("k", 3);
+    ok(&store.cluster, "files bucket create one --replicas 1");
+    store.fill("one", &objects);
+    for line in
+        ["keyspace create t", "put k v --keyspace t", "user add root:secret", "auth enable --all-keyspaces"]
+    {
+        ok(&store.cluster, line);
+    }
+    let folder = store.cluster.home().join("backups");
+    store.cluster.ok(0, &["backup", text(&folder), ROOT]);
+
+    let restored = blank(2);
+    let cluster = &restored.cluster;
+    cluster.ok(0, &["restore", text(&folder), ROOT]);
+    fails(cluster, &["get", "k", "--keyspace", "t"], &["user name is empty"]);
+    assert_eq!(ok(cluster, "get k --keyspace t"), "k\nv\n");
+    let listed = json(&ok(cluster, "files bucket list -w json"));
+    let bucket = &listed["buckets"][1];
+    assert!(
+        bucket["own_replicas"] == 1 && bucket["replicas"].as_array().map(Vec::len) == Some(1),
+        "{listed}"
+    );
+    assert_eq!(bucket["bytes"], objects.values().sum::<usize>());
+}
