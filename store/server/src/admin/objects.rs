@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, Iter};
-use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_budget::{Client, Lease, Memory, Standing};
 use quorate_etcd_host::grpc::admission::Service;
 use quorate_etcd_host::keyspace::shared::AdminService;
 use quorate_files::{Attributes, Bucket, Condition, Delete, Error, List, NewObject, Operation, Summary};
 use quorate_files::{MAX_KEY_BYTES, MAX_PAGE, Writer};
+use quorate_kv::Auth;
 use quorate_s3::{ETagHasher, MAX_PUT_BYTES};
 use quorate_s3_host::S3Service;
 use tokio::time::timeout;
@@ -176,7 +176,7 @@ impl pb::objects_server::Objects for Objects {
     async fn object_put(&self, request: Request<Parts>) -> Result<Response<Self::ObjectPutStream>, Status> {
         let (caller, parts) = self.0.admit_stream(request)?;
         // Admission leaves the rights for a stream of requests to its handler.
-        caller.authenticator().auth().check_root(caller.principal()?).map_err(ApiError::from)?;
+        caller.as_node().users().check(caller.principal()?, Auth::check_root)?;
         let memory = caller.as_node().node.memory.clone();
         let etag = in_object_store(&caller, |store| put(store, memory, parts)).await??;
         Ok(Response::new(stream::iter([Ok(pb::ObjectPutResponse { etag })])))
