@@ -165,16 +165,17 @@ fn overlapping_moves_lose_no_block_and_fail_no_upload() {
         assert_eq!(report.failure, None);
         true
     });
-    // Two moves within one upload are rare, so the seed is fixed. If its run no longer has both situations
-    // that are asserted below, choose another seed.
+    // Two moves within one upload are rare, so the search begins at the seed that had them last.
     let hectic = "faults.every_us=30000,files.volumes=1,files.buckets=1,load.clients=10,\
                   timing.network_max_us=15000";
     options.plan.set(hectic).expect("settings");
-    let report = run(&Options { seed: 14, ..options }, None);
-    assert_eq!(report.failure, None);
-    for name in ["returns to newer volumes", "blocks sent across moves"] {
-        assert!(report.stats.files.contains_key(name), "the run had no {name}");
-    }
+    let mut missing = BTreeSet::from(["returns to newer volumes", "blocks sent across moves"]);
+    explore(15..CORRECT, 2, options, |report| {
+        assert_eq!(report.failure, None);
+        missing.retain(|name| !report.stats.files.contains_key(name));
+        !missing.is_empty()
+    });
+    assert!(missing.is_empty(), "no run had {missing:?}");
 }
 
 #[test]
