@@ -23,6 +23,8 @@ const click = (name) => page.getByRole("button", { name, exact: true }).click();
 const go = (name) => page.getByRole("navigation", { name: "Sections" }).getByRole("link", { name, exact: true }).click();
 /** @param {string} label @param {string} text */
 const fill = (label, text) => page.getByLabel(label, { exact: true }).fill(text);
+/** @param {string} name */
+const rowOf = (name) => page.getByRole("row").filter({ has: page.getByText(name, { exact: true }) });
 
 /** With SCREENSHOTS, a picture goes into that folder. @param {string} name */
 async function picture(name) {
@@ -95,6 +97,16 @@ test("an object with an odd name is uploaded, downloaded and deleted", async () 
   await click("Delete");
   await page.getByText("There are no objects here.").waitFor();
   await assert.rejects(api.call("files/object/read", request), { code: 5 });
+});
+
+test("a bucket shows its bytes", async () => {
+  await go("Buckets");
+  await page.getByRole("link", { name: "photos" }).click();
+  await page.getByLabel("Files").setInputFiles({ name: "cat", mimeType: "", buffer: randomBytes(120_000) });
+  await click("Upload");
+  await page.getByRole("button", { name: "Download cat" }).waitFor();
+  await go("Buckets");
+  await rowOf("photos").getByRole("cell", { name: "120 kB" }).waitFor();
 });
 
 test("after a reload the user is still there, the charts have points, and five members fit", async () => {

@@ -163,7 +163,13 @@ function toTransaction({ id = "", keyspace = "", keyspaces = [], protocol = "PAR
   return { id, keyspace, keyspaces, protocol, asked: Number(asked) };
 }
 
-/** @typedef {{ name: string, answers: boolean, objects: number, joining: string[], leaving: string[] }} Bucket */
+/**
+ * `bytes` is null while they are not counted.
+ *
+ * @typedef {{
+ *   name: string, answers: boolean, objects: number, bytes: number | null, joining: string[], leaving: string[],
+ * }} Bucket
+ */
 
 /**
  * @param {Api} api
@@ -171,8 +177,15 @@ function toTransaction({ id = "", keyspace = "", keyspaces = [], protocol = "PAR
  */
 export async function readBuckets(api) {
   const { buckets = [] } = await api.call("files/bucket/list", {}, AbortSignal.timeout(LONG_TIMEOUT));
-  return buckets.map((/** @type {Answer} */ { name, answers = false, objects = 0, joining = [], leaving = [] }) =>
-    ({ name, answers, objects: Number(objects), joining, leaving }));
+  return buckets.map(toBucket);
+}
+
+/**
+ * @param {Answer} bucket
+ * @returns {Bucket}
+ */
+function toBucket({ name, answers = false, objects = 0, bytes = 0, counted, joining = [], leaving = [] }) {
+  return { name, answers, objects: Number(objects), bytes: counted ? Number(bytes) : null, joining, leaving };
 }
 
 /** @typedef {{ id: string, name: string, created: number, grants: { bucket: string, access: "READ" | "WRITE" | "ADMIN" }[] }} AccessKey */

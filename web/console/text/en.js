@@ -165,6 +165,7 @@ export const en = {
     why: "The table shows who has the records of a bucket. The blocks of its objects are in the volumes, on all members.",
     name: "Bucket",
     objects: "Objects",
+    size: "Size of all versions",
     create: "Create bucket",
     /** @param {string} name */
     sureDelete: (name) => `Delete the bucket ${name} with its settings? It must be empty.`,

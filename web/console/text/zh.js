@@ -140,6 +140,7 @@ export const zh = {
     why: "表中是持有存储桶记录的成员。对象的数据块在卷中，分布于所有成员。",
     name: "存储桶",
     objects: "对象",
+    size: "所有版本的大小",
     create: "创建存储桶",
     sureDelete: (name) => `删除存储桶 ${name} 及其设置？它必须是空的。`,
   },

@@ -5,7 +5,7 @@ import { h } from "../dom.js";
 import { keyHash } from "../route.js";
 import { field, form, outcome, rowButton } from "./form.js";
 import { groupsTable } from "./groups.js";
-import { button, loaded, table, time } from "./parts.js";
+import { button, loaded, size, table, time } from "./parts.js";
 
 /** @typedef {import('./parts.js').Words} Words */
 /** @typedef {import('../models/scope.js').Scope} Scope */
@@ -26,21 +26,23 @@ export function bucketsView(words, cluster, { api, data: { buckets: list, action
   const row = (/** @type {import('../models/cluster.js').Group} */ { name, wanted }) => {
     const own = listed.get(name);
     const remove = () => actions.bucket.ask(text.sureDelete(name), words.key.delete, () => change("delete", name));
+    const bytes = own?.bytes ?? null;
     return {
       name: h("a", { href: keyHash(fromText(`${name}/`), "buckets") }, name),
-      cells: [own?.answers ? own.objects.toLocaleString(words.locale) : "–", wanted],
+      cells: [own?.answers ? own.objects.toLocaleString(words.locale) : "–", bytes === null ? "–" : size(bytes), wanted],
       placement: own,
       action: rowButton(words.key.delete, name, remove),
     };
   };
   const fields = [field(text.name, "name", { required: true, maxlength: 63 })];
+  const heads = [text.name, text.objects, text.size, words.group.replicas];
   return h(
     "section.card",
     { key: "buckets" },
     h("h2", {}, words.buckets),
     h("p.soft", {}, text.why),
     form(words, actions.bucket, text.create, fields, (value) => change("create", value("name"))),
-    groupsTable(words, cluster, list, { kind: "bucket", heads: [text.name, text.objects, words.group.replicas], row }),
+    groupsTable(words, cluster, list, { kind: "bucket", heads, row }),
   );
 }
 
