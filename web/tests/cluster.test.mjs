@@ -118,11 +118,19 @@ test("after a reload the user is still there, the charts have points, and five m
   assert.deepEqual(await page.evaluate(pageSize), [1366, 768]);
 });
 
+test("groups without a majority point to the recovery", async () => {
+  await go("Cluster");
+  for (const { process } of all.slice(3)) process.kill("SIGKILL");
+  await page.getByText(/Unavailable: .*No majority.*d, e/u).waitFor();
+  await page.getByText("“quorate recover” brings back what is left").waitFor();
+});
+
 test("without a quorum the page says what is down, and why", async () => {
-  for (const { process } of all.slice(2)) process.kill("SIGKILL");
+  all[2]?.process.kill("SIGKILL");
   await page.reload();
   await page.getByText(/Unavailable: keyspace default.*No majority.*c, d, e/u).waitFor();
   await page.getByText("S3 is down").waitFor();
+  await page.getByText("see “A lost majority”").waitFor();
   await picture("down");
   await go("Keyspaces");
   const row = page.getByRole("row").filter({ hasText: "default" });

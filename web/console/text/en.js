@@ -60,6 +60,9 @@ export const en = {
     absent: (names) => `Those on ${names} are missing.`,
     noDefault: "Without the default keyspace, nobody can log in, and nothing can be created or moved.",
     noS3: "S3 is down: no access key can be checked.",
+    recover: "Start the members that are down. If they are lost for good, “quorate recover” brings back what is left.",
+    recoverDefault:
+      "Start the members that are down. If they are lost for good, see “A lost majority” in the manual; “quorate recover” follows it.",
     /** @param {string} kind @param {string} name */
     group: (kind, name) => `${kind} ${name}`,
     accessKeys: "the access keys of S3",

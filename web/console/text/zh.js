@@ -56,6 +56,8 @@ export const zh = {
     absent: (names) => `缺少 ${names} 上的副本。`,
     noDefault: "默认键空间不可用时，无法登录，也无法创建或迁移任何内容。",
     noS3: "S3 已停止服务：无法校验访问密钥。",
+    recover: "请启动已停止的成员。如果它们已永久丢失，“quorate recover”可以恢复剩余的数据。",
+    recoverDefault: "请启动已停止的成员。如果它们已永久丢失，请先参阅手册中的“A lost majority”，再运行“quorate recover”。",
     group: (kind, name) => `${{ keyspace: "键空间", bucket: "存储桶" }[kind] ?? kind} ${name}`,
     accessKeys: "S3 的访问密钥",
     more: (count) => `另外 ${number.format(count)} 个`,

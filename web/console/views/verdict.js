@@ -74,6 +74,8 @@ function ofGroups(text, groups, members) {
   });
   const stopped = groups.filter(isUnavailable);
   const effects = [stopped.some(isDefault) && text.noDefault, stopped.some(isAccessKeys) && text.noS3].filter(Boolean);
+  const lost = stopped.filter(({ state }) => state !== "NO_LEADER");
+  if (lost.length > 0) effects.push(lost.some(isDefault) ? text.recoverDefault : text.recover);
   if (effects.length > 0) lines.push({ tone: "alarm", text: effects.join(" ") });
   const isServed = stopped.length === 0 && groups.every(({ state }) => state !== "UNKNOWN");
   if (isServed) lines.unshift({ tone: "good", text: text.served });
