@@ -15,7 +15,11 @@ export function isUnavailable({ state }) {
   return state.startsWith("NO_");
 }
 
-/** The bucket of S3's access keys, which every signed request needs. @param {Group} group */
+/**
+ * The bucket of S3's access keys, which every signed request needs.
+ *
+ * @param {{ kind: string, name: string }} group
+ */
 export function isAccessKeys({ kind, name }) {
   return kind === "bucket" && name === ".keys";
 }

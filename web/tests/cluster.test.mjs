@@ -109,6 +109,16 @@ test("a bucket shows its bytes", async () => {
   await rowOf("photos").getByRole("cell", { name: "120 kB" }).waitFor();
 });
 
+test("keyspaces show whether they are open or closed", async () => {
+  await go("Cluster");
+  await page.getByText("Open to every client: keyspace shop.").waitFor();
+  await go("Keyspaces");
+  await rowOf("shop").locator(".badge.warn", { hasText: "open to all" }).waitFor();
+  await rowOf("default").getByText("own users").waitFor();
+  await api.change("keyspace/access/set", { closed: true });
+  await rowOf("shop").getByText("closed").waitFor();
+});
+
 test("after a reload the user is still there, the charts have points, and five members fit", async () => {
   await go("Cluster");
   await page.reload();

@@ -54,6 +54,8 @@ export class Cluster {
       own: "",
       leader: "",
       assessment: /** @type {{ groups: Group[], tolerance: number, defaultTolerance: number, replicas: number } | null} */ (null),
+      /** The keyspaces that every client may use, although the cluster has users. */
+      open: /** @type {string[]} */ ([]),
       summary: /** @type {{ hasLeader: boolean, counts: Record<string, number> | null } | null} */ (null),
       activity: /** @type {Map<string, Activity>} */ (new Map()),
       level: 0,
@@ -109,7 +111,8 @@ export class Cluster {
     const status = await this.api.call("cluster/status", { all_groups: true });
     const { members = [], groups = [], tolerance = 0, default_tolerance: defaultTolerance = 0, replicas = 0 } = status;
     const assessment = { groups: groups.map(toGroup), tolerance: Number(tolerance), defaultTolerance: Number(defaultTolerance), replicas };
-    return { members: members.map(toMember).toSorted(byName), assessment, summary: null };
+    const open = status.open_keyspaces ?? [];
+    return { members: members.map(toMember).toSorted(byName), assessment, open, summary: null };
   }
 
   async #summarize() {

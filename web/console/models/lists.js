@@ -123,7 +123,7 @@ export async function addUser(api, name, password, roles) {
 /**
  * @typedef {{
  *   name: string, port: number, leader: string, revision: number, bytes: number, replicas: string[], joining: string[],
- *   leaving: string[],
+ *   leaving: string[], access: "UNKNOWN" | "OPEN" | "CLOSED" | "OWN_USERS",
  * }} Keyspace
  */
 
@@ -147,11 +147,11 @@ export async function readKeyspaces(api) {
  * @param {Answer} keyspace
  * @returns {Keyspace}
  */
-function toKeyspace({ name, settings = {}, leader = "0", revision, in_use_bytes: bytes, ...lists }) {
-  const { replicas = [], joining = [], leaving = [] } = lists;
+function toKeyspace({ name, settings = {}, leader = "0", revision, in_use_bytes: bytes, ...rest }) {
+  const { replicas = [], joining = [], leaving = [], access = "UNKNOWN" } = rest;
   return {
     ...{ name, port: settings.port ?? 0, leader, revision: Number(revision ?? 0), bytes: Number(bytes ?? 0) },
-    ...{ replicas, joining, leaving },
+    ...{ replicas, joining, leaving, access },
   };
 }
 

@@ -76,6 +76,8 @@ export const en = {
     alarms: (names) => `The default keyspace refuses writes because of an alarm: ${names}. See “quorate alarm list”.`,
     /** @param {string} names */
     full: (names) => `Nearly full: the disk of ${names}.`,
+    /** @param {string} groups */
+    open: (groups) => `Open to every client: ${groups}. See “quorate auth keyspaces closed”.`,
     /** @param {number} count */
     survives: (count) =>
       count === 0 ? "The cluster does not survive the loss of a member." : `The cluster survives the loss of ${counted(count, "member", "members")}.`,
@@ -363,9 +365,13 @@ export const en = {
 
   space: {
     title: "Keyspaces",
-    why: "Each keyspace is a store of its own in the same cluster. The default one has a replica on every member.",
+    why:
+      "Each keyspace is a store of its own in the same cluster. The default one has a replica on every member. " +
+      "A closed one requires the users of the default one.",
     only: "This is the port of one keyspace. The cluster as a whole is on the port of the default keyspace.",
     name: "Keyspace",
+    access: "Access",
+    accesses: { UNKNOWN: "–", OPEN: "open to all", CLOSED: "closed", OWN_USERS: "own users" },
     port: "Port",
     size: "Data",
     quota: "Quota in MB",

@@ -65,6 +65,7 @@ export const zh = {
     down: (names) => `已停止：${names}。`,
     alarms: (names) => `默认键空间因告警拒绝写入：${names}。请查看“quorate alarm list”。`,
     full: (names) => `磁盘将满：${names}。`,
+    open: (groups) => `对所有客户端开放：${groups}。请参阅“quorate auth keyspaces closed”。`,
     survives: (count) => (count === 0 ? "集群无法承受失去任何成员。" : `集群可以承受失去 ${count} 个成员。`),
     safer: (count, replicas) => `“quorate replicas ${replicas}”可将其提高到 ${count} 个。`,
     noLeader: "此成员不知道领导者：多数成员已停止或与它断开。无法写入，也无法登录。",
@@ -316,9 +317,11 @@ export const zh = {
 
   space: {
     title: "键空间",
-    why: "每个键空间都是同一集群中独立的存储。默认键空间在每个成员上都有副本。",
+    why: "每个键空间都是同一集群中独立的存储。默认键空间在每个成员上都有副本。封闭的键空间使用默认键空间的用户。",
     only: "这是某一个键空间的端口。整个集群的情况在默认键空间的端口上。",
     name: "键空间",
+    access: "访问",
+    accesses: { UNKNOWN: "–", OPEN: "对所有人开放", CLOSED: "封闭", OWN_USERS: "自有用户" },
     port: "端口",
     size: "数据",
     quota: "配额（MB）",

@@ -14,20 +14,25 @@ import { size, table } from "./parts.js";
  * @param {import('../models/scope.js').Scope} scope
  * @param {(name: string) => void} open
  */
-export function keyspacesView(words, cluster, { api, data: { keyspaces: list, actions } }, open) {
+export function keyspacesView(words, cluster, { api, session, data: { keyspaces: list, actions } }, open) {
   const { space: text } = words;
   const listed = new Map(list.content?.keyspaces.map((keyspace) => [keyspace.name, keyspace]));
+  // An open keyspace is a surprise only in a cluster that has users.
+  const access = (/** @type {keyof typeof text.accesses} */ kind) =>
+    h(kind === "OPEN" && session.hasUsers ? "span.badge.warn" : "span", {}, text.accesses[kind]);
   const row = (/** @type {import('../models/cluster.js').Group} */ group) => {
     const { name, wanted } = group;
     const action = rowButton(text.open, name, () => open(isDefault(group) ? "" : name));
     if (isDefault(group)) {
       const { leader, bytes } = cluster.known;
-      return { name, cells: [size(bytes), "–", wanted], placement: { leader, joining: [], leaving: [] }, action };
+      const cells = [access(session.hasUsers ? "OWN_USERS" : "OPEN"), size(bytes), "–", wanted];
+      return { name, cells, placement: { leader, joining: [], leaving: [] }, action };
     }
     const own = listed.get(name);
     // Without a member that answers, the size is not known.
     const bytes = own && own.revision > 0 ? size(own.bytes) : "–";
-    return { name, cells: [bytes, own?.port || "–", wanted], placement: own, action };
+    const cells = [access(own?.access ?? "UNKNOWN"), bytes, own?.port || "–", wanted];
+    return { name, cells, placement: own, action };
   };
   const fields = [
     field(text.name, "name", { required: true, maxlength: 63 }),
@@ -41,7 +46,7 @@ export function keyspacesView(words, cluster, { api, data: { keyspaces: list, ac
     void list.load();
     await cluster.askState();
   };
-  const heads = [text.name, text.size, text.port, words.group.replicas];
+  const heads = [text.name, text.access, text.size, text.port, words.group.replicas];
   return [
     h(
       "section.card",

@@ -38,7 +38,7 @@ export function verdictView(words, known, isWhole) {
  * @param {Known} known
  * @returns {Line[]}
  */
-export function findings({ verdict: text }, { assessment, summary, members, activity }) {
+export function findings({ verdict: text }, { assessment, summary, members, activity, open }) {
   if (!assessment && !summary) return [];
   /** @type {Line[]} */
   const lines = assessment ? ofGroups(text, assessment.groups, members) : ofSummary(text, summary);
@@ -49,6 +49,9 @@ export function findings({ verdict: text }, { assessment, summary, members, acti
   if (alarms.size > 0) lines.push({ tone: "alarm", text: text.alarms([...alarms].join(", ")) });
   const full = members.flatMap(({ name, disks }) => disks.filter(isNearlyFull).map((disk) => `${name} (${percent(disk)} %)`));
   if (full.length > 0) lines.push({ tone: "warn", text: text.full(full.join(", ")) });
+  if (assessment && open.length > 0) {
+    lines.push({ tone: "warn", text: text.open(list(text, open.map((name) => ({ kind: "keyspace", name })), 3)) });
+  }
   if (assessment && assessment.tolerance >= 0) {
     const { tolerance, defaultTolerance, replicas } = assessment;
     const needed = 2 * defaultTolerance + 1;
@@ -86,7 +89,7 @@ function ofGroups(text, groups, members) {
  * Volumes are only counted, since their names mean nothing to users.
  *
  * @param {Words["verdict"]} text
- * @param {import('../models/cluster.js').Group[]} groups
+ * @param {{ kind: string, name: string }[]} groups
  * @param {number} most
  */
 function list(text, groups, most) {
