@@ -26,6 +26,13 @@ const fill = (label, text) => page.getByLabel(label, { exact: true }).fill(text)
 /** @param {string} name */
 const rowOf = (name) => page.getByRole("row").filter({ has: page.getByText(name, { exact: true }) });
 
+/** @param {string} name @param {string} password */
+async function login(name, password) {
+  await fill("User name", name);
+  await fill("Password", password);
+  await click("Log in");
+}
+
 /** With SCREENSHOTS, a picture goes into that folder. @param {string} name */
 async function picture(name) {
   if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/${name}.png` });
@@ -46,9 +53,7 @@ before(async () => {
   page = await browser.newPage({ locale: "en", viewport: { width: 1366, height: 768 } });
   page.setDefaultTimeout(60_000);
   await page.goto(`${api.origin}/console/`);
-  await fill("User name", "root");
-  await fill("Password", "r");
-  await click("Log in");
+  await login("root", "r");
 });
 
 after(async () => {
@@ -117,6 +122,23 @@ test("keyspaces show whether they are open or closed", async () => {
   await rowOf("default").getByText("own users").waitFor();
   await api.change("keyspace/access/set", { closed: true });
   await rowOf("shop").getByText("closed").waitFor();
+});
+
+test("the cluster's users log in to a closed keyspace, with their rights", async () => {
+  await api.change("auth/role/add", { name: "reader" });
+  await api.change("auth/role/grant", { name: "reader", perm: { key: btoa("app/"), range_end: btoa("app0") } });
+  await api.change("auth/user/grant", { user: "alice", role: "reader" });
+  const shop = Object.assign(new Api(api.origin), { token: api.token, keyspace: "shop" });
+  for (const key of ["app/a", "secret"]) await shop.change("kv/put", { key: btoa(key) });
+  await click("Open shop");
+  await login("alice", "a");
+  await page.getByRole("button", { name: "app/" }).waitFor();
+  assert.equal(await page.getByText("secret").count(), 0);
+  await click("Log out");
+  await login("root", "r");
+  await page.getByRole("link", { name: "secret" }).waitFor();
+  await go("Users");
+  await page.getByText("This keyspace is closed").waitFor();
 });
 
 test("after a reload the user is still there, the charts have points, and five members fit", async () => {

@@ -183,6 +183,7 @@ test("a login is complete only once the user's rights are known", async () => {
   /** @type {Record<string, object>} */
   const answers = {
     "auth/authenticate": { token: "token" },
+    "auth/status": { enabled: true },
     "auth/user/get": { roles: ["root"] },
   };
   // The page can be drawn during any request, and then builds the tree of keys from the rights of that moment.
@@ -198,6 +199,6 @@ test("a login is complete only once the user's rights are known", async () => {
   await session.start();
   session.logout();
   await session.login("root", "secret");
-  assert.deepEqual(neededLogin, [false, true, true]);
+  assert.deepEqual(neededLogin, [false, true, true, true]);
   assert.deepEqual([session.needsLogin, session.user, session.readable], [false, "root", [EVERYTHING]]);
 });

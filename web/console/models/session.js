@@ -3,16 +3,20 @@
 //
 // The tab keeps the token and the rights, never the password. So a reload needs no quorum, while a login does.
 
-import { Failure, reason } from "../api.js";
+import { Api, Failure, reason } from "../api.js";
 import { EVERYTHING, covers, fromPermission, merge } from "../ranges.js";
 import { read, write } from "../stored.js";
 
 /** @typedef {import('../ranges.js').Range} Range */
-/** @typedef {{ user: string, token: string, isRoot: boolean, permissions: import('../api.js').Answer[] }} Login */
+/** @typedef {{ isRoot: boolean, permissions: import('../api.js').Answer[] }} Rights */
+/** @typedef {{ user: string, token: string, isClosed: boolean } & Rights} Login */
+
+/** What is offered where a user's rights cannot be read. The store refuses what exceeds them. */
+const ALL_KEYS = { permType: "READWRITE", key: "AA==", range_end: "AA==" };
 
 export class Session {
   /**
-   * @param {import('../api.js').Api} api
+   * @param {Api} api
    * @param {() => void} changed
    */
   constructor(api, changed) {
@@ -20,6 +24,8 @@ export class Session {
     this.changed = changed;
     /** The store has users who log in. */
     this.hasUsers = false;
+    /** The keyspace requires the cluster's users. This is known after a login. */
+    this.isClosed = false;
     this.isReady = false;
     this.user = "";
     this.isRoot = true;
@@ -58,7 +64,9 @@ export class Session {
     try {
       const { token } = await this.api.call("auth/authenticate", { name, password }, AbortSignal.timeout(60_000));
       this.api.token = token;
-      const login = { user: name, token, ...(await this.#askRights(name)) };
+      const { cluster_users: isClosed = false } = await this.api.call("auth/status");
+      const rights = await (isClosed ? this.#askClusterRights(name) : askRights(this.api, name));
+      const login = { user: name, token, isClosed, ...rights };
       // Only now does the page leave the login form, so that its views are built with the user's rights.
       this.#enter(login);
       write(this.#place, JSON.stringify(login), "sessionStorage");
@@ -97,24 +105,33 @@ export class Session {
     }
   }
 
-  /** @param {string} name */
-  async #askRights(name) {
-    const { roles = [] } = await this.api.call("auth/user/get", { name });
-    if (roles.includes("root")) return { isRoot: true, permissions: [] };
-    const answers = await Promise.all(
-      roles.map((/** @type {string} */ role) => this.api.call("auth/role/get", { role })),
-    );
-    return { isRoot: false, permissions: answers.flatMap((answer) => answer.perm ?? []) };
+  /**
+   * The users of a closed keyspace are those of the default one, which a keyspace's own port does not serve.
+   *
+   * @param {string} name
+   * @returns {Promise<Rights>}
+   */
+  async #askClusterRights(name) {
+    const { origin, token, keyspace } = this.api;
+    if (keyspace !== "") return askRights(Object.assign(new Api(origin), { token }), name);
+    try {
+      await this.api.call("auth/user/list");
+      return { isRoot: true, permissions: [] };
+    } catch (error) {
+      if (error instanceof Failure && error.isDenied) return { isRoot: false, permissions: [ALL_KEYS] };
+      throw error;
+    }
   }
 
   /** @param {Login} login */
-  #enter({ user, token, isRoot, permissions }) {
+  #enter({ user, token, isClosed, isRoot, permissions }) {
     const of = (/** @type {string} */ kind) =>
       merge(permissions.filter(({ permType = "READ" }) => permType.includes(kind)).map(fromPermission));
     if (isRoot) this.#allow(true, [EVERYTHING], [EVERYTHING]);
     else this.#allow(false, of("READ"), of("WRITE"));
     this.api.token = token;
     this.user = user;
+    this.isClosed = isClosed;
   }
 
   /**
@@ -127,4 +144,16 @@ export class Session {
     this.readable = readable;
     this.writable = writable;
   }
+}
+
+/**
+ * @param {Api} api
+ * @param {string} name
+ * @returns {Promise<Rights>}
+ */
+async function askRights(api, name) {
+  const { roles = [] } = await api.call("auth/user/get", { name });
+  if (roles.includes("root")) return { isRoot: true, permissions: [] };
+  const answers = await Promise.all(roles.map((/** @type {string} */ role) => api.call("auth/role/get", { role })));
+  return { isRoot: false, permissions: answers.flatMap((answer) => answer.perm ?? []) };
 }

@@ -345,6 +345,7 @@ export const en = {
     title: "Users",
     off: "Users are switched off: everybody who reaches this member may do everything.",
     on: "Users are switched on.",
+    closed: "This keyspace is closed: it requires the cluster’s users. Its own, below, count only after “quorate auth enable” in it.",
     name: "User",
     roles: "Roles",
     empty: "There are no users.",

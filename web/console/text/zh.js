@@ -299,6 +299,7 @@ export const zh = {
     title: "用户",
     off: "用户功能已关闭：能连上此成员的人可以做任何事。",
     on: "用户功能已打开。",
+    closed: "此键空间是封闭的，使用集群的用户。下面是它自己的用户，只有在其中运行“quorate auth enable”后才生效。",
     name: "用户",
     roles: "角色",
     empty: "没有用户。",

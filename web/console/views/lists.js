@@ -58,7 +58,7 @@ function keysOf(words, keys) {
  * @param {Words} words
  * @param {import('../models/scope.js').Scope} scope
  */
-export function usersView(words, { api, session: { hasUsers, isRoot }, data: { users: list, actions } }) {
+export function usersView(words, { api, session: { hasUsers, isClosed, isRoot }, data: { users: list, actions } }) {
   const { user: text } = words;
   const fields = [
     field(words.login.name, "name", { required: true }),
@@ -70,7 +70,7 @@ export function usersView(words, { api, session: { hasUsers, isRoot }, data: { u
     return addUser(api, value("name"), value("password"), roles).finally(() => list.load());
   };
   return [
-    h("p.summary", {}, hasUsers ? text.on : text.off),
+    h("p.summary", {}, hasUsers ? (isClosed ? text.closed : text.on) : text.off),
     loaded(words, list, ({ users, roles }) => [
       h(
         "section.card",
