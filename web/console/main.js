@@ -5,6 +5,7 @@ import { toText } from "./bytes.js";
 import { show } from "./dom.js";
 import { Cluster } from "./models/cluster.js";
 import { Scope } from "./models/scope.js";
+import { Session } from "./models/session.js";
 import { parseHash } from "./route.js";
 import { read, write } from "./stored.js";
 import { en } from "./text/en.js";
@@ -100,6 +101,12 @@ export class Console {
     write("keyspace", name, "sessionStorage");
     location.hash = "#keys";
     this.changed();
+  }
+
+  /** Log out of every keyspace: the token for a closed one is good for the whole cluster. */
+  logout() {
+    for (const scope of this.scopes.values()) if (scope.session.user !== "") scope.logout();
+    Session.forgetAll();
   }
 
   /** @param {string} name */

@@ -15,6 +15,15 @@ export function read(name, place = "localStorage") {
   }
 }
 
+/** Remove all that is kept for this tab under names with this beginning. @param {string} prefix */
+export function forget(prefix) {
+  try {
+    for (const name of Object.keys(sessionStorage)) if (name.startsWith(prefix)) sessionStorage.removeItem(name);
+  } catch {
+    // Nothing is kept then.
+  }
+}
+
 /**
  * @param {string} name
  * @param {string} value empty to remove it

@@ -141,6 +141,18 @@ test("the cluster's users log in to a closed keyspace, with their rights", async
   await page.getByText("This keyspace is closed").waitFor();
 });
 
+test("logging out leaves no token of any keyspace in the tab", async () => {
+  await click("Leave");
+  await go("Cluster");
+  await login("root", "r");
+  await page.getByRole("heading", { name: "Members" }).waitFor();
+  await page.reload();
+  await click("Log out");
+  await page.getByRole("button", { name: "Log in" }).waitFor();
+  assert.deepEqual(await page.evaluate(() => Object.keys(sessionStorage)), []);
+  await login("root", "r");
+});
+
 test("after a reload the user is still there, the charts have points, and five members fit", async () => {
   await go("Cluster");
   await page.reload();

@@ -5,11 +5,14 @@
 
 import { Api, Failure, reason } from "../api.js";
 import { EVERYTHING, covers, fromPermission, merge } from "../ranges.js";
-import { read, write } from "../stored.js";
+import { forget, read, write } from "../stored.js";
 
 /** @typedef {import('../ranges.js').Range} Range */
 /** @typedef {{ isRoot: boolean, permissions: import('../api.js').Answer[] }} Rights */
 /** @typedef {{ user: string, token: string, isClosed: boolean } & Rights} Login */
+
+/** The beginning of the names under which the tab keeps logins. */
+const KEPT = "login/";
 
 /** What is offered where a user's rights cannot be read. The store refuses what exceeds them. */
 const ALL_KEYS = { permType: "READWRITE", key: "AA==", range_end: "AA==" };
@@ -85,13 +88,18 @@ export class Session {
     this.changed();
   }
 
+  /** Forget the logins of all keyspaces, also those from before a reload. */
+  static forgetAll() {
+    forget(KEPT);
+  }
+
   /** @param {Uint8Array} key */
   mayWrite(key) {
     return covers(this.writable, key);
   }
 
   get #place() {
-    return `login/${this.api.keyspace}`;
+    return KEPT + this.api.keyspace;
   }
 
   /** `auth/status` would tell it, too, but only with a quorum. */
