@@ -130,6 +130,7 @@ test("the cluster's users log in to a closed keyspace, with their rights", async
   await api.change("auth/user/grant", { user: "alice", role: "reader" });
   const shop = Object.assign(new Api(api.origin), { token: api.token, keyspace: "shop" });
   for (const key of ["app/a", "secret"]) await shop.change("kv/put", { key: btoa(key) });
+  await go("Keyspaces");
   await click("Open shop");
   await login("alice", "a");
   await page.getByRole("button", { name: "app/" }).waitFor();
@@ -144,6 +145,9 @@ test("the cluster's users log in to a closed keyspace, with their rights", async
 test("logging out leaves no token of any keyspace in the tab", async () => {
   await click("Leave");
   await go("Cluster");
+  // The default keyspace gets a fresh login, beside that of the closed one.
+  await page.evaluate(() => sessionStorage.removeItem("login/"));
+  await page.reload();
   await login("root", "r");
   await page.getByRole("heading", { name: "Members" }).waitFor();
   await page.reload();
@@ -151,6 +155,7 @@ test("logging out leaves no token of any keyspace in the tab", async () => {
   await page.getByRole("button", { name: "Log in" }).waitFor();
   assert.deepEqual(await page.evaluate(() => Object.keys(sessionStorage)), []);
   await login("root", "r");
+  await page.getByRole("heading", { name: "Members" }).waitFor();
 });
 
 test("after a reload the user is still there, the charts have points, and five members fit", async () => {
