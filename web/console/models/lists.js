@@ -167,7 +167,8 @@ function toTransaction({ id = "", keyspace = "", keyspaces = [], protocol = "PAR
  * `bytes` is null while they are not counted.
  *
  * @typedef {{
- *   name: string, answers: boolean, objects: number, bytes: number | null, joining: string[], leaving: string[],
+ *   name: string, answers: boolean, objects: number, bytes: number | null,
+ *   joining: string[], leaving: string[],
  * }} Bucket
  */
 
