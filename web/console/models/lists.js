@@ -123,7 +123,7 @@ export async function addUser(api, name, password, roles) {
 /**
  * @typedef {{
  *   name: string, port: number, leader: string, revision: number, bytes: number, replicas: string[], joining: string[],
- *   leaving: string[],
+ *   leaving: string[], access: "UNKNOWN" | "OPEN" | "CLOSED" | "OWN_USERS",
  * }} Keyspace
  */
 
@@ -147,11 +147,11 @@ export async function readKeyspaces(api) {
  * @param {Answer} keyspace
  * @returns {Keyspace}
  */
-function toKeyspace({ name, settings = {}, leader = "0", revision, in_use_bytes: bytes, ...lists }) {
-  const { replicas = [], joining = [], leaving = [] } = lists;
+function toKeyspace({ name, settings = {}, leader = "0", revision, in_use_bytes: bytes, ...rest }) {
+  const { replicas = [], joining = [], leaving = [], access = "UNKNOWN" } = rest;
   return {
     ...{ name, port: settings.port ?? 0, leader, revision: Number(revision ?? 0), bytes: Number(bytes ?? 0) },
-    ...{ replicas, joining, leaving },
+    ...{ replicas, joining, leaving, access },
   };
 }
 
@@ -163,7 +163,14 @@ function toTransaction({ id = "", keyspace = "", keyspaces = [], protocol = "PAR
   return { id, keyspace, keyspaces, protocol, asked: Number(asked) };
 }
 
-/** @typedef {{ name: string, answers: boolean, objects: number, joining: string[], leaving: string[] }} Bucket */
+/**
+ * `bytes` is null while they are not counted.
+ *
+ * @typedef {{
+ *   name: string, answers: boolean, objects: number, bytes: number | null,
+ *   joining: string[], leaving: string[],
+ * }} Bucket
+ */
 
 /**
  * @param {Api} api
@@ -171,8 +178,15 @@ function toTransaction({ id = "", keyspace = "", keyspaces = [], protocol = "PAR
  */
 export async function readBuckets(api) {
   const { buckets = [] } = await api.call("files/bucket/list", {}, AbortSignal.timeout(LONG_TIMEOUT));
-  return buckets.map((/** @type {Answer} */ { name, answers = false, objects = 0, joining = [], leaving = [] }) =>
-    ({ name, answers, objects: Number(objects), joining, leaving }));
+  return buckets.map(toBucket);
+}
+
+/**
+ * @param {Answer} bucket
+ * @returns {Bucket}
+ */
+function toBucket({ name, answers = false, objects = 0, bytes = 0, counted, joining = [], leaving = [] }) {
+  return { name, answers, objects: Number(objects), bytes: counted ? Number(bytes) : null, joining, leaving };
 }
 
 /** @typedef {{ id: string, name: string, created: number, grants: { bucket: string, access: "READ" | "WRITE" | "ADMIN" }[] }} AccessKey */

@@ -60,6 +60,9 @@ export const en = {
     absent: (names) => `Those on ${names} are missing.`,
     noDefault: "Without the default keyspace, nobody can log in, and nothing can be created or moved.",
     noS3: "S3 is down: no access key can be checked.",
+    recover: "Start the members that are down. If they are lost for good, “quorate recover” brings back what is left.",
+    recoverDefault:
+      "Start the members that are down. If they are lost for good, see “A lost majority” in the manual; “quorate recover” follows it.",
     /** @param {string} kind @param {string} name */
     group: (kind, name) => `${kind} ${name}`,
     accessKeys: "the access keys of S3",
@@ -73,6 +76,8 @@ export const en = {
     alarms: (names) => `The default keyspace refuses writes because of an alarm: ${names}. See “quorate alarm list”.`,
     /** @param {string} names */
     full: (names) => `Nearly full: the disk of ${names}.`,
+    /** @param {string} groups */
+    open: (groups) => `Open to every client: ${groups}. See “quorate auth keyspaces closed”.`,
     /** @param {number} count */
     survives: (count) =>
       count === 0 ? "The cluster does not survive the loss of a member." : `The cluster survives the loss of ${counted(count, "member", "members")}.`,
@@ -165,6 +170,7 @@ export const en = {
     why: "The table shows who has the records of a bucket. The blocks of its objects are in the volumes, on all members.",
     name: "Bucket",
     objects: "Objects",
+    size: "Size of all versions",
     create: "Create bucket",
     /** @param {string} name */
     sureDelete: (name) => `Delete the bucket ${name} with its settings? It must be empty.`,
@@ -339,6 +345,7 @@ export const en = {
     title: "Users",
     off: "Users are switched off: everybody who reaches this member may do everything.",
     on: "Users are switched on.",
+    closed: "This keyspace is closed: it requires the cluster’s users. Its own, below, count only after “quorate auth enable” in it.",
     name: "User",
     roles: "Roles",
     empty: "There are no users.",
@@ -359,9 +366,13 @@ export const en = {
 
   space: {
     title: "Keyspaces",
-    why: "Each keyspace is a store of its own in the same cluster. The default one has a replica on every member.",
+    why:
+      "Each keyspace is a store of its own in the same cluster. The default one has a replica on every member. " +
+      "A closed one requires the users of the default one.",
     only: "This is the port of one keyspace. The cluster as a whole is on the port of the default keyspace.",
     name: "Keyspace",
+    access: "Access",
+    accesses: { UNKNOWN: "–", OPEN: "open to all", CLOSED: "closed", OWN_USERS: "own users" },
     port: "Port",
     size: "Data",
     quota: "Quota in MB",
