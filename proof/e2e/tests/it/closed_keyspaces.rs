@@ -183,7 +183,7 @@ async fn streams_from_before_the_closing_get_nothing_more() {
     root.call(raw::put("k", "secret")).await.expect("a put");
     root.call(election::ProclaimRequest { leader, value: "secret".into() }).await.expect("a value");
     for (mut watching, mut renewals, mut leaders) in streams {
-        assert!(text(watching.next().await).contains("now requires a user of the cluster"));
+        assert!(text(watching.next().await).contains("now requires other users"));
         renewals.send(&pb::LeaseKeepAliveRequest { id }).await;
         assert_eq!([text(renewals.next().await), text(leaders.next().await)], [NO_USER; 2]);
     }
@@ -271,4 +271,17 @@ async fn a_member_that_has_missed_the_closing_serves_no_relayed_call() {
     proxies.heal();
     wait_until!(text(stranger.call(raw::range("k", "")).await) == NO_USER, TIMEOUT, "it is not refused");
     tokio::task::block_in_place(|| drop(proxies));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_of_a_user_of_the_cluster_ends_when_the_keyspace_gets_users_of_its_own() {
+    let cluster = prepared(setup(1));
+    close(&cluster);
+    let alice = log_in(&cluster.raw(0).with_keyspace("t"), "alice").await;
+    let mut watching = Watching::open(&alice, watch("a")).await.expect("a stream");
+    assert!(watching.next().await.expect("an answer").created);
+    root(&cluster, "user add root:tenant --keyspace t");
+    root(&cluster, "auth enable --keyspace t");
+    cluster.ok(0, &words("put a private --keyspace t --user root:tenant"));
+    assert!(text(watching.next().await).contains("now requires other users"));
 }

@@ -158,8 +158,8 @@ errors! {
     TooManyKeyspaces: FailedPrecondition, "quorate: too many keyspaces";
     LastReplica: FailedPrecondition, "quorate: the member has the only replica of a keyspace";
     KeyspaceUnreachable: Unavailable, "quorate: no member that has the keyspace can be reached";
-    /// Ends a watch stream that has watchers from before its keyspace was closed.
-    KeyspaceClosed: Unavailable, "quorate: the keyspace now requires a user of the cluster: watch again";
+    /// Ends a watch stream that has watchers from before its keyspace was closed or got users of its own.
+    KeyspaceClosed: Unavailable, "quorate: the keyspace now requires other users: watch again";
     NotEmpty: FailedPrecondition,
         "quorate: a snapshot is loaded into a keyspace that has never been written, and this one has been";
     /// Records are missing, or two loads ran at the same time.

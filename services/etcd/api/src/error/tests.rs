@@ -83,7 +83,7 @@ const DOCUMENTED: &[(i32, &str)] = &[
     (9, "quorate: a snapshot is loaded into a keyspace that has never been written, and this one has been"),
     (10, "quorate: another load has begun, or the snapshot is damaged: load it again"),
     (14, "quorate: no member that has the keyspace can be reached"),
-    (14, "quorate: the keyspace now requires a user of the cluster: watch again"),
+    (14, "quorate: the keyspace now requires other users: watch again"),
     (9, "quorate: only the default keyspace serves this"),
     (1, "context canceled"),
     (4, "context deadline exceeded"),

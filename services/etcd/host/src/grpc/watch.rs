@@ -34,17 +34,19 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// has the headers gets them after this time.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Records whether a stream has watchers that the cluster's users have not admitted. As in etcd, a watcher is
-/// checked only when it is created. So such a stream ends when its keyspace is closed, and its client creates
-/// the watchers again.
+/// Records whether a stream's watchers were checked against the cluster's users. As in etcd, a watcher is
+/// checked only when it is created. So a stream ends when its keyspace is closed, or goes from the cluster's
+/// users to its own, and its client creates the watchers again.
 #[derive(Clone, Default)]
 struct Admitted {
     without_cluster: Arc<AtomicBool>,
+    by_cluster: Arc<AtomicBool>,
 }
 
 impl Admitted {
     fn is_revoked(&self, group: &KeyspaceReplica) -> bool {
-        group.closed_by().is_some() && self.without_cluster.load(Ordering::SeqCst)
+        (group.closed_by().is_some() && self.without_cluster.load(Ordering::SeqCst))
+            || (group.authenticator.is_enabled() && self.by_cluster.load(Ordering::SeqCst))
     }
 }
 
@@ -138,8 +140,9 @@ impl Client {
     fn check_read(&self, group: &KeyspaceReplica, range: &KeyRange) -> Result<(), ApiError> {
         let users = group.users();
         users.check(&self.credentials.identify(group)?, |auth, user| auth.access(user)?.read(range))?;
-        if !matches!(users, Users::Cluster(_)) {
-            self.admitted.without_cluster.store(true, Ordering::SeqCst);
+        match users {
+            Users::Cluster(_) => self.admitted.by_cluster.store(true, Ordering::SeqCst),
+            Users::None | Users::Own(_) => self.admitted.without_cluster.store(true, Ordering::SeqCst),
         }
         Ok(())
     }
