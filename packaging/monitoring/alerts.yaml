@@ -45,11 +45,13 @@ groups:
         annotations:
           summary: "The leader of {{ $labels.instance }} keeps changing: the network or a disk is too slow for --election-timeout."
       - alert: QuorateQuotaNearlyUsed
-        expr: etcd_mvcc_db_total_size_in_use_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.8
+        expr: >-
+          etcd_mvcc_db_total_size_in_use_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.8
+          or quorate_keyspace_quota_used_percent / 100 > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota. At 100 % writes are refused."
+          summary: "Keyspace {{ or $labels.keyspace `default` }} on {{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota. At 100 % writes are refused."
       - alert: QuorateDiskDamaged
         expr: quorate_wal_damaged_places > 0
         labels: {severity: critical}

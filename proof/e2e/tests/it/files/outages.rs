@@ -176,3 +176,11 @@ fn the_status_of_one_endpoint_shows_that_another_member_is_down() {
     };
     wait_until!(fails(), TIMEOUT, "{:?}", cluster.run(&[0], &["status"]));
 }
+
+#[test]
+fn the_metrics_show_a_keyspace_that_nears_its_quota() {
+    let cluster = Cluster::start(Store::setup(1, "raft"));
+    cluster.ok(0, &["keyspace", "create", "tenant", "--quota=100000"]);
+    cluster.retry(&[0], &["put", "k", &"v".repeat(90_300), "--keyspace=tenant"], TIMEOUT);
+    cluster.shows(0, "quorate_keyspace_quota_used_percent{keyspace=\"tenant\"} 90");
+}

@@ -51,5 +51,24 @@ pub fn families(keyspaces: &Keyspaces) -> Vec<Family> {
         family("quorate_keyspace_is_leader", "Whether this member leads", &|group| {
             group.replica.leadership.is_leader().into()
         }),
+        fullest(&groups),
     ]
+}
+
+/// Returns the used share of the quota for the fullest keyspaces, which need not be the busiest.
+fn fullest(groups: &[Arc<KeyspaceReplica>]) -> Family {
+    let percent = |group: &Arc<KeyspaceReplica>| {
+        let Scope::Keyspace { name, .. } = &group.scope else { return None };
+        let quota = group.capacity.get();
+        Some((quota.in_use.saturating_mul(100).checked_div(quota.limit?)?, name.to_string()))
+    };
+    let mut shares: Vec<(u64, String)> = groups.iter().filter_map(percent).collect();
+    shares.sort_unstable();
+    let sample = |(percent, name)| (vec![("keyspace", name)], Value::Number(percent as i64));
+    Family {
+        name: "quorate_keyspace_quota_used_percent",
+        help: "Size of the data, as a share of the quota",
+        kind: Gauge,
+        samples: shares.into_iter().rev().take(LISTED).map(sample).collect(),
+    }
 }
