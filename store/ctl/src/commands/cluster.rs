@@ -114,7 +114,7 @@ pub(super) async fn can_stop(context: &Context, members: &[MemberArgument]) -> R
         return context.output.show(&json, format!("Everything keeps serving without {listed}\n"));
     }
     let lines = Findings::new(&status).of_groups(&status.blocking);
-    context.output.show(&json, lines.join("\n") + "\n")?;
+    context.output.show(&json, format!("Without {listed}, this would hold:\n{}\n", lines.join("\n")))?;
     Err(ClientError::Input(format!("do not stop {listed} now")))
 }
 
