@@ -12,6 +12,7 @@
 //! | `garbage` | removes blocks that no owner lists |
 //! | `moves` | hands over the blocks of volumes that have moved to other members, and ends moves |
 //! | `scrub` | reads all blocks to find damage |
+//! | `losses` | finds the blobs that no member can read whole |
 //! | `time` | reads the members' clocks, for the timestamps of writes and for expiry |
 //! | `background` | runs the background tasks, and watches this member's disks |
 //! | `health` | builds this member's report of its own state |
@@ -25,6 +26,7 @@ mod fetch;
 mod garbage;
 mod health;
 mod heartbeat;
+mod losses;
 mod moves;
 mod owners;
 mod removal;

@@ -14,6 +14,7 @@ use quorate_etcd_host::grpc::admission::{Caller, Service, UnaryRequest};
 use quorate_etcd_host::grpc::backup::{self as keyspaces, LoadStream, SnapshotStream};
 use quorate_etcd_host::keyspace::KeyspaceReplica;
 use quorate_etcd_host::keyspace::shared::AdminService;
+use quorate_etcd_host::keyspace::users::Users;
 use quorate_kv::{Command, DEFAULT_KEYSPACE, Directory, DirectoryChange, GroupKind, GroupSettings};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
@@ -50,7 +51,7 @@ fn saved_kind(kind: GroupKind, settings: GroupSettings) -> Option<pb::saved_grou
     }
 }
 
-fn plan(directory: &Directory) -> pb::BackupPlanResponse {
+fn plan(directory: &Directory, authentication: bool) -> pb::BackupPlanResponse {
     let listed = GroupKind::ALL
         .into_iter()
         .flat_map(|kind| directory.of_kind(kind).map(move |(name, entry)| (kind, name, entry.settings)));
@@ -61,6 +62,8 @@ fn plan(directory: &Directory) -> pb::BackupPlanResponse {
     let settings = pb::SavedSettings {
         replicas: directory.chosen_replicas().unwrap_or(0),
         closed_keyspaces: directory.has_closed_keyspaces(),
+        authentication,
+        store_id: directory.store_id().unwrap_or(0),
     };
     pb::BackupPlanResponse { settings: Some(settings), groups: groups.collect() }
 }
@@ -97,7 +100,8 @@ impl pb::backups_server::Backups for Backups {
     ) -> Result<Response<pb::BackupPlanResponse>, Status> {
         let (caller, pb::BackupPlanRequest {}) = self.admit(request).await?;
         caller.confirm_read().await?;
-        Ok(Response::new(plan(&caller.as_node().cluster.directory())))
+        let default = caller.as_node();
+        Ok(Response::new(plan(&default.cluster.directory(), !matches!(default.users(), Users::None))))
     }
 
     async fn settings_restore(
@@ -105,7 +109,7 @@ impl pb::backups_server::Backups for Backups {
         request: Request<pb::SettingsRestoreRequest>,
     ) -> Result<Response<pb::SettingsRestoreResponse>, Status> {
         let (caller, pb::SettingsRestoreRequest { settings }) = self.admit(request).await?;
-        let pb::SavedSettings { replicas, closed_keyspaces } = settings.unwrap_or_default();
+        let pb::SavedSettings { replicas, closed_keyspaces, .. } = settings.unwrap_or_default();
         caller.confirm_read().await?;
         let directory = caller.as_node().cluster.directory();
         if closed_keyspaces && !directory.has_closed_keyspaces() {
@@ -164,6 +168,14 @@ impl pb::backups_server::Backups for Backups {
     ) -> Result<Response<pb::BucketRestoreResponse>, Status> {
         let (caller, request) = self.admit(request).await?;
         in_object_store(&caller, |store| buckets::restore(store, request)).await?.map(Response::new)
+    }
+
+    async fn bucket_losses(
+        &self,
+        request: Request<pb::BucketLossesRequest>,
+    ) -> Result<Response<pb::BucketLossesResponse>, Status> {
+        let (caller, request) = self.admit(request).await?;
+        in_object_store(&caller, |store| buckets::losses(store, request)).await?.map(Response::new)
     }
 
     type BlobSaveStream = Answers<pb::BlobSaveResponse>;

@@ -21,8 +21,9 @@ pub type Call = Task<'static, Result<Response, Error>>;
 /// A member's replicas of buckets, and its calls to the replicas on other members. Every task
 /// ends in bounded time.
 pub trait BucketHost: Send + Sync {
-    /// Runs a linearizable [`query`](crate::bucket::query) on this member's replica. Fails with
-    /// [`Error::NotHere`] if there is none.
+    /// Runs a [`query`](crate::bucket::query) on this member's replica, with the
+    /// [consistency](Query::is_linearizable) that it asks for. Fails with [`Error::NotHere`] if there is no
+    /// replica.
     fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>>;
 
     /// Proposes a command with the [time of the proposal](crate::Proposal::time_ms) to this member's replica,

@@ -39,7 +39,7 @@ pub use error::Error;
 pub use host::{BucketHost, Call, Host};
 pub use lifecycle::Rule;
 pub use limits::{MAX_COMMAND_BYTES, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_PAGE, MAX_RENAMED};
-pub use member::{Bucket, Download, ObjectStore, Options, Writer};
+pub use member::{Bucket, Download, Losses, ObjectStore, Options, Writer};
 pub use message::{Request, Response};
 pub use object::{Attributes, Checksum, Content, Info, Object, Part, Summary, Upload, VersionId, Versioning};
 pub use query::{Answer, Entry, List, Page, Query};

@@ -7,6 +7,7 @@
 //! | `catalog` | lists buckets |
 //! | `content` | uploads and downloads the bytes of objects |
 //! | `backup` | saves and restores buckets |
+//! | `losses` | names the objects whose bytes no running member has |
 //! | `owner` | tells the volumes which blobs a bucket has |
 //! | `expiry` | applies lifecycle rules |
 //! | `indexing` | makes buckets build their index of null versions |
@@ -21,9 +22,11 @@ mod catalog;
 mod content;
 mod expiry;
 mod indexing;
+mod losses;
 mod owner;
 mod store;
 
 pub use buckets::Bucket;
 pub use content::{Download, Writer};
+pub use losses::Losses;
 pub use store::{ObjectStore, Options};

@@ -90,6 +90,19 @@ pub enum Query {
     /// Asks which of a backup's blobs the restore in progress has not [recorded](crate::Import::Blob). Needs
     /// level 6.
     Unrestored(Vec<BlobId>),
+    /// Reads a page of the versions that have blobs, and is answered like `Export`. With `may_be_stale`, the
+    /// replica answers from what it has applied, even if the bucket has no majority. Needs level 6.
+    WithBlobs {
+        from: Bytes,
+        may_be_stale: bool,
+    },
+}
+
+impl Query {
+    /// Returns true if the replica must confirm that it is current before it answers.
+    pub fn is_linearizable(&self) -> bool {
+        !matches!(self, Query::WithBlobs { may_be_stale: true, .. })
+    }
 }
 
 /// Each variant answers the query of the same name.
@@ -144,6 +157,7 @@ layout!(enum Query "query: unknown kind" {
     21 => Bytes,
     30 => Export { revision, from },
     31 => Unrestored(blobs),
+    32 => WithBlobs { from, may_be_stale },
 });
 layout!(enum Answer "answer of a bucket: unknown kind" {
     1 => Info(info),

@@ -34,7 +34,9 @@ impl BucketReplica {
     }
 
     pub async fn query(&self, query: &Query) -> Result<Answer, Error> {
-        self.replica.confirm_read().await.map_err(unavailable)?;
+        if query.is_linearizable() {
+            self.replica.confirm_read().await.map_err(unavailable)?;
+        }
         bucket::query(&self.state.read(), query)
     }
 

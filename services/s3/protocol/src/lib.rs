@@ -46,3 +46,4 @@ pub use renamed::document_for;
 pub use s3s::Body;
 pub use s3s::path::check_bucket_name as is_bucket_name;
 pub use service::{Options, Service};
+pub use text::version_text;

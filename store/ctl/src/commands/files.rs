@@ -11,6 +11,7 @@ use super::output::size;
 
 mod buckets;
 mod keys;
+pub(super) mod lost;
 mod status;
 mod upkeep;
 
@@ -36,6 +37,11 @@ enum Action {
     /// Verify all blocks on all members, repair those that are damaged or missing, and wait until that is
     /// done
     Scrub,
+    /// List the objects that cannot be read, because no running member has all their blocks
+    Lost {
+        /// Only those of this bucket
+        bucket: Option<String>,
+    },
     /// Free the space of deleted objects now, and wait until that is done
     ///
     /// What was deleted before one sweep is gone after the next. Uploads and downloads that are under way
@@ -61,6 +67,7 @@ impl Files {
             Action::Bucket(action) => action.run(context).await,
             Action::Status => status::show(context).await,
             Action::Scrub => upkeep::scrub(context).await,
+            Action::Lost { bucket } => lost::show(context, bucket).await,
             Action::Sweep => upkeep::sweep(context).await,
             Action::Rename { bucket, from, to, replace } => {
                 let request = pb::FilesRenameRequest { bucket, from, to, replace };

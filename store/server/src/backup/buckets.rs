@@ -1,4 +1,4 @@
-//! The records of a bucket in a backup: holds, pages, and the steps of a restore.
+//! The records of a bucket in a backup: holds, pages, the steps of a restore, and which objects need one.
 
 use std::sync::Arc;
 
@@ -45,6 +45,20 @@ pub async fn save(
     let (items, next) = bucket.export(revision, from).await.map_err(status_of)?;
     let page = pb::SavedPage { items: items.into_iter().map(to_message).collect() };
     Ok(pb::BucketSaveResponse { page: Some(page), next: next.unwrap_or_default() })
+}
+
+pub async fn losses(
+    store: Arc<S3Service>,
+    pb::BucketLossesRequest { bucket, from, replica }: pb::BucketLossesRequest,
+) -> Result<pb::BucketLossesResponse, Status> {
+    let mut bucket = store.files.bucket(&bucket).await.map_err(status_of)?;
+    let losses = bucket.losses(from, (replica != 0).then_some(replica)).await.map_err(status_of)?;
+    let versions = losses.versions.into_iter().map(|(key, summary)| pb::LostVersion {
+        key,
+        version_id: quorate_s3::version_text(summary.version()),
+        size: summary.size,
+    });
+    Ok(pb::BucketLossesResponse { versions: versions.collect(), next: losses.next.unwrap_or_default() })
 }
 
 fn to_message(mut item: Saved) -> pb::SavedItem {

@@ -50,6 +50,12 @@ fn planned(plan: &Value, fate: &str) -> BTreeSet<String> {
     names(groups(plan).filter(|group| group["fate"] == fate))
 }
 
+fn lost_objects(losses: &Value) -> BTreeSet<String> {
+    assert_eq!(losses["failures"], Value::Array(Vec::new()));
+    let objects = losses["objects"].as_array().expect("objects").iter();
+    objects.map(|object| object["key"].as_str().expect("a key").to_owned()).collect()
+}
+
 fn recover(cluster: &Cluster, at: usize, words: &[&str]) -> Value {
     let words = [&["recover", "-w", "json"], words].concat();
     serde_json::from_str(&cluster.retry(&[at], &words, TIMEOUT)).expect("JSON")
@@ -84,6 +90,7 @@ fn two_disks_are_lost(protocol: &str) {
     let plan = recover(cluster, left[0], &[&a, &b]);
     assert_eq!(planned(&plan, "rebuilt"), with_replicas(&before, &left, 1));
     assert_eq!(planned(&plan, "lost"), BTreeSet::new());
+    assert_eq!(lost_objects(&plan["losses"]), BTreeSet::new());
     assert_eq!(
         status(cluster, left[0])["members"].as_array().map(Vec::len),
         Some(5),
@@ -165,5 +172,41 @@ fn three_disks_are_lost(protocol: &str) {
         let read = client.once(|client| client.get(BUCKET, key));
         read.is_ok_and(|read| read.is_some_and(|read| read.body == content(key, **size)))
     };
-    assert_eq!(objects.iter().filter(is_whole).count(), blocks.len(), "each object has one block");
+    let (whole, unreadable): (Vec<_>, Vec<_>) = objects.iter().partition(is_whole);
+    assert_eq!(whole.len(), blocks.len(), "each object has one block");
+    let unreadable = BTreeSet::from_iter(unreadable.into_iter().map(|(key, _)| key.clone()));
+    assert_eq!(lost_objects(&plan["losses"]), unreadable, "the plan has named them");
+    let listed = store.cluster.run(&[forced], &["files", "lost", "-w", "json"]);
+    assert_eq!(lost_objects(&serde_json::from_slice(&listed.stdout).expect("JSON")), unreadable);
+    assert_eq!(listed.status.success(), unreadable.is_empty(), "{listed:?}");
+}
+
+#[test]
+fn a_lost_bucket_keeps_its_blocks_until_it_is_deleted_and_can_then_be_restored() {
+    let mut store = Store::of(Cluster::start(Store::setup(3, "raft")));
+    store.cluster.ok(0, &["files", "bucket", "create", "alone", "--replicas=1"]);
+    let objects = small_blobs("object", 10);
+    store.fill("alone", &objects);
+    let lost = holders_of(&await_health(&store.cluster, 0), "alone")[0];
+    let left = (lost + 1) % 3;
+    wait_until!(store.blocks(left).len() == objects.len(), TIMEOUT, "{:?}", store.blocks(left));
+    let folder = store.cluster.home().join("backups");
+    let folder = folder.to_str().expect("a path");
+    store.cluster.retry(&[left], &["backup", folder], TIMEOUT);
+
+    store.cluster.kill(lost);
+    let cluster = &store.cluster;
+    cluster.await_write(&[left]);
+    let delete = ["files", "bucket", "delete", "alone"];
+    assert!(!cluster.run(&[left], &delete).status.success(), "its member may come back");
+    let plan = recover(cluster, left, &[&format!("m{lost}"), "--apply"]);
+    assert_eq!(planned(&plan, "lost").len(), 1, "{plan}");
+    for _ in 0..2 {
+        assert!(!cluster.run(&[left], &["files", "sweep"]).status.success());
+    }
+    assert_eq!(store.blocks(left).len(), objects.len());
+
+    cluster.ok(left, &delete);
+    cluster.ok(left, &["restore", folder, "--only=alone"]);
+    store.verify(left, "alone", &objects);
 }

@@ -223,6 +223,12 @@ pub struct SavedSettings {
     /// See `KeyspaceAccessSet`. A restore can close the keyspaces, but never opens them.
     #[prost(bool, tag = "2")]
     pub closed_keyspaces: bool,
+    /// Whether the default keyspace requires a user. That is restored with the keyspace.
+    #[prost(bool, tag = "3")]
+    pub authentication: bool,
+    /// The random id of the cluster's object store; 0 if it has none. It is not restored: it tells the runs of clusters apart.
+    #[prost(uint64, tag = "4")]
+    pub store_id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavedGroup {
@@ -445,6 +451,35 @@ pub struct BlobRestoreRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BlobRestoreResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketLossesRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// `next` of the page before; empty for the first.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub from: ::prost::bytes::Bytes,
+    /// The member whose replica is read as it is, for a bucket without a majority; 0 for a linearizable read.
+    #[prost(uint64, tag = "3")]
+    pub replica: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BucketLossesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<LostVersion>,
+    /// Empty after the last page.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub next: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostVersion {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// As S3 writes it.
+    #[prost(string, tag = "2")]
+    pub version_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub size: u64,
+}
 /// The file `manifest` of a run.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupManifest {
@@ -1349,6 +1384,7 @@ pub mod backups_server {
     rpc!(Unary, "/quorate.v1.Backups/BucketRestore", BucketRestoreRequest => BucketRestoreResponse);
     rpc!(Unary, "/quorate.v1.Backups/BlobsMissing", BlobsMissingRequest => BlobsMissingResponse);
     rpc!(Bidirectional, "/quorate.v1.Backups/BlobRestore", BlobRestoreRequest => BlobRestoreResponse);
+    rpc!(Unary, "/quorate.v1.Backups/BucketLosses", BucketLossesRequest => BucketLossesResponse);
 
     #[tonic::async_trait]
     pub trait Backups: Send + Sync + 'static {
@@ -1374,6 +1410,8 @@ pub mod backups_server {
         type BlobRestoreStream: ResponseStream<BlobRestoreResponse>;
         /// Answers once, when all bytes of the blob are committed.
         async fn blob_restore(&self, request: Request<Streaming<BlobRestoreRequest>>) -> RpcResult<Self::BlobRestoreStream>;
+        /// Which objects need a backup because no running member has their bytes, among the next page of a bucket's records.
+        async fn bucket_losses(&self, request: Request<BucketLossesRequest>) -> RpcResult<BucketLossesResponse>;
     }
 
     pub fn dispatch(service: std::sync::Arc<impl Backups>, call: Call) -> ResponseFuture {
@@ -1388,6 +1426,7 @@ pub mod backups_server {
             "BucketRestore" => call.unary(|request| async move { service.bucket_restore(request).await }),
             "BlobsMissing" => call.unary(|request| async move { service.blobs_missing(request).await }),
             "BlobRestore" => call.bidirectional(|request| async move { service.blob_restore(request).await }),
+            "BucketLosses" => call.unary(|request| async move { service.bucket_losses(request).await }),
             _ => call.unknown(),
         }
     }

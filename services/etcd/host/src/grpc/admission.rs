@@ -103,7 +103,7 @@ unary! {
 unary! {
     quorate, writes: ;
     others: BackupPlanRequest, SettingsRestoreRequest, KeyspaceSaveRequest, BucketHoldRequest, BucketSaveRequest,
-        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest,
+        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest, BucketLossesRequest,
 }
 
 unary! { v3lockpb, writes: LockRequest, UnlockRequest; others: }

@@ -87,18 +87,32 @@ impl View<'_> {
             let base_revision = revision.unsigned_abs().saturating_add(held.base_revision()?);
             items.push(Saved::Settings { created_ms, versioning, base_revision });
         }
+        let next = held.fill_page(&TABLES, from, &mut items)?;
+        Ok(Answer::Export { items, next })
+    }
+
+    /// Returns the versions that have blobs, of the page that begins at the store key `from`.
+    pub fn with_blobs(&self, from: &[u8]) -> Result<Answer, Error> {
+        let mut items = Vec::new();
+        let next = self.fill_page(&[keys::LATEST, keys::NONCURRENT], from, &mut items)?;
+        items.retain(|it| matches!(it, Saved::Version { object, .. } if !object.content.blobs().is_empty()));
+        Ok(Answer::Export { items, next })
+    }
+
+    /// Adds records of these tables to a page until it is full. Returns the key of the next record, if any.
+    fn fill_page(&self, tables: &[u8], from: &[u8], items: &mut Vec<Saved>) -> Result<Option<Bytes>, Error> {
         let mut bytes = 0;
-        for table in TABLES {
-            for key in held.keys(from, &[table], MAX_PAGE as usize + 1) {
-                let value = held.store.value(&key, revision).ok_or(Error::Damaged)?;
+        for &table in tables {
+            for key in self.keys(from, &[table], MAX_PAGE as usize + 1) {
+                let value = self.store.value(&key, self.revision).ok_or(Error::Damaged)?;
                 bytes += key.len() + value.len();
                 if !items.is_empty() && (bytes > PAGE_BYTES || items.len() >= MAX_PAGE as usize) {
-                    return Ok(Answer::Export { items, next: Some(key.into()) });
+                    return Ok(Some(key.into()));
                 }
                 items.push(item(table, &key, value).ok_or(Error::Damaged)?);
             }
         }
-        Ok(Answer::Export { items, next: None })
+        Ok(None)
     }
 }
 

@@ -42,6 +42,7 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
         Query::Blobs { volumes, after } => Answer::Blobs(view.blobs(volumes, *after)),
         Query::Unlisted(blobs) => Answer::Unlisted { blobs: view.unlisted(blobs), epoch: settings.epoch },
         Query::Export { revision, from } => view.export(*revision, from)?,
+        Query::WithBlobs { from, .. } => view.with_blobs(from)?,
         Query::Unrestored(blobs) => Answer::Unrestored(view.unrestored(blobs)),
         Query::Bytes => Answer::Bytes(view.bytes()?),
         // Every change adds one revision, and a sweep also adds one epoch. So the revision minus the epoch

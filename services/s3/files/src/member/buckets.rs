@@ -122,6 +122,21 @@ impl ObjectStore {
         let removed = self.host().change_directory(DirectoryChange::Remove { id: bucket.id }).await;
         removed.map_err(|_| Error::OutcomeUnknown)
     }
+
+    /// Deletes a bucket that has no replica left, and so can never confirm that it is empty. Returns false,
+    /// and changes nothing, if it has one.
+    ///
+    /// # Errors
+    /// [`Error::NoSuchBucket`], for example.
+    pub async fn delete_bucket_if_lost(&self, name: &str) -> Result<bool, Error> {
+        self.host().confirm_directory().await?;
+        let bucket = self.bucket(name).await?;
+        if !bucket.is_lost() {
+            return Ok(false);
+        }
+        let removed = self.host().change_directory(DirectoryChange::Remove { id: bucket.id }).await;
+        removed.map(|()| true).map_err(|_| Error::OutcomeUnknown)
+    }
 }
 
 /// Runs a query, and extracts the matching variant of the answer.
@@ -259,6 +274,11 @@ impl Bucket {
         self.store.host().directory().get(&self.name).filter(|group| group.id == self.id).cloned()
     }
 
+    /// Returns true if all members that had a replica of the bucket have been removed.
+    fn is_lost(&self) -> bool {
+        self.entry().is_some_and(|group| group.replicas.is_empty() && group.leaving.is_empty())
+    }
+
     /// Sends a request to one of the bucket's replicas. With `is_read`, it is retried even if it may already
     /// have been executed.
     async fn request(
@@ -276,6 +296,13 @@ impl Bucket {
                     }
                     let successor = self.store.host().directory().get(&self.name).map(|group| group.id);
                     self.id = successor.filter(|_| !self.has_answered).ok_or(Error::NoSuchBucket)?;
+                }
+                Err(Error::Unavailable) if self.is_lost() => {
+                    // Waiting is useless, unless another bucket has taken its name.
+                    self.store.host().confirm_directory().await?;
+                    if self.is_lost() {
+                        return Err(Error::Unavailable);
+                    }
                 }
                 Err(Error::Unavailable) if self.store.volumes.now_ms() < deadline => {
                     // The bucket may be new, or have moved.

@@ -83,6 +83,21 @@ fn versioned() -> Bucket {
 }
 
 #[test]
+fn the_versions_with_blobs_are_listed_in_pages_without_a_hold() {
+    let mut bucket = versioned();
+    bucket.apply(Command::SetDocument { name: "d".into(), text: Some("t".into()) }).expect("a document");
+    let mut sizes = Vec::new();
+    let mut position = Some(Bytes::new());
+    while let Some(from) = position {
+        let answer = bucket.query(Query::WithBlobs { from, may_be_stale: false });
+        let Ok(Answer::Export { items, next }) = answer else { panic!("{answer:?}") };
+        sizes.push(items.len());
+        position = next;
+    }
+    assert_eq!(sizes, [1000, 1000, 100]);
+}
+
+#[test]
 fn an_import_can_be_repeated_at_every_step_and_leaves_exact_references() {
     let mut source = versioned();
     let revision = hold(&mut source);
@@ -186,6 +201,7 @@ fn the_layouts_are_recorded() {
         "queries",
         [Query::Export { revision: 1, from: "f".into() }, Query::Unrestored(vec![blob(1, 0).id])],
     );
+    check("queries", [Query::WithBlobs { from: "f".into(), may_be_stale: true }]);
     check(
         "answers",
         [Answer::Export { items: Vec::new(), next: Some("n".into()) }, Answer::Unrestored(Vec::new())],

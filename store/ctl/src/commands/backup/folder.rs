@@ -62,6 +62,10 @@ fn run_name(ms: u64) -> String {
     format!("{day}T{:02}{:02}{:02}.{:03}Z", seconds / 3600, seconds / 60 % 60, seconds % 60, ms % 1000)
 }
 
+pub fn is_dated_after(run: &str, ms: u64) -> bool {
+    *run > *run_name(ms)
+}
+
 fn is_run_name(name: &str) -> bool {
     name.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }).eq(RUN_PATTERN.bytes())
 }

@@ -3,7 +3,7 @@
 //! Nothing is deleted unless all manifests, and the files of all runs that stay, can be read: without them it
 //! is unknown what is still needed.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -26,8 +26,8 @@ const NAMES_PER_PASS: u64 = 1_500_000;
 
 /// Delete old runs, and the objects that only they have
 ///
-/// A run stays if either flag keeps it. The newest complete run and all after it always stay. This waits for
-/// other commands that use the folder.
+/// A run stays if either flag keeps it. The newest complete run and all after it always stay, for each
+/// cluster that has runs in the folder. This waits for other commands that use the folder.
 #[derive(Debug, Clone, clap::Args)]
 #[command(group = clap::ArgGroup::new("kept").required(true).multiple(true))]
 pub struct Prune {
@@ -41,12 +41,26 @@ pub struct Prune {
 }
 
 impl Prune {
-    /// Returns how many of the runs, oldest first, are to be deleted.
-    fn expired(&self, runs: &[pb::BackupManifest], now_ms: u64) -> usize {
+    /// Returns the positions of the runs that are to be deleted. Each cluster is judged alone, so that the
+    /// runs of one that was founded anew do not displace the backup of the lost one.
+    fn choose(&self, runs: &[pb::BackupManifest], now_ms: u64) -> BTreeSet<usize> {
+        let mut by_cluster: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
+        for (at, run) in runs.iter().enumerate() {
+            by_cluster.entry(run.settings.unwrap_or_default().store_id).or_default().push(at);
+        }
+        let expired = |positions: Vec<usize>| {
+            let count = self.expired(&Vec::from_iter(positions.iter().map(|at| &runs[*at])), now_ms);
+            positions.into_iter().take(count)
+        };
+        by_cluster.into_values().flat_map(expired).collect()
+    }
+
+    /// Returns how many of a cluster's runs, oldest first, are to be deleted.
+    fn expired(&self, runs: &[&pb::BackupManifest], now_ms: u64) -> usize {
         let is_complete = |at: &usize| runs[*at].entries.iter().all(|entry| entry.failure.is_empty());
         let first_kept =
             (0..runs.len()).rev().filter(is_complete).nth(self.keep.unwrap_or(1).saturating_sub(1));
-        let is_old = |run: &&pb::BackupManifest| {
+        let is_old = |run: &&&pb::BackupManifest| {
             self.keep_days
                 .is_none_or(|days| now_ms.saturating_sub(run.begun_ms) >= days.saturating_mul(DAY_MS))
         };
@@ -66,15 +80,22 @@ impl Prune {
         let manifests = runs.iter().map(|run| folder.manifest(run).map_err(|error| unreadable(run, error)));
         let manifests: Vec<pb::BackupManifest> = manifests.collect::<Result<_>>()?;
         let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-        let (deleted, kept) = runs.split_at(self.expired(&manifests, now_ms));
+        let expired = self.choose(&manifests, now_ms);
+        let mut deleted = Vec::new();
+        let mut kept = Vec::new();
         let mut records = Vec::new();
-        for (run, manifest) in kept.iter().zip(&manifests[deleted.len()..]) {
+        for (at, (run, manifest)) in runs.iter().zip(&manifests).enumerate() {
+            if expired.contains(&at) {
+                deleted.push(run.clone());
+                continue;
+            }
+            kept.push(run);
             session.begin(format!("reading run {run}"), None);
             records.extend(
                 checked_records(session, &folder, run, manifest).map_err(|error| unreadable(run, error))?,
             );
         }
-        folder.delete_runs(deleted)?;
+        folder.delete_runs(&deleted)?;
         session.begin("deleting objects".into(), None);
         let freed = sweep(session, &Pool::of(&folder), &records)?;
         session.clear();
@@ -166,7 +187,17 @@ mod tests {
             pb::BackupManifest { begun_ms: day * DAY_MS, entries, ..Default::default() }
         };
         let manifests: Vec<_> = runs.chars().zip(1..).map(run).collect();
-        Prune { dir: PathBuf::new(), keep, keep_days }.expired(&manifests, runs.len() as u64 * DAY_MS)
+        Prune { dir: PathBuf::new(), keep, keep_days }.choose(&manifests, runs.len() as u64 * DAY_MS).len()
+    }
+
+    #[test]
+    fn the_runs_of_a_new_cluster_do_not_displace_those_of_the_old_one() {
+        let runs = [7, 7, 0, 0, 9, 9].map(|store_id| pb::BackupManifest {
+            settings: Some(pb::SavedSettings { store_id, ..Default::default() }),
+            ..Default::default()
+        });
+        let prune = Prune { dir: PathBuf::new(), keep: Some(1), keep_days: None };
+        assert_eq!(prune.choose(&runs, DAY_MS), BTreeSet::from([0, 2, 4]));
     }
 
     #[test]

@@ -4,7 +4,9 @@
 //! or has a part of the same content. They also know what is done, so a restore keeps no state of its own,
 //! and can be repeated.
 //!
-//! The default keyspace comes first. It has the cluster's users, so they protect everything that follows.
+//! The default keyspace comes first. It has the cluster's users, so they protect everything that follows. If
+//! it cannot be restored, the rest follows only if the cluster has authentication on, or the saved one had
+//! it off.
 
 mod bucket;
 mod keyspace;
@@ -70,6 +72,7 @@ impl Restore {
         let manifest = folder.manifest(&run)?;
         let entries = self.select(&run, &manifest)?;
         let existing = session.plan()?.groups;
+        let needs_users = manifest.settings.is_some_and(|settings| settings.authentication);
         let pool = &Pool::of(&folder);
         let mut restored = Vec::new();
         let mut failed = Vec::new();
@@ -83,10 +86,12 @@ impl Restore {
                 Err(error) => {
                     session.warn(format_args!("{group}: {}", with_remedy(error, group)));
                     failed.push(group.to_string());
-                    continue;
                 }
             }
             if self.only.is_empty() && matches!(group.kind, Kind::Keyspace(_)) && name == DEFAULT_KEYSPACE {
+                if needs_users && !failed.is_empty() {
+                    check_protected(session)?;
+                }
                 restore_settings(session, &manifest)?;
             }
         }
@@ -138,11 +143,18 @@ fn with_remedy(error: ClientError, group: Group<'_>) -> ClientError {
     ClientError::Explained(Box::new(error), remedy)
 }
 
+/// Fails unless the cluster has authentication on.
+fn check_protected(session: &Session) -> Result<()> {
+    let refusal = "nothing else is restored, because the backup's users are not, and every client could read \
+                   it: add a user root, run `quorate auth enable`, and repeat this command";
+    let is_protected = session.plan()?.settings.is_some_and(|settings| settings.authentication);
+    is_protected.then_some(()).ok_or_else(|| ClientError::Input(refusal.into()))
+}
+
 /// Restores the cluster's settings. This is the first call after the users have been restored.
 fn restore_settings(session: &Session, manifest: &pb::BackupManifest) -> Result<()> {
     session.call(&pb::SettingsRestoreRequest { settings: manifest.settings }).map(drop).map_err(|error| {
-        let remedy =
-            "the default keyspace is restored, with its users: the same command goes on, as their root";
+        let remedy = "the cluster has its users now: the same command goes on, as their root";
         ClientError::Explained(Box::new(error), remedy.into())
     })
 }

@@ -14,7 +14,7 @@ use quorate_api::proto::quorate::saved_group::Kind;
 use quorate_client::{ClientError, Connection};
 use tonic::Code;
 
-use super::folder::{FORMAT, Folder};
+use super::folder::{FORMAT, Folder, is_dated_after};
 use super::pool::{Adder, Name, Pool, Sink};
 use super::session::{Session, has_code, in_parallel};
 use super::{Group, Result, census, failed, sealed, summary};
@@ -22,6 +22,9 @@ use crate::commands::files::{bytes, counted};
 
 /// The interval between two renewals of a hold, which lasts for about an hour.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A run that began this much later than this one may still be one that runs beside it.
+const CLOCK_SLACK_MS: u64 = 60_000;
 
 struct Run<'a> {
     session: &'a Session,
@@ -43,6 +46,13 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
     let pb::BackupPlanResponse { settings, groups } = session.plan()?;
     let folder = Folder::create(path)?;
     let name = folder.begin_run(begun_ms)?;
+    if let Some(future) =
+        folder.runs()?.pop().filter(|newest| is_dated_after(newest, begun_ms + CLOCK_SLACK_MS))
+    {
+        session.warn(format_args!(
+            "run {future} is dated after this one, and stays `latest`: check the clock, or remove that run"
+        ));
+    }
     let dir = folder.unfinished_dir(&name);
     let run = Run { session, pool: Adder::new(Pool::of(&folder), &dir)?, dir, copied: AtomicU64::new(0) };
     let mut manifest = pb::BackupManifest { format: FORMAT, begun_ms, settings, entries: Vec::new() };

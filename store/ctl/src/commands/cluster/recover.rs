@@ -11,6 +11,7 @@ use serde_json::json;
 use super::findings::{group_name, is_unavailable};
 use crate::commands::Context;
 use crate::commands::files::counted;
+use crate::commands::files::lost::{Losses, bucket_names};
 use crate::commands::names::{MemberArgument, Names};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -39,8 +40,14 @@ impl Recover {
             json!({ "kind": group.kind, "name": group.name, "fate": fate, "member": group.member })
         };
         let groups = Vec::from_iter(plan.groups.iter().map(group));
-        let json = json!({ "applied": self.apply, "lost": plan.lost, "groups": groups });
-        context.output.show(&(&plan, json), sentences(&plan, &names).join("\n") + "\n")?;
+        let mut json = json!({ "applied": self.apply, "lost": plan.lost, "groups": groups });
+        let mut lines = sentences(&plan, &names);
+        if !self.apply && !plan.groups.is_empty() {
+            let losses = lost_objects(context, &plan).await?;
+            json["losses"] = losses.json();
+            lines.extend(losses.sentences());
+        }
+        context.output.show(&(&plan, json), lines.join("\n") + "\n")?;
         let has_work = !plan.lost.is_empty() || with_fate(&plan, Fate::Rebuilt).next().is_some();
         match (has_work, self.apply) {
             (false, _) => {}
@@ -58,6 +65,17 @@ impl Recover {
 
 fn with_fate(plan: &pb::RecoverResponse, fate: Fate) -> impl Iterator<Item = &pb::AffectedGroup> {
     plan.groups.iter().filter(move |group| group.fate() == fate)
+}
+
+/// Examines the buckets that have a replica left, each in the replica from which it would continue.
+async fn lost_objects(context: &Context, plan: &pb::RecoverResponse) -> Result<Losses, ClientError> {
+    let with_replica =
+        |name: String| match plan.groups.iter().find(|group| group.kind == "bucket" && group.name == name) {
+            Some(group) => (group.fate() == Fate::Rebuilt).then_some((name, group.member)),
+            None => Some((name, 0)),
+        };
+    let buckets = bucket_names(context).await?.into_iter().filter_map(with_replica);
+    Ok(Losses::find(context, buckets.collect()).await)
 }
 
 fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
@@ -79,11 +97,11 @@ fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
     }
     if !volumes.is_empty() {
         let volumes = counted(volumes.len() as u64, "volume");
-        lines.push(format!("No copy is left of {volumes}: their objects, of any bucket, need a backup"));
+        lines.push(format!("No copy is left of {volumes}"));
     }
     if let count @ 1.. = with_fate(plan, Fate::Incomplete).count() {
         let volumes = counted(count as u64, "volume");
-        lines.push(format!("A minority of the copies is left of {volumes}: recent objects may be missing"));
+        lines.push(format!("A minority of the copies is left of {volumes}"));
     }
     if plan.groups.is_empty() {
         lines.push("Every keyspace, bucket and volume has a majority".into());

@@ -34,7 +34,7 @@ pub(super) enum Action {
     },
     /// List the buckets, with their objects, their size and the members that have their records
     List,
-    /// Delete a bucket that is empty
+    /// Delete a bucket that is empty, or that has no replica left
     Delete { name: String },
 }
 

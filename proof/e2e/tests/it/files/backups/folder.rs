@@ -188,6 +188,12 @@ fn nothing_that_is_there_is_overwritten() {
     }
     assert_eq!(cluster.ok(0, &["get", "a", "--keyspace=before"]), "a\nsaved\n");
     assert_eq!(read("before"), "saved");
+    cluster.s3(0).put("before", "a", b"changed").expect("a put");
+    fails(cluster, &["restore", dir, "--only=bucket/bucket", "--as=before"], &["from this run before"]);
+
+    let future = folder.join("runs/29990101T000000.000Z");
+    fs::create_dir(&future).expect("a folder");
+    assert!(said(&cluster.run(&[0], &["backup", dir])).contains("is dated after this one"));
 
     let shared = cluster.home().join("shared");
     fs::create_dir_all(shared.join("other")).expect("a folder");

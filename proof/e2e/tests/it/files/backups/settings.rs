@@ -38,3 +38,27 @@ fn keyspaces_come_back_closed_and_buckets_with_their_replicas_and_size() {
     );
     assert_eq!(bucket["bytes"], objects.values().sum::<usize>());
 }
+
+#[test]
+fn nothing_comes_back_unprotected_if_the_default_keyspace_is_in_use() {
+    let store = single();
+    for line in
+        ["keyspace create t", "put k v --keyspace t", "user add root:secret", "auth enable --all-keyspaces"]
+    {
+        ok(&store.cluster, line);
+    }
+    let folder = store.cluster.home().join("backups");
+    store.cluster.ok(0, &["backup", text(&folder), ROOT]);
+
+    let restored = blank(1);
+    let cluster = &restored.cluster;
+    ok(cluster, "put written 1");
+    fails(cluster, &["restore", text(&folder), ROOT], &["nothing else is restored"]);
+    assert_eq!(ok(cluster, "keyspace list -w simple"), "");
+
+    ok(cluster, "user add root:secret");
+    ok(cluster, "auth enable");
+    fails(cluster, &["restore", text(&folder), ROOT], &["not restored: keyspace default\n"]);
+    fails(cluster, &["get", "k", "--keyspace", "t"], &["user name is empty"]);
+    assert_eq!(ok(cluster, "get k --keyspace t"), "k\nv\n");
+}

@@ -28,6 +28,14 @@ fn explain(error: ClientError, key: &str) -> ClientError {
 impl Task<'_> {
     pub(super) fn bucket(&self) -> Result<()> {
         let begun = self.step(Step::Begin, 0, None)?;
+        // Its objects may have been deleted since, and then be the reason why it is asked for by name.
+        if begun.finished && !self.options.only.is_empty() {
+            return Err(ClientError::Input(format!(
+                "bucket {} was restored from this run before, and is left as it is, with all changes since: \
+                 delete it first, or see --as",
+                self.name
+            )));
+        }
         if begun.finished {
             self.session.warn(format_args!("bucket {} was restored before, and is left as it is", self.name));
             return Ok(());

@@ -1,0 +1,54 @@
+//! Finds the blobs that cannot be read whole, because no running member has one of their blocks.
+//!
+//! The replicas of a volume are first asked which blocks they lack, which reads no disk. Only a block that
+//! none of them confirms is then read from all members, as a download would read it.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use super::volumes::Volumes;
+use crate::blob::{Blob, BlobId, BlockId};
+use crate::message::{Request, Response};
+
+/// The maximum number of blocks in one request.
+const BATCH_BLOCKS: usize = 4096;
+
+impl Volumes {
+    /// Returns those of an owner's blobs that have a block which no running member can read.
+    pub async fn unreadable(&self, owner: u32, blobs: impl Iterator<Item = Blob>) -> BTreeSet<BlobId> {
+        let mut by_volume: BTreeMap<u32, Vec<Blob>> = BTreeMap::new();
+        for blob in blobs {
+            by_volume.entry(blob.id.volume).or_default().push(blob);
+        }
+        let mut unreadable = BTreeSet::new();
+        for (volume, blobs) in by_volume {
+            let mut batch = Vec::new();
+            for blob in blobs {
+                for index in 0..blob.block_count() {
+                    batch.push(blob.id.block(owner, index));
+                    if batch.len() == BATCH_BLOCKS {
+                        self.examine(volume, core::mem::take(&mut batch), &mut unreadable).await;
+                    }
+                }
+            }
+            self.examine(volume, batch, &mut unreadable).await;
+        }
+        unreadable
+    }
+
+    /// Adds the blobs of those blocks of a volume that cannot be read to `unreadable`.
+    async fn examine(&self, volume: u32, mut blocks: Vec<BlockId>, unreadable: &mut BTreeSet<BlobId>) {
+        for member in self.volume(volume).unwrap_or_default().replicas {
+            if !blocks.is_empty()
+                && let Ok(Response::Blocks(lacking)) = self.ask(member, Request::Lacks(blocks.clone())).await
+            {
+                blocks = lacking;
+            }
+        }
+        for block in blocks {
+            if !unreadable.contains(&block.blob()) && self.fetch(block).await.is_err() {
+                unreadable.insert(block.blob());
+            }
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Names the objects whose bytes no running member has. This needs level 6.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::buckets::Bucket;
+use crate::backup::Saved;
+use crate::error::Error;
+use crate::message::{Request, Response};
+use crate::object::{Object, Summary};
+use crate::query::{Answer, Query};
+
+/// The versions that cannot be read, among one page of a bucket's records.
+#[derive(Debug)]
+pub struct Losses {
+    /// The versions, each with its key.
+    pub versions: Vec<(String, Summary)>,
+    /// Where the next page begins, if there is one.
+    pub next: Option<Bytes>,
+}
+
+impl Bucket {
+    /// Examines the page of records that begins at `from`, which is empty for the first page. With `replica`,
+    /// the records are those that this member has applied, so the bucket needs no majority.
+    ///
+    /// # Errors
+    /// The records cannot be read.
+    pub async fn losses(&mut self, from: Bytes, replica: Option<u64>) -> Result<Losses, Error> {
+        let query = Query::WithBlobs { from, may_be_stale: replica.is_some() };
+        let request = |query| Request::Query { bucket: self.id, query };
+        let response = match replica {
+            None => Response::Answer(self.query(query).await?),
+            Some(member) if member == self.store.host().member() => self.store.serve(request(query)).await?,
+            Some(member) => self.store.replicas.call(member, request(query)).await?,
+        };
+        let Response::Answer(Answer::Export { items, next }) = response else {
+            return Err(Error::UnexpectedResponse);
+        };
+        let mut objects = Vec::new();
+        let mut blobs = Vec::new();
+        for item in items {
+            if let Saved::Version { key, object, .. } = item {
+                blobs.extend_from_slice(object.content.blobs());
+                objects.push((key, object));
+            }
+        }
+        let unreadable = self.store.volumes.unreadable(self.id, blobs.into_iter()).await;
+        let is_lost = |object: &Object| object.content.blobs().iter().any(|it| unreadable.contains(&it.id));
+        let lost = objects.into_iter().filter(|(_, object)| is_lost(object));
+        Ok(Losses { versions: lost.map(|(key, object)| (key, object.summary)).collect(), next })
+    }
+}

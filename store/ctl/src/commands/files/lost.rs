@@ -1,0 +1,100 @@
+//! `quorate files lost`: names the objects whose bytes no running member has. `quorate recover` shows them in
+//! its plan.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::proto::quorate as pb;
+use quorate_api::proto::quorate::saved_group::Kind;
+use quorate_client::ClientError;
+use serde_json::{Value, json};
+
+use super::{bytes, counted};
+use crate::commands::Context;
+use crate::commands::output::with_commas;
+use crate::commands::progress::Progress;
+
+/// The longest wait for one page, unless `--command-timeout` is given.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What the examination of buckets has found.
+#[derive(Default)]
+pub(in crate::commands) struct Losses {
+    /// The versions that cannot be read, each with its bucket.
+    versions: Vec<(String, pb::LostVersion)>,
+    /// The buckets that could not be examined to their end, each with the reason.
+    failures: Vec<String>,
+}
+
+/// Returns the names of all buckets, without asking the buckets.
+pub(in crate::commands) async fn bucket_names(context: &Context) -> Result<Vec<String>, ClientError> {
+    let groups = context.client.read(&pb::BackupPlanRequest {}).await?.groups.into_iter();
+    let buckets = groups.filter(|group| matches!(group.kind, Some(Kind::Bucket(_))));
+    Ok(buckets.map(|group| group.name).filter(|name| !name.starts_with('.')).collect())
+}
+
+impl Losses {
+    /// Examines buckets. Each comes with the member whose replica is read, or with 0 if it has a majority.
+    pub(in crate::commands) async fn find(context: &Context, buckets: Vec<(String, u64)>) -> Losses {
+        let client = context.client.with_timeout(context.client.whole_timeout().unwrap_or(PAGE_TIMEOUT));
+        let mut losses = Losses::default();
+        let mut progress = Progress::default();
+        let count = buckets.len();
+        for ((bucket, replica), number) in buckets.iter().zip(1..) {
+            let mut position = Some(Bytes::new());
+            while let Some(from) = position.take() {
+                let found = losses.versions.len();
+                progress
+                    .show(format!("examining bucket {bucket} ({number} of {count}): {found} lost so far"));
+                let request = pb::BucketLossesRequest { bucket: bucket.clone(), from, replica: *replica };
+                match client.read(&request).await {
+                    Ok(page) => {
+                        losses.versions.extend(page.versions.into_iter().map(|it| (bucket.clone(), it)));
+                        position = Some(page.next).filter(|next| !next.is_empty());
+                    }
+                    Err(error) => losses.failures.push(format!("bucket {bucket} was not examined: {error}")),
+                }
+            }
+        }
+        progress.clear();
+        losses
+    }
+
+    pub(in crate::commands) fn json(&self) -> Value {
+        let one = |(bucket, lost): &(String, pb::LostVersion)| json!({ "bucket": bucket, "key": lost.key, "version_id": lost.version_id, "size": lost.size });
+        json!({ "objects": self.versions.iter().map(one).collect::<Value>(), "failures": self.failures })
+    }
+
+    /// Returns a line for each lost version and for each failure, or one that says that there are none.
+    pub(in crate::commands) fn sentences(&self) -> Vec<String> {
+        let one = |(bucket, lost): &(String, pb::LostVersion)| {
+            let version = match lost.version_id.as_str() {
+                "null" => String::new(),
+                id => format!(", version {id}"),
+            };
+            format!("Has lost blocks, and needs a backup: object {:?} in bucket {bucket}{version}", lost.key)
+        };
+        let failures = self.failures.iter().map(|failure| format!("Objects may be lost, since {failure}"));
+        let lines: Vec<String> = self.versions.iter().map(one).chain(failures).collect();
+        if lines.is_empty() { vec!["Every object that is left has all its blocks".into()] } else { lines }
+    }
+}
+
+/// Lists the lost objects of one bucket or of all, and fails if there are any.
+pub(super) async fn show(context: &Context, bucket: Option<String>) -> Result<(), ClientError> {
+    let names = match bucket {
+        Some(name) => vec![name],
+        None => bucket_names(context).await?,
+    };
+    let mut losses = Losses::find(context, names.into_iter().map(|name| (name, 0)).collect()).await;
+    let row = |(bucket, lost): &(String, pb::LostVersion)| {
+        vec![bucket.clone(), format!("{:?}", lost.key), lost.version_id.clone(), bytes(lost.size)]
+    };
+    let rows: Vec<Vec<String>> = losses.versions.iter().map(row).collect();
+    context.output.show_rows(&losses.json(), &["BUCKET", "KEY", "VERSION", "SIZE"], &rows, with_commas)?;
+    if !rows.is_empty() {
+        let count = counted(rows.len() as u64, "object");
+        losses.failures.push(format!("no running member has all blocks of {count}"));
+    }
+    if losses.failures.is_empty() { Ok(()) } else { Err(ClientError::Input(losses.failures.join("; "))) }
+}
