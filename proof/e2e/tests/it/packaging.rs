@@ -38,6 +38,9 @@ fn alerts_and_the_dashboard_name_metrics_that_exist() {
     let metrics = || get(&cluster.endpoint(0), "/metrics").body;
     let round_trips = "\netcd_network_peer_round_trip_time_seconds_bucket{";
     wait_until!(metrics().contains(round_trips), TIMEOUT, "{}", metrics());
+    // The metrics of keyspaces appear with the first one.
+    cluster.retry(&[0], &["keyspace", "create", "tenant"], TIMEOUT);
+    wait_until!(metrics().contains("\nquorate_keyspace_"), TIMEOUT, "{}", metrics());
     let metrics = metrics();
     let samples = metrics.lines().filter(|line| !line.starts_with('#'));
     let known: BTreeSet<&str> = samples.filter_map(|line| line.split(['{', ' ']).next()).collect();
