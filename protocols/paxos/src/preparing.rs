@@ -36,6 +36,11 @@ use crate::replication::Leader;
 use crate::rules::Rules;
 use crate::slots::{WINDOW, same_value};
 
+/// A group that has lost its majority can be rebuilt from one replica, whose log then continues more than
+/// this many slots later. The slots in between were not chosen, so what other replicas hold there may be
+/// given up.
+const REBUILD_GAP: u64 = 1 << 32;
+
 /// A candidate's phase 1.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Preparing {
@@ -170,10 +175,13 @@ impl<R: Rules> Paxos<R> {
     ///
     /// That matters after a restart: the node may hold the chosen entries without knowing that they are
     /// chosen. If no other node can lead, this reply is its only way to find out.
+    ///
+    /// Nothing is committed across a gap of [`REBUILD_GAP`] slots.
     pub(crate) fn on_compacted(&mut self, from: NodeId, base: LogId, out: Out) {
         let mut upto = self.node.commit;
-        while upto < base.index && self.slots.ballot(upto.next()).is_some_and(|ballot| ballot >= base.ballot)
-        {
+        let is_same_log = base.index.0.saturating_sub(upto.0) < REBUILD_GAP;
+        let is_chosen = |slot| self.slots.ballot(slot).is_some_and(|ballot| ballot >= base.ballot);
+        while is_same_log && upto < base.index && is_chosen(upto.next()) {
             upto = upto.next();
         }
         if matches!(self.state, RoleState::Leader(_)) {

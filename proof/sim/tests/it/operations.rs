@@ -21,6 +21,12 @@ fn no_property_is_violated() {
     }
 }
 
+/// A survivor holds a slot that it does not know to be chosen, and hears of the rebuilt replica's compaction.
+#[test]
+fn no_slot_is_committed_across_a_rebuild() {
+    assert_eq!(run(&options(Protocol::Paxos, 20), None).failure, None);
+}
+
 #[test]
 fn the_same_seed_is_the_same_run() {
     let options = options(Protocol::Raft, 1);
