@@ -1,5 +1,7 @@
 //! Closed keyspaces, and a bucket's own number of replicas.
 
+use std::path::PathBuf;
+
 use quorate_harness::{Cluster, TIMEOUT};
 
 use super::{blank, fails, json, single, text};
@@ -11,19 +13,25 @@ fn ok(cluster: &Cluster, line: &str) -> String {
     cluster.retry(&[0], &line.split(' ').chain([ROOT]).collect::<Vec<_>>(), TIMEOUT)
 }
 
+/// Adds a closed keyspace `t` with one key, and returns the folder of a backup.
+fn close_and_back_up(cluster: &Cluster) -> PathBuf {
+    for line in
+        ["keyspace create t", "put k v --keyspace t", "user add root:secret", "auth enable --all-keyspaces"]
+    {
+        ok(cluster, line);
+    }
+    let folder = cluster.home().join("backups");
+    cluster.ok(0, &["backup", text(&folder), ROOT]);
+    folder
+}
+
 #[test]
 fn keyspaces_come_back_closed_and_buckets_with_their_replicas_and_size() {
     let store = single();
     let objects = small_blobs("k", 3);
     ok(&store.cluster, "files bucket create one --replicas 1");
     store.fill("one", &objects);
-    for line in
-        ["keyspace create t", "put k v --keyspace t", "user add root:secret", "auth enable --all-keyspaces"]
-    {
-        ok(&store.cluster, line);
-    }
-    let folder = store.cluster.home().join("backups");
-    store.cluster.ok(0, &["backup", text(&folder), ROOT]);
+    let folder = close_and_back_up(&store.cluster);
 
     let restored = blank(2);
     let cluster = &restored.cluster;
@@ -42,13 +50,7 @@ fn keyspaces_come_back_closed_and_buckets_with_their_replicas_and_size() {
 #[test]
 fn nothing_comes_back_unprotected_if_the_default_keyspace_is_in_use() {
     let store = single();
-    for line in
-        ["keyspace create t", "put k v --keyspace t", "user add root:secret", "auth enable --all-keyspaces"]
-    {
-        ok(&store.cluster, line);
-    }
-    let folder = store.cluster.home().join("backups");
-    store.cluster.ok(0, &["backup", text(&folder), ROOT]);
+    let folder = close_and_back_up(&store.cluster);
 
     let restored = blank(1);
     let cluster = &restored.cluster;
