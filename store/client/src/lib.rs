@@ -339,6 +339,10 @@ async fn log_in(
             token.map(Some).map_err(|_| ClientError::Input("the server's token is not a valid header".into()))
         }
         Err(status) if status.message().contains("authentication is not enabled") => Ok(None),
+        Err(status) if status.code() == Code::DeadlineExceeded || status.message().contains("timed out") => {
+            let hint = "a login with a password needs a majority; /health/cluster answers without one";
+            Err(connection.refused(&Status::new(status.code(), format!("{}: {hint}", status.message()))))
+        }
         Err(status) => Err(connection.refused(&status)),
     }
 }

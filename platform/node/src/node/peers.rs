@@ -22,6 +22,7 @@
 pub mod any_group;
 pub mod images;
 pub mod link;
+pub mod names;
 pub mod question;
 mod rate_limit;
 pub mod receiver;

@@ -79,3 +79,24 @@ fn json_has_etcds_fields() {
     assert!(ts.len() == "2026-01-31T12:00:00.000Z".len() && ts.ends_with('Z'), "{ts}");
     assert!(caller.starts_with("service/readiness.rs:"), "{caller}");
 }
+
+#[test]
+fn the_log_and_the_tables_call_members_by_their_names() {
+    let mut cluster = Cluster::start(setup(3));
+    let ids = [0, 1, 2].map(|at| cluster.id(at, 0));
+    for command in ["status", "upgrade"] {
+        let table = cluster.retry(&[0], &[command], TIMEOUT);
+        let column = Vec::from_iter(table.lines().filter_map(|row| row.split_whitespace().nth(1)));
+        assert_eq!(column, ["MEMBER", "m0"], "{table}");
+        assert!(cluster.retry(&[0], &[command, "-w", "simple"], TIMEOUT).contains(&ids[0]));
+    }
+    cluster.retry(&[0], &["member", "remove", "m2"], TIMEOUT);
+    cluster.ends_as_removed(2);
+    cluster.await_write(&[0]);
+    let log = cluster.log(0);
+    for id in &ids {
+        let decimal = u64::from_str_radix(id, 16).expect("an id").to_string();
+        let line = log.lines().find(|line| line.contains(id) || line.contains(&decimal));
+        assert_eq!(line, None);
+    }
+}

@@ -185,7 +185,7 @@ finds! {
     watch_position_lost: Raft WatchPositionLost, WATCHES, 2, KEYSPACES;
     removal_without_transfer: Raft RemovalWithoutTransfer, &["TransferBeforeRemoval"], 2, KEYSPACES;
     lock_overtaken: Raft LockOvertaken, CLIENTS, 8, KEYSPACES;
-    locked_key_read: Raft LockedKeyRead, &["CommitVisible"], 7, KEYSPACES;
+    locked_key_read: Raft LockedKeyRead, &["CommitVisible"], 19, KEYSPACES;
     branch_chosen_alone: Raft BranchChosenAlone, &["Atomicity"], 2, KEYSPACES;
     right_unchecked: Raft RightUnchecked, &["Rights"], 5, KEYSPACES;
     quota_outdated: Raft QuotaOutdated, &["Quota"], 4, KEYSPACES;
@@ -195,7 +195,7 @@ finds! {
     deleted_data_revived: Raft DeletedDataRevived, STATES, 13, KEYSPACES;
     rests_through_reset: Raft RestsThroughReset, &["Liveness"], 0, KEYSPACES;
     rests_through_campaign: Raft RestsThroughCampaign, &["Liveness"], 12, IDLE;
-    guard_sees_default_only: Raft GuardSeesDefaultOnly, &["StaysAvailable"], 0, OPERATIONS;
+    guard_sees_default_only: Raft GuardSeesDefaultOnly, &["StaysAvailable"], 3, OPERATIONS;
     unknown_taken_for_healthy: Raft UnknownTakenForHealthy, &["StatusTrue"], 0, OPERATIONS;
     recovered_from_stale_replica: Raft RecoveredFromStaleReplica, &["NothingLost"], 0, OPERATIONS;
 

@@ -4,6 +4,7 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError, Reply};
 use serde_json::{Value, json};
 
+use super::names::Names;
 use super::output::{size, with_commas};
 use super::{Context, cluster, fields, json};
 
@@ -47,7 +48,11 @@ impl Status {
         }
         // Both run at once: an endpoint that hangs would leave the assessment no time.
         let client = targets(context, !context.has_endpoints).await?;
-        let (shown, assessed) = tokio::join!(status(context, &client), cluster::lasting_status(context));
+        let show = async {
+            let (replies, names) = statuses_and_names(context, &client).await;
+            show_status(context, replies, &names)
+        };
+        let (shown, assessed) = tokio::join!(show, cluster::lasting_status(context));
         match assessed {
             Ok(Some(assessed)) => cluster::conclude(&assessed).and(shown),
             Ok(None) => shown,
@@ -60,7 +65,9 @@ impl Endpoints {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let client = targets(context, self.cluster).await?;
         match self.question {
-            Question::Status => status(context, &client).await,
+            Question::Status => {
+                show_status(context, client.each(&pb::StatusRequest {}).await, &Names::default())
+            }
             Question::Health => health(context, &client).await,
             Question::Hashkv { rev } => hash(context, &client, rev).await,
         }
@@ -122,18 +129,35 @@ const STATUS: [&str; 11] = [
     "ENDPOINT", "ID", "VERSION", "DB SIZE", "ROLE", "TERM", "INDEX", "APPLIED", "RELEASE", "LEVEL", "ERRORS",
 ];
 
-async fn status(context: &Context, client: &Client) -> Result<(), ClientError> {
-    let (answers, result) = answers(client.each(&pb::StatusRequest {}).await)?;
+/// Asks each endpoint for its status, and lists the members for a table. If they cannot be listed, the table
+/// shows ids.
+pub(super) async fn statuses_and_names(
+    context: &Context,
+    client: &Client,
+) -> (Vec<Reply<pb::StatusResponse>>, Names) {
+    let (replies, names) = tokio::join!(client.each(&pb::StatusRequest {}), Names::for_table(context));
+    (replies, names.unwrap_or_default())
+}
+
+fn show_status(
+    context: &Context,
+    replies: Vec<Reply<pb::StatusResponse>>,
+    names: &Names,
+) -> Result<(), ClientError> {
+    let (answers, result) = answers(replies)?;
     let one =
         |(endpoint, status): &(String, _)| json!({ "Endpoint": endpoint, "Status": json::status(status) });
-    let rows: Vec<Vec<String>> = answers.iter().map(|(endpoint, status)| row(endpoint, status)).collect();
+    let rows: Vec<Vec<String>> =
+        answers.iter().map(|(endpoint, status)| row(endpoint, status, names)).collect();
     let fields: String = answers.iter().map(|(endpoint, answer)| fields::status(endpoint, answer)).collect();
     let answer = (answers.iter().map(one).collect::<Value>(), fields);
-    context.output.show_rows(&answer, &STATUS, &rows, etcdctls_line)?;
+    let mut columns = STATUS;
+    columns[1] = names.heading();
+    context.output.show_rows(&answer, &columns, &rows, etcdctls_line)?;
     result
 }
 
-fn row(endpoint: &str, status: &pb::StatusResponse) -> Vec<String> {
+fn row(endpoint: &str, status: &pb::StatusResponse, names: &Names) -> Vec<String> {
     let id = status.header.as_ref().map_or(0, |header| header.member_id);
     let role = match (status.leader == id, status.is_learner) {
         (true, _) => "leader",
@@ -142,7 +166,7 @@ fn row(endpoint: &str, status: &pb::StatusResponse) -> Vec<String> {
     };
     vec![
         endpoint.to_owned(),
-        format!("{id:x}"),
+        names.of(id),
         status.version.clone(),
         size(status.db_size),
         role.to_owned(),
@@ -235,7 +259,7 @@ mod tests {
             raft_applied_index: 14,
             ..pb::StatusResponse::default()
         };
-        let line = |status: &pb::StatusResponse| etcdctls_line(&row("a:1", status));
+        let line = |status: &pb::StatusResponse| etcdctls_line(&row("a:1", status, &Names::default()));
         assert_eq!(line(&status), "a:1, 5e1, 3.5.1, 20 kB, true, false, 2, 14, 14, ");
         (status.leader, status.is_learner) = (7, true);
         assert_eq!(line(&status), "a:1, 5e1, 3.5.1, 20 kB, false, true, 2, 14, 14, ");

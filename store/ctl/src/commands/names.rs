@@ -27,6 +27,7 @@ impl MemberArgument {
 }
 
 /// The ids and names of all members. A member that has never started has an empty name.
+#[derive(Default)]
 pub(super) struct Names(Vec<(u64, String)>);
 
 impl FromIterator<(u64, String)> for Names {
@@ -44,7 +45,7 @@ impl Names {
 
     /// Lists the members for a table. The other formats are read by scripts, and keep showing ids.
     pub(super) async fn for_table(context: &Context) -> Result<Names, ClientError> {
-        if context.output.is_table() { Names::read(context).await } else { Ok(Names(Vec::new())) }
+        if context.output.is_table() { Names::read(context).await } else { Ok(Names::default()) }
     }
 
     /// Returns the id of a member. A text such as `a` can be both an id and a name: it is an id if a member
@@ -76,6 +77,11 @@ impl Names {
             Some((_, name)) if !name.is_empty() && is_unique(name) => name.clone(),
             _ => format!("{id:x}"),
         }
+    }
+
+    /// Returns the heading of a column that is filled by [`of`](Self::of).
+    pub(super) fn heading(&self) -> &'static str {
+        if self.0.is_empty() { "ID" } else { "MEMBER" }
     }
 
     pub(super) fn list(&self, ids: &[u64]) -> String {

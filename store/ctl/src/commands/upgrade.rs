@@ -50,17 +50,12 @@ async fn change(context: &Context, action: DowngradeAction, version: String) -> 
 
 async fn show(context: &Context) -> Result<(), ClientError> {
     let client = endpoint::targets(context, !context.has_endpoints).await?;
-    let (answers, result) = endpoint::answers(client.each(&pb::StatusRequest {}).await)?;
+    let (replies, names) = endpoint::statuses_and_names(context, &client).await;
+    let (answers, result) = endpoint::answers(replies)?;
     let row = |(endpoint, status): &(String, pb::StatusResponse)| {
         let id = status.header.as_ref().map_or(0, |header| header.member_id);
         let highest = status.max_level.max(FIRST).to_string();
-        vec![
-            endpoint.clone(),
-            format!("{id:x}"),
-            release(status),
-            status.level.max(FIRST).to_string(),
-            highest,
-        ]
+        vec![endpoint.clone(), names.of(id), release(status), status.level.max(FIRST).to_string(), highest]
     };
     let member = |(endpoint, status): &(String, pb::StatusResponse)| {
         json!({
@@ -76,7 +71,7 @@ async fn show(context: &Context) -> Result<(), ClientError> {
     let rows: Vec<Vec<String>> = answers.iter().map(row).collect();
     context.output.show_rows(
         &json,
-        &["ENDPOINT", "ID", "RELEASE", "LEVEL", "HIGHEST"],
+        &["ENDPOINT", names.heading(), "RELEASE", "LEVEL", "HIGHEST"],
         &rows,
         with_commas,
     )?;

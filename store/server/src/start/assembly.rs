@@ -34,6 +34,7 @@ use quorate_node::log::{LogWriter, prepare_segments};
 use quorate_node::log_input::LogInput;
 use quorate_node::mailbox::{Receiver, mailbox};
 use quorate_node::metrics::Metrics;
+use quorate_node::peers::names::MemberNames;
 use quorate_node::peers::receiver;
 use quorate_node::peers::registry::{Local, Peers};
 use quorate_node::peers::stream::PeerTls;
@@ -161,6 +162,7 @@ fn context(
         peers: Arc::new(Peers::new(
             local,
             Arc::clone(&known_groups),
+            MemberNames::new(&config),
             peer_tls,
             config.snapshot_rate_bytes,
             Arc::clone(&descriptors.peers),

@@ -315,7 +315,11 @@ impl<'a> Others<'a> {
         let old = self.search(|roster| {
             let found = roster.members.iter().find(|member| same_urls(&member.peer_urls, &own));
             found.map(|member| member.id).ok_or_else(|| {
-                format!("no member has the peer URLs {}: there is nothing to replace", own.join(","))
+                format!(
+                    "no member has the peer URLs {}: there is nothing to replace; if this member was removed \
+                     or declared lost, add it again with `quorate member add`",
+                    own.join(",")
+                )
             })
         })?;
         let mut errors = Vec::new();

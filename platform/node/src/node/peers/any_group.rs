@@ -69,7 +69,14 @@ pub fn peers(max_connections: usize) -> Arc<Peers> {
         incarnation: 1,
         level: Arc::new(Level::new(3)),
     };
-    Arc::new(Peers::new(local, groups, PeerTls::default(), 0, Slots::new("peers", max_connections)))
+    Arc::new(Peers::new(
+        local,
+        groups,
+        Default::default(),
+        PeerTls::default(),
+        0,
+        Slots::new("peers", max_connections),
+    ))
 }
 
 /// Returns the hello of a member, or of a process that is not a member.

@@ -64,7 +64,14 @@ fn send(
     });
     let local =
         Local { protocol: "raft", cluster: 7, node: SENDER, incarnation: 1, level: Arc::new(Level::new(3)) };
-    let peers = Peers::new(local, Arc::default(), PeerTls::default(), rate, Slots::new("peers", 8));
+    let peers = Peers::new(
+        local,
+        Arc::default(),
+        Default::default(),
+        PeerTls::default(),
+        rate,
+        Slots::new("peers", 8),
+    );
     let image = image(directory.path());
     let begun = Instant::now();
     let sent = peers.stream_image(

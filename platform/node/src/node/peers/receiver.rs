@@ -92,7 +92,7 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     // Check again whether the peer has been removed. A removal closes all sockets tracked under the peer's
     // id, but would have missed this one if it happened right after the handshake.
     if !peers.accepts(from) {
-        return Err(removed(from));
+        return Err(removed(peers, from));
     }
     if let Some(link) = peers.link(from) {
         link.redial();
@@ -169,14 +169,14 @@ fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>>
     };
     match theirs.check(&expected) {
         Ok(()) if accepted => Ok(Some(theirs.from)),
-        Ok(()) => Err(removed(theirs.from)),
+        Ok(()) => Err(removed(peers, theirs.from)),
         Err(HelloError::Stranger) => Ok(None),
         Err(error) => Err(io::Error::other(error)),
     }
 }
 
-fn removed(member: NodeId) -> io::Error {
-    io::Error::other(format!("member {:x} has been removed from the cluster", member.0))
+fn removed(peers: &Peers, member: NodeId) -> io::Error {
+    io::Error::other(format!("member {} has been removed from the cluster", peers.name_of(member)))
 }
 
 /// Answers the questions of a process that is not a member, over the connection they come on.

@@ -17,6 +17,7 @@ use quorate_wire::{FrameError, Packet, PeerRequest, PeerResponse, Roster, encode
 use tokio::sync::oneshot;
 
 use super::link::Link;
+use super::names::MemberNames;
 use super::rate_limit::RateLimit;
 use super::stream::PeerTls;
 use super::tunnel::{Purpose, TakeTunnel, Tunnel};
@@ -79,6 +80,7 @@ pub struct Peers {
     pub(super) local: Local,
     pub(super) tls: PeerTls,
     pub(super) groups: Arc<Groups>,
+    names: MemberNames,
     pub(super) links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
     /// The addresses that each group wants links to.
     pub(super) wanted: Mutex<BTreeMap<GroupId, PeerAddresses>>,
@@ -113,6 +115,7 @@ impl Peers {
     pub fn new(
         local: Local,
         groups: Arc<Groups>,
+        names: MemberNames,
         tls: PeerTls,
         snapshot_rate_bytes: u64,
         slots: Arc<Slots>,
@@ -122,6 +125,7 @@ impl Peers {
             local,
             tls,
             groups,
+            names,
             links: RwLock::default(),
             wanted: Mutex::default(),
             removed: Mutex::default(),
@@ -142,8 +146,7 @@ impl Peers {
     /// Returns a member's name for the log, or its id in hexadecimal if no name is known.
     pub fn name_of(&self, member: NodeId) -> String {
         let known = self.groups.first().map(|first| first.roster().members).unwrap_or_default();
-        let named = known.into_iter().find(|known| known.id == member.0 && !known.name.is_empty());
-        named.map_or_else(|| format!("{:x}", member.0), |known| known.name)
+        self.names.of(member.0, &known)
     }
 
     /// Returns the consensus protocol's name.

@@ -8,10 +8,12 @@ use quorate_harness::tmpfs::Tmpfs;
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
 use super::durability::Multipart;
+use super::outages::said;
 use super::packs;
 use super::store::{
     BLOCK_BYTES, BUCKET, INLINE_BYTES, Objects, Store, block_count, content, scaled, small_blobs,
 };
+use crate::http::get;
 
 fn sweep_twice(store: &Store) {
     (0..2).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
@@ -140,4 +142,25 @@ fn a_full_disk_refuses_uploads_and_takes_puts() {
     let again = content("again", BLOCK_BYTES);
     wait_until!(roaming.once(|client| client.put(BUCKET, "again", &again)).is_ok(), TIMEOUT, "it stays full");
     store.verify(2, BUCKET, &[("again".into(), BLOCK_BYTES)].into());
+}
+
+#[test]
+fn the_metrics_and_the_status_show_the_space_of_a_disk() {
+    const SIZE: u64 = 256 << 20;
+    let mut cluster = Cluster::prepare(Store::setup(1, "raft"));
+    let Some(disk) = Tmpfs::mount(&cluster.data_dir(0), SIZE) else { return };
+    cluster.start_all();
+    let figure = |name: &str| {
+        let metrics = get(&cluster.endpoint(0), "/metrics").body;
+        let prefix = format!("quorate_disk_{name}_bytes{{disk=\"data\"}} ");
+        metrics.lines().find_map(|line| line.strip_prefix(&prefix)?.parse::<u64>().ok()).unwrap_or(0)
+    };
+    let findings = || said(&cluster.run(&[0], &["status"]));
+    wait_until!(figure("used") > 0 && figure("used") + figure("free") == SIZE, TIMEOUT, "{}", figure("free"));
+    assert!(!findings().contains("% full"), "{}", findings());
+
+    disk.fill();
+    wait_until!(figure("used") > SIZE / 10 * 9 && figure("free") < SIZE / 10, TIMEOUT, "{}", figure("free"));
+    wait_until!(findings().contains("A disk of m0 is "), TIMEOUT, "{}", findings());
+    cluster.kill(0);
 }

@@ -7,6 +7,7 @@
 //! that manage users concern the keyspace's own, and need the cluster's role `root`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -23,6 +24,9 @@ use crate::keyspace::authenticator::random_letters;
 
 /// The maximum number of attempts to authenticate while the password is being changed.
 const MAX_ATTEMPTS: usize = 5;
+
+/// How long a login to a closed keyspace waits for that keyspace's majority. After that it continues without.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Header = Option<pb::ResponseHeader>;
 
@@ -91,15 +95,26 @@ impl Caller<'_> {
     }
 
     /// Like [`authenticate`](Self::authenticate), but a closed keyspace asks the default one.
+    ///
+    /// That also works while the closed keyspace has no majority, so that an operator can read and save a
+    /// replica that is left. The token grants nothing by itself: each call checks it against the users that
+    /// the keyspace requires at that moment.
     async fn log_in(&mut self, name: &str, password: &str) -> Result<(Header, String), ApiError> {
-        match (self.authenticate(name, password).await, self.as_node().closed_by()) {
-            (Err(ApiError::AuthNotEnabled), Some(default)) => {
-                let default = Service::new(Arc::clone(default));
-                let (_, token) =
-                    default.resume(self.admission().clone()).authenticate(name, password).await?;
-                Ok((Some(self.answering().header(self.revision())), token))
+        let group = self.as_node();
+        let deadline = group.replica.deadline(Some(CONFIRM_TIMEOUT));
+        let is_unconfirmed = group.closed_by().is_some() && group.confirm_read_by(deadline).await.is_err();
+        if group.closed_by().is_none() {
+            match self.authenticate(name, password).await {
+                Err(ApiError::AuthNotEnabled) => {}
+                result => return result,
             }
-            (result, _) => result,
+        }
+        let default = Service::new(Arc::clone(group.closed_by().ok_or(ApiError::AuthNotEnabled)?));
+        match default.resume(self.admission().clone()).authenticate(name, password).await {
+            Ok((_, token)) => Ok((Some(self.answering().header(self.revision())), token)),
+            // The keyspace may have got users of its own, which this replica does not know yet.
+            Err(ApiError::AuthFailed) if is_unconfirmed => Err(ApiError::Timeout),
+            Err(error) => Err(error),
         }
     }
 

@@ -1,6 +1,7 @@
 //! `quorate backup DIR`: one run. A group that fails is named in the manifest, and the others are still
 //! saved.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,6 +11,7 @@ use std::{fs, mem, thread};
 
 use bytes::Bytes;
 use quorate_api::proto::quorate as pb;
+use quorate_api::proto::quorate::group_health::State;
 use quorate_api::proto::quorate::saved_group::Kind;
 use quorate_client::{ClientError, Connection};
 use tonic::Code;
@@ -25,6 +27,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A run that began this much later than this one may still be one that runs beside it.
 const CLOCK_SLACK_MS: u64 = 60_000;
+
+const NO_MAJORITY: &str = "no majority of its replicas is left (see `quorate status`)";
 
 struct Run<'a> {
     session: &'a Session,
@@ -57,10 +61,20 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
     let run = Run { session, pool: Adder::new(Pool::of(&folder), &dir)?, dir, copied: AtomicU64::new(0) };
     let mut manifest = pb::BackupManifest { format: FORMAT, begun_ms, settings, entries: Vec::new() };
     let mut incomplete = Vec::new();
+    let mut stuck = without_majority(session);
     for (saved, number) in groups.iter().zip(1..) {
         let group = Group::of(Some(saved))?;
         session.begin(format!("saving {group} ({number} of {})", groups.len()), None);
-        let Some(entry) = run.save(group)? else { continue };
+        let key = (group.noun().to_owned(), group.name.to_owned());
+        if stuck.contains(&key) {
+            // Its members may have come back since.
+            stuck = without_majority(session);
+        }
+        let entry = match stuck.contains(&key) {
+            true => Some(pb::BackupEntry { failure: NO_MAJORITY.into(), ..Default::default() }),
+            false => run.save(group)?,
+        };
+        let Some(entry) = entry else { continue };
         if !entry.failure.is_empty() {
             session.warn(format_args!("{group}: {}", entry.failure));
             incomplete.push(group.to_string());
@@ -75,6 +89,14 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
         return shown;
     }
     Err(ClientError::Input(format!("run {name} is incomplete; all is saved but {}", incomplete.join(", "))))
+}
+
+/// Returns the kinds and names of the groups that have no majority. Trying to save one would hold up all
+/// others for a minute. If the status is not available, every group is tried.
+fn without_majority(session: &Session) -> BTreeSet<(String, String)> {
+    let groups = session.call(&pb::ClusterStatusRequest::default()).unwrap_or_default().groups.into_iter();
+    let stuck = groups.filter(|group| matches!(group.state(), State::NoQuorum | State::NoCopy));
+    stuck.map(|group| (group.kind, group.name)).collect()
 }
 
 fn show(session: &Session, name: &str, manifest: &pb::BackupManifest, copied: u64) -> Result<()> {

@@ -131,7 +131,11 @@ impl<'a> Findings<'a> {
     }
 
     fn of_tolerance(&self) -> Option<String> {
-        let all = u64::try_from(self.status.tolerance).ok()?;
+        let Ok(all) = u64::try_from(self.status.tolerance) else {
+            let is_served = !self.status.groups.iter().any(is_unavailable);
+            return is_served
+                .then(|| "It is not known yet whether the cluster survives the loss of a member.".into());
+        };
         let default = u64::try_from(self.status.default_tolerance).ok()?;
         let mut sentence = match all {
             0 => "The cluster does not survive the loss of a member".to_owned(),

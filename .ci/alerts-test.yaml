@@ -1,0 +1,104 @@
+# Each alert fires for a member that has its trouble, and none fires for one that is just below every limit:
+#
+#   promtool test rules .ci/alerts-test.yaml
+#
+# That the members export these metrics is a test of proof/e2e/tests/it/packaging.rs.
+rule_files: [../packaging/monitoring/alerts.yaml]
+tests:
+  - name: below every limit
+    input_series:
+      - {series: 'up{job="quorate"}', values: 1x40}
+      - {series: 'etcd_server_has_leader', values: 1x40}
+      - {series: 'quorate_cluster_groups{kind="bucket",state="healthy"}', values: 9x40}
+      - {series: 'quorate_cluster_groups{kind="bucket",state="no-quorum"}', values: 0x40}
+      - {series: 'quorate_cluster_groups{kind="bucket",state="under-replicated"}', values: 0x40}
+      - {series: 'quorate_disk_used_bytes{disk="data"}', values: 79x40}
+      - {series: 'quorate_disk_free_bytes{disk="data"}', values: 21x40}
+      - {series: 'etcd_network_active_peers', values: 1x40}
+      - {series: 'etcd_server_leader_changes_seen_total', values: 5x40}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes', values: 79x40}
+      - {series: 'etcd_server_quota_backend_bytes', values: 100x40}
+      - {series: 'quorate_keyspace_quota_used_percent{keyspace="tenant"}', values: 79x40}
+      - {series: 'quorate_wal_damaged_places', values: 0x40}
+      - {series: 'quorate_log_repairing', values: 0x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{le="0.008"}', values: 0+10x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{le="0.016"}', values: 0+10x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{le="+Inf"}', values: 0+10x40}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{le="0.1"}', values: 0+10x40}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{le="0.2"}', values: 0+10x40}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{le="+Inf"}', values: 0+10x40}
+      - {series: 'etcd_server_proposals_pending', values: 1000x40}
+      - {series: 'etcd_server_proposals_committed_total', values: 10000x40}
+      - {series: 'etcd_server_proposals_applied_total', values: 0x40}
+      - {series: 'grpc_server_handled_total{grpc_code="OK"}', values: 0+96x40}
+      - {series: 'grpc_server_handled_total{grpc_code="Unavailable"}', values: 0+4x40}
+      - {series: 'quorate_files_missing_blocks', values: 5x40}
+      - {series: 'quorate_files_fetched_blocks_total', values: 0+1x40}
+      - {series: 'quorate_files_damaged_blocks_total', values: 3x40}
+      - {series: 'quorate_files_disk_failed', values: 0x40}
+      - {series: 'quorate_files_counted', values: 1x40}
+      - {series: 'quorate_files_full', values: 0x40}
+      - {series: 'process_open_fds{job="quorate"}', values: 79x40}
+      - {series: 'process_max_fds{job="quorate"}', values: 100x40}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 35m, exp_samples: []}
+  - name: past every limit
+    input_series:
+      - {series: 'up{job="quorate"}', values: 0x40}
+      - {series: 'etcd_server_has_leader', values: 0x40}
+      - {series: 'quorate_cluster_groups{kind="bucket",state="healthy"}', values: 0x40}
+      - {series: 'quorate_cluster_groups{kind="bucket",state="no-quorum"}', values: 1x40}
+      - {series: 'quorate_cluster_groups{kind="bucket",state="under-replicated"}', values: 1x40}
+      - {series: 'quorate_disk_used_bytes{disk="data"}', values: 81x40}
+      - {series: 'quorate_disk_free_bytes{disk="data"}', values: 19x40}
+      - {series: 'etcd_network_active_peers', values: 0x40}
+      - {series: 'etcd_server_leader_changes_seen_total', values: 0+1x40}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes', values: 81x40}
+      - {series: 'etcd_server_quota_backend_bytes', values: 100x40}
+      - {series: 'quorate_keyspace_quota_used_percent{keyspace="tenant"}', values: 81x40}
+      - {series: 'quorate_wal_damaged_places', values: 1x40}
+      - {series: 'quorate_log_repairing', values: 1x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{le="0.008"}', values: 0x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{le="0.016"}', values: 0+10x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{le="+Inf"}', values: 0+10x40}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{le="0.1"}', values: 0x40}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{le="0.2"}', values: 0+10x40}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{le="+Inf"}', values: 0+10x40}
+      - {series: 'etcd_server_proposals_pending', values: 1001x40}
+      - {series: 'etcd_server_proposals_committed_total', values: 10001x40}
+      - {series: 'etcd_server_proposals_applied_total', values: 0x40}
+      - {series: 'grpc_server_handled_total{grpc_code="OK"}', values: 0+94x40}
+      - {series: 'grpc_server_handled_total{grpc_code="Unavailable"}', values: 0+6x40}
+      - {series: 'quorate_files_missing_blocks', values: 5x40}
+      - {series: 'quorate_files_fetched_blocks_total', values: 7x40}
+      - {series: 'quorate_files_damaged_blocks_total', values: 0+1x40}
+      - {series: 'quorate_files_disk_failed', values: 1x40}
+      - {series: 'quorate_files_counted', values: 0x40}
+      - {series: 'quorate_files_full', values: 1x40}
+      - {series: 'process_open_fds{job="quorate"}', values: 81x40}
+      - {series: 'process_max_fds{job="quorate"}', values: 100x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="QuorateMemberDown"}', value: 1}
+          - {labels: '{alertname="QuorateNoLeader"}', value: 1}
+          - {labels: '{alertname="QuorateGroupsUnavailable"}', value: 1}
+          - {labels: '{alertname="QuorateGroupsUnderReplicated"}', value: 1}
+          - {labels: '{alertname="QuorateDiskNearlyFull"}', value: 1}
+          - {labels: '{alertname="QuoratePeerUnreachable"}', value: 1}
+          - {labels: '{alertname="QuorateLeaderChanges"}', value: 1}
+          - {labels: '{alertname="QuorateQuotaNearlyUsed"}', value: 2}
+          - {labels: '{alertname="QuorateDiskDamaged"}', value: 1}
+          - {labels: '{alertname="QuorateLogNotRepaired"}', value: 1}
+          - {labels: '{alertname="QuorateSlowDisk"}', value: 1}
+          - {labels: '{alertname="QuorateSlowNetwork"}', value: 1}
+          - {labels: '{alertname="QuorateWritesWait"}', value: 1}
+          - {labels: '{alertname="QuorateApplyBehind"}', value: 1}
+          - {labels: '{alertname="QuorateRequestsFail"}', value: 1}
+          - {labels: '{alertname="QuorateBlocksMissing"}', value: 1}
+          - {labels: '{alertname="QuorateBlocksDamaged"}', value: 1}
+          - {labels: '{alertname="QuorateBlockDiskFailing"}', value: 1}
+          - {labels: '{alertname="QuorateBlocksUncounted"}', value: 1}
+          - {labels: '{alertname="QuorateObjectStoreFull"}', value: 1}
+          - {labels: '{alertname="QuorateFilesNearlyUsed"}', value: 1}

@@ -1,0 +1,37 @@
+//! The names by which the log calls members.
+//!
+//! The list of members has a name only from the member's first start until its removal. Before that, the
+//! name comes from `--initial-cluster`; after that, from memory.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+use quorate_config::Config;
+use quorate_kv::Member;
+
+#[derive(Default)]
+pub struct MemberNames {
+    /// The names in `--initial-cluster`, by peer URL.
+    initial: BTreeMap<String, String>,
+    /// The last name that each member had, by id.
+    last: Mutex<BTreeMap<u64, String>>,
+}
+
+impl MemberNames {
+    pub fn new(config: &Config) -> Self {
+        let entries = config.initial_cluster.iter();
+        let initial = entries.flat_map(|(name, urls)| urls.iter().map(|url| (url.to_string(), name.clone())));
+        MemberNames { initial: initial.collect(), last: Mutex::default() }
+    }
+
+    /// Returns a member's name, or its id in hexadecimal if no name is known. `members` is the current list.
+    pub(super) fn of(&self, id: u64, members: &[Member]) -> String {
+        let mut last = self.last.lock();
+        for member in members {
+            let published = Some(&member.name).filter(|name| !name.is_empty());
+            let name = published.or_else(|| member.peer_urls.iter().find_map(|url| self.initial.get(url)));
+            last.extend(name.map(|name| (member.id, name.clone())));
+        }
+        last.get(&id).cloned().unwrap_or_else(|| format!("{id:x}"))
+    }
+}
