@@ -29,26 +29,37 @@ export function isDefault({ kind, name }) {
   return kind === "keyspace" && name === "default";
 }
 
+/**
+ * Lower is worse. Every login depends on the default keyspace, and every bucket on the access keys.
+ *
+ * @param {Group} group
+ */
+function rank(group) {
+  return (isUnavailable(group) ? 0 : 3) + (isDefault(group) ? 0 : isAccessKeys(group) ? 1 : 2);
+}
+
 /** The worst first, and then by name. @param {Group} a @param {Group} b */
 export function byUrgency(a, b) {
-  const rank = (/** @type {Group} */ group) => (isUnavailable(group) ? 0 : 2) + (isDefault(group) ? 0 : 1);
   return rank(a) - rank(b) || a.name.localeCompare(b.name, undefined, { numeric: true });
 }
 
 /**
- * The groups in each state that is not healthy, and the members whose replicas of them are not current.
+ * The groups in each state that is not healthy, and the members whose replicas of them are not current. An outage of the
+ * default keyspace or the access keys comes first, whatever its state: it stops more than the loss of any other group.
  *
  * @param {Group[]} groups
  * @param {Member[]} members
  */
 export function troubles(groups, members) {
-  return TROUBLES.flatMap((state) => {
+  const found = TROUBLES.flatMap((state) => {
     const own = groups.filter((group) => group.state === state).toSorted(byUrgency);
     // A volume also counts members as absent that merely have not counted their blocks.
     const isCause = (/** @type {Member} */ member) =>
       own.some(({ kind, absent }) => absent.includes(member.id) && (kind !== "volume" || member.state === "DOWN"));
     return own.length === 0 ? [] : [{ state, groups: own, absent: members.filter(isCause) }];
   });
+  const worst = (/** @type {Group[]} */ [first]) => (first && isUnavailable(first) ? rank(first) : Number.MAX_SAFE_INTEGER);
+  return found.toSorted((a, b) => worst(a.groups) - worst(b.groups));
 }
 
 /** @param {import('./models/cluster.js').Disk} disk */

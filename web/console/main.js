@@ -103,6 +103,20 @@ export class Console {
     this.changed();
   }
 
+  /**
+   * Drop what is kept of a deleted keyspace: a new one of the same name has other keys and users.
+   *
+   * @param {string} name
+   */
+  forgetKeyspace(name) {
+    const scope = this.scopes.get(name);
+    scope?.logout();
+    this.scopes.delete(name);
+    if (scope !== this.scope) return;
+    this.scope = this.home;
+    write("keyspace", "", "sessionStorage");
+  }
+
   /** Log out of every keyspace: the token for a closed one is good for the whole cluster. */
   logout() {
     for (const scope of this.scopes.values()) if (scope.session.user !== "") scope.logout();
@@ -119,7 +133,7 @@ export class Console {
 
   /** @param {Scope} scope */
   async #start(scope) {
-    while (!scope.session.isReady) {
+    while (!scope.session.isReady && this.scopes.get(scope.keyspace) === scope) {
       await scope.session.start();
       if (!scope.session.isReady) await new Promise((done) => setTimeout(done, 1000));
     }

@@ -4,10 +4,18 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { after, before, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
 
 import { Api } from "../console/api.js";
+import { size } from "../console/views/parts.js";
 import { launch } from "./chromium.mjs";
-import { end, members } from "./processes.mjs";
+import { end, members, quorate } from "./processes.mjs";
+
+/** @typedef {import("../console/api.js").Answer} Answer */
+
+/** Milliseconds that a condition may take. */
+const TIMEOUT = 60_000;
 
 /** @type {import("playwright-core").Browser} */
 let browser;
@@ -25,6 +33,60 @@ const go = (name) => page.getByRole("navigation", { name: "Sections" }).getByRol
 const fill = (label, text) => page.getByLabel(label, { exact: true }).fill(text);
 /** @param {string} name */
 const rowOf = (name) => page.getByRole("row").filter({ has: page.getByText(name, { exact: true }) });
+const firstLine = () => page.getByRole("status", { name: "What is served" }).locator("p").first();
+/** @param {string[]} words */
+const command = (...words) => quorate(api.origin, "--auth-jwt-token", api.token, ...words);
+/** @returns {Promise<Answer[]>} */
+const nodes = async () => (await api.change("node/list", {})).nodes;
+/** @param {string} name */
+const node = async (name) => (await nodes()).find((one) => one.name === name);
+
+/** @param {() => Promise<unknown>} condition */
+async function until(condition) {
+  const deadline = Date.now() + TIMEOUT;
+  while (!(await condition())) {
+    assert(Date.now() < deadline, `never true: ${condition}`);
+    await sleep(100);
+  }
+}
+
+/** The texts of the badges in a row that are drawn in red. @param {string} name */
+function redBadges(name) {
+  return rowOf(name).locator(".badge").evaluateAll((badges) =>
+    badges.flatMap((badge) => {
+      const [red = 0, green = 0, blue = 0] = getComputedStyle(badge).backgroundColor.match(/\d+/gu)?.map(Number) ?? [];
+      return red > 2 * Math.max(green, blue) ? [badge.textContent] : [];
+    }));
+}
+
+/** @param {string} name */
+async function drain(name) {
+  await click(`Drain ${name}`);
+  await click("Drain");
+}
+
+/** Press the button that deletes something, and confirm. @param {string} name */
+async function remove(name) {
+  await click(`Delete ${name}`);
+  await click("Delete");
+}
+
+/** Two members, not the page's own, that have a majority of both `photos` and `shop`. `shop` is moved if there are none. */
+async function sharedHolders() {
+  /** @type {string[]} */
+  let shared = [];
+  await until(async () => {
+    const listed = await nodes();
+    const { groups } = await api.change("cluster/status", { all_groups: true });
+    const [photos, shop] = ["photos", "shop"].map((name) => groups.find((/** @type {Answer} */ group) => group.name === name));
+    if (listed.some(({ moving }) => moving) || [photos, shop].some(({ current }) => current?.length !== 3)) return false;
+    const holders = listed.filter(({ id, name }) => name !== "a" && photos.current.includes(id) && shop.current.includes(id));
+    shared = holders.map(({ name }) => name).toSorted().slice(0, 2);
+    if (shared.length < 2) await api.change("keyspace/move", { name: "shop", members: photos.current });
+    return shared.length === 2;
+  });
+  return shared;
+}
 
 /** @param {string} name @param {string} password */
 async function login(name, password) {
@@ -51,7 +113,7 @@ before(async () => {
   await api.change("auth/enable", {});
   api.token = (await api.change("auth/authenticate", { name: "root", password: "r" })).token;
   page = await browser.newPage({ locale: "en", viewport: { width: 1366, height: 768 } });
-  page.setDefaultTimeout(60_000);
+  page.setDefaultTimeout(TIMEOUT);
   await page.goto(`${api.origin}/console/`);
   await login("root", "r");
 });
@@ -80,7 +142,7 @@ test("forms create a keyspace, a bucket, an access key and a user", async () => 
   await fill("User name", "alice");
   await fill("Password", "a");
   await click("Create user");
-  await page.getByRole("cell", { name: "alice" }).waitFor();
+  await page.getByRole("cell", { name: "alice", exact: true }).waitFor();
 });
 
 test("an object with an odd name is uploaded, downloaded and deleted", async () => {
@@ -98,8 +160,7 @@ test("an object with an odd name is uploaded, downloaded and deleted", async () 
   await picture("objects");
   const request = { bucket: "photos", key: `a//../${name}` };
   assert.equal((await api.call("files/object/read", request)).object.size, "3500000");
-  await click(`Delete ${name}`);
-  await click("Delete");
+  await remove(name);
   await page.getByText("There are no objects here.").waitFor();
   await assert.rejects(api.call("files/object/read", request), { code: 5 });
 });
@@ -112,6 +173,61 @@ test("a bucket shows its bytes", async () => {
   await page.getByRole("button", { name: "Download cat" }).waitFor();
   await go("Buckets");
   await rowOf("photos").getByRole("cell", { name: "120 kB" }).waitFor();
+});
+
+test("repairs show the figures of the command", async () => {
+  await go("Repairs");
+  // Blocks are still copied and counted, so the two agree only once that has ended.
+  await until(async () => {
+    /** @type {Answer[]} */
+    const reports = JSON.parse(command("files", "status", "-w", "json")).members;
+    const expected = reports.map(({ name, volumes, blocks, bytes, missing, damaged, fetched, swept, state, counted }) => {
+      const figures = [name, volumes, blocks, size(bytes ?? 0), `${missing}${counted ? "" : "?"}`, damaged, fetched, swept];
+      return [...figures, state.replace("unknown (counting)", "may lack more blocks")].join("\t");
+    });
+    const shown = await page.locator("tbody tr").allInnerTexts();
+    return reports.some(({ bytes }) => bytes >= 120_000) && shown.length === 5 && isDeepStrictEqual(shown, expected);
+  });
+  await picture("repairs");
+});
+
+test("a drain is refused while a replica has no other place", async () => {
+  await api.change("keyspace/create", { name: "wide", settings: { replicas: 5 } });
+  await go("Cluster");
+  await drain("e");
+  assert.match(await page.getByRole("region", { name: "Members" }).getByRole("alert").innerText(), /keyspace wide/u);
+  await picture("refusal");
+  assert(!(await node("e")).settings.drained);
+  await click("Close");
+});
+
+test("a keyspace and a user are deleted", async () => {
+  await api.change("auth/user/add", { name: "bob", options: { no_password: true } });
+  await go("Keyspaces");
+  await click("Open wide");
+  await page.getByText("There are no keys yet.").waitFor();
+  await go("Keyspaces");
+  await remove("wide");
+  await rowOf("wide").waitFor({ state: "detached" });
+  assert.equal(await page.getByRole("button", { name: /^(Leave|Delete default)$/u }).count(), 0);
+  assert.deepEqual((await api.change("keyspace/list", {})).keyspaces.map((/** @type {Answer} */ { name }) => name), ["shop"]);
+  await go("Users");
+  await remove("bob");
+  await rowOf("bob").waitFor({ state: "detached" });
+  assert.deepEqual((await api.change("auth/user/list", {})).users, ["alice", "root"]);
+});
+
+test("a member is drained and undrained", async () => {
+  await go("Cluster");
+  await drain("e");
+  await rowOf("e").getByText("drained", { exact: true }).waitFor();
+  const { replicas = 0, moving = 0 } = await node("e");
+  assert.deepEqual([replicas, moving], [0, 0]);
+  await picture("drained");
+  await click("Undrain e");
+  await page.getByRole("button", { name: "Drain e", exact: true }).waitFor();
+  assert.equal(await rowOf("e").getByText(/^drain(ed|ing)$/u).count(), 0);
+  await until(async () => (await node("e")).replicas > 0);
 });
 
 test("keyspaces show whether they are open or closed", async () => {
@@ -167,17 +283,63 @@ test("after a reload the user is still there, the charts have points, and five m
   assert.deepEqual(await page.evaluate(pageSize), [1366, 768]);
 });
 
-test("groups without a majority point to the recovery", async () => {
-  await go("Cluster");
-  for (const { process } of all.slice(3)) process.kill("SIGKILL");
-  await page.getByText(/Unavailable: .*No majority.*d, e/u).waitFor();
+test("the table of members has disks, levels and alarms", async () => {
+  const { release, level, maxLevel } = await api.call("maintenance/status");
+  for (const { name } of all) {
+    await rowOf(name).getByRole("cell", { name: /^[\d.]+ [kMGT]?B used, [\d.]+ [kMGT]B free/u }).waitFor();
+    await rowOf(name).getByRole("cell", { name: `${release}, level ${maxLevel}`, exact: true }).waitFor();
+  }
+  await page.getByText(`The cluster is at level ${level}`).waitFor();
+  const alarm = { memberID: (await node("b")).id, alarm: "NOSPACE" };
+  command("upgrade", "hold");
+  await api.change("maintenance/alarm", { action: "ACTIVATE", ...alarm });
+  await page.getByText(`The cluster is held at level ${level}`).waitFor();
+  await rowOf("b").getByText("NOSPACE").waitFor();
+  assert.equal(await page.getByRole("table").getByText("NOSPACE").count(), 1);
+  assert.match(await firstLine().innerText(), /refuses writes because of an alarm: NOSPACE/u);
+  await picture("alarm");
+  await api.change("maintenance/alarm", { action: "DEACTIVATE", ...alarm });
+  command("upgrade", "resume");
+});
+
+test("with two members down, the first line names what is unavailable, and why", async () => {
+  const lost = await sharedHolders();
+  for (const { name, process } of all) if (lost.includes(name)) process.kill("SIGKILL");
+  // Other groups are without a leader for a moment, and the default keyspace would then come first.
+  const why = `No majority of the replicas is left\\. Those on ${lost.join(", ")} are missing\\.$`;
+  const expected = new RegExp(`^Unavailable: bucket photos, keyspace shop(, \\d+ volumes? of objects)?\\. ${why}`, "u");
+  await firstLine().filter({ hasText: expected }).waitFor();
   await page.getByText("“quorate recover” brings back what is left").waitFor();
+  await until(() => api.change("kv/put", { key: btoa("served") }).catch(() => null));
+  await picture("two-down");
+  for (const [section, name] of /** @type {const} */ ([["Buckets", "photos"], ["Keyspaces", "shop"]])) {
+    await go(section);
+    await firstLine().filter({ hasText: expected }).waitFor();
+    await rowOf(name).getByText("no quorum").waitFor();
+    assert.deepEqual(await redBadges(name), ["no quorum", "down", "down"]);
+  }
+  await until(async () => (await redBadges("default")).join() === "down,down");
+  await picture("two-down-keyspaces");
+});
+
+test("a member whose replicas cannot leave is not shown as drained", async () => {
+  const name = all.find(({ process }) => process.killed)?.name ?? "";
+  await go("Cluster");
+  await drain(name);
+  assert.equal(await rowOf(name).getByText(/^drain(ed|ing)$/u).innerText(), "draining");
+  await page.waitForResponse("**/v3/node/list");
+  await go("Keyspaces");
+  await page.getByRole("columnheader", { name: `${name} (draining)` }).waitFor();
+  const { replicas = 0, moving = 0 } = await node(name);
+  assert(replicas + moving > 0);
 });
 
 test("without a quorum the page says what is down, and why", async () => {
-  all[2]?.process.kill("SIGKILL");
+  all.findLast(({ process }) => !process.killed)?.process.kill("SIGKILL");
+  const lost = all.filter(({ process }) => process.killed).map(({ name }) => name);
+  await go("Cluster");
   await page.reload();
-  await page.getByText(/Unavailable: keyspace default.*No majority.*c, d, e/u).waitFor();
+  await firstLine().filter({ hasText: new RegExp(`^Unavailable: keyspace default.*No majority.*${lost.join(", ")}`, "u") }).waitFor();
   await page.getByText("S3 is down").waitFor();
   await page.getByText("see “A lost majority”").waitFor();
   await picture("down");

@@ -1,16 +1,20 @@
-// The parts of the console that need no browser: bytes, ranges, addresses, the tree of keys, rates.
+// The parts of the console that need no browser: bytes, ranges, addresses, the tree of keys, rates, findings.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Failure } from "../console/api.js";
+import { Api, Failure } from "../console/api.js";
 import * as bytes from "../console/bytes.js";
 import { Metrics } from "../console/metrics.js";
+import { Cluster } from "../console/models/cluster.js";
 import { rates, syncTimes } from "../console/models/history.js";
 import { Session } from "../console/models/session.js";
 import { Level } from "../console/models/tree.js";
 import { EVERYTHING, covers, intersect, merge, withPrefix } from "../console/ranges.js";
 import { keyHash, parseHash } from "../console/route.js";
+import { en } from "../console/text/en.js";
+import { repairsView } from "../console/views/repairs.js";
+import { findings } from "../console/views/verdict.js";
 
 const { fromText, spell } = bytes;
 
@@ -201,4 +205,57 @@ test("a login is complete only once the user's rights are known", async () => {
   await session.login("root", "secret");
   assert.deepEqual(neededLogin, [false, true, true, true]);
   assert.deepEqual([session.needsLogin, session.user, session.readable], [false, "root", [EVERYTHING]]);
+});
+
+/** A cluster of which this is known. @param {object} known */
+function clusterWith(known) {
+  const cluster = new Cluster(new Session(new Api(), () => {}), () => {});
+  Object.assign(cluster.known, known);
+  return cluster;
+}
+
+/** The texts of a view, each with the class of its element. @param {import("../console/dom.js").Child} child @returns {string[]} */
+function texts(child, style = "") {
+  if (Array.isArray(child)) return child.flatMap((one) => texts(one, style));
+  if (!child) return [];
+  return typeof child === "object" ? texts(child.children, String(child.props.class ?? "")) : [`${style}: ${child}`];
+}
+
+/** The red lines for these groups. @param {string[]} groups kind, name and state @param {string[]} alarms */
+function redLines(groups, alarms = []) {
+  const parsed = groups.map((group) => group.split(" ")).map(([kind, name, state]) => ({ kind, name, state, current: [], absent: [] }));
+  const { known } = clusterWith({ assessment: { groups: parsed, tolerance: -1 }, activity: new Map([["1", { alarms }]]) });
+  return findings(en, known).filter(({ tone }) => tone === "alarm").map(({ text }) => text.split(". ")[0]);
+}
+
+test("the red lines begin with what stops the most", () => {
+  const groups = ["keyspace shop NO_COPY", "bucket .keys NO_QUORUM", "keyspace default NO_LEADER", "bucket b UNKNOWN"];
+  const expected = ["Unavailable: keyspace default", "Unavailable: the access keys of S3", "Unavailable: keyspace shop"];
+  assert.deepEqual(redLines(groups).slice(0, 3), expected);
+  const others = ["keyspace a NO_LEADER", "keyspace b NO_QUORUM", "keyspace c NO_COPY"];
+  assert.deepEqual(redLines(others).slice(0, 3), ["c", "b", "a"].map((name) => `Unavailable: keyspace ${name}`));
+});
+
+test("an alarm stands above the advice", () => {
+  assert.deepEqual(redLines(["keyspace shop NO_QUORUM"], ["NOSPACE"]), [
+    "Unavailable: keyspace shop",
+    "The default keyspace refuses writes because of an alarm: NOSPACE",
+    "Start the members that are down",
+  ]);
+});
+
+test("repairs tell a member of an older release from one that does not answer", () => {
+  const members = [{ id: "1", name: "a", older_release: true }, { id: "2", name: "b" }];
+  const shown = texts(repairsView(en, clusterWith({ files: { volumes: 64, members } })));
+  assert.deepEqual(shown.filter((text) => /^(badge|warn)/u.test(text)), [
+    "warn: 1 member not answering, 1 member of an older release",
+    "badge warn: older release",
+    "badge down: no answer",
+  ]);
+});
+
+test("repairs mention blocks that take far more than their size", () => {
+  const member = (/** @type {number} */ used) => ({ id: String(used), report: { bytes: 1e8 }, health: { counted: true, used_bytes: used } });
+  const shown = texts(repairsView(en, clusterWith({ files: { volumes: 64, members: [member(2e8), member(1e9)] } })));
+  assert.deepEqual(shown.filter((text) => /^(badge|warn)/u.test(text)).toSorted(), ["badge up: ok", "warn: takes 1 GB on the disk"]);
 });

@@ -119,6 +119,17 @@ export function etcdctl(endpoint, ...words) {
   return execFileSync(program("ETCDCTL", "etcdctl"), [...flags, ...words], { env }).toString();
 }
 
+/**
+ * Quorate's own client.
+ *
+ * @param {string} endpoint
+ * @param {string[]} words
+ */
+export function quorate(endpoint, ...words) {
+  const flags = ["--endpoints", endpoint, "--dial-timeout", "60s", "--command-timeout", "60s"];
+  return execFileSync(QUORATE, [...flags, ...words], { stdio: "pipe" }).toString();
+}
+
 /** End what was started, and remove its data. */
 export async function end() {
   const running = started.filter((child) => child.exitCode === null && child.signalCode === null);

@@ -1,9 +1,10 @@
-// The cluster as the member that serves the page sees it. None of these requests needs a quorum.
+// The cluster as the member that serves the page sees it. Only the requests about a drain need a quorum.
 //
 // The assessment with names needs the role `root`. Everybody else, also before a login, gets what the member tells
 // anybody: how many groups are in each state, and whether it knows a leader.
 
 import { Failure, hex, reason } from "../api.js";
+import { isDefault, isUnavailable } from "../findings.js";
 import { Metrics } from "../metrics.js";
 
 /** @typedef {import('../api.js').Answer} Answer */
@@ -58,6 +59,8 @@ export class Cluster {
       open: /** @type {string[]} */ ([]),
       summary: /** @type {{ hasLeader: boolean, counts: Record<string, number> | null } | null} */ (null),
       activity: /** @type {Map<string, Activity>} */ (new Map()),
+      /** The ids of the members whose drain has ended. */
+      emptied: /** @type {string[]} */ ([]),
       level: 0,
       isHeld: false,
       /** The data of the page's keyspace. */
@@ -151,6 +154,22 @@ export class Cluster {
     } catch (error) {
       known.filesError = reason(error);
     }
+    await this.#askEmptied(known);
+  }
+
+  /**
+   * A drain has ended when `quorate node drain` would return: no replica is on the member, or on its way to or from it.
+   *
+   * @param {Cluster["known"]} known
+   */
+  async #askEmptied(known) {
+    const drained = [...known.activity].filter(([, { isDrained }]) => isDrained).map(([id]) => id);
+    known.emptied = known.emptied.filter((id) => drained.includes(id));
+    // Without a quorum the request would only delay the next details.
+    if (drained.length === 0 || known.assessment?.groups.some((group) => isDefault(group) && isUnavailable(group))) return;
+    const list = await this.api.call("node/list").catch(() => null);
+    const isEmpty = (/** @type {Answer} */ { settings, replicas = 0, moving = 0 }) => settings?.drained && replicas + moving === 0;
+    if (list) known.emptied = list.nodes.filter(isEmpty).map((/** @type {Answer} */ { id }) => id);
   }
 
   /**

@@ -112,6 +112,7 @@ export const en = {
     /** @param {string} zone */
     zone: (zone) => `zone ${zone}`,
     states: { UP: "up", DOWN: "down", OLDER_RELEASE: "older release" },
+    draining: "draining",
     drained: "drained",
     /** @param {string} used @param {string} free */
     space: (used, free) => `${used} used, ${free} free`,
@@ -231,9 +232,10 @@ export const en = {
     fetched: "Fetched",
     swept: "Swept",
     state: "State",
-    /** @type {Record<"silent" | "full" | "unusable" | "missing" | "uncounted" | "moving", (count: number) => string>} */
+    /** @type {Record<"silent" | "older" | "full" | "unusable" | "missing" | "uncounted" | "moving", (count: number) => string>} */
     troubles: {
       silent: (count) => `${counted(count, "member", "members")} not answering`,
+      older: (count) => `${counted(count, "member", "members")} of an older release`,
       full: (count) => `${counted(count, "member", "members")} full`,
       unusable: (count) => `${counted(count, "disk", "disks")} unusable`,
       missing: (count) => `${counted(count, "block", "blocks")} missing`,
@@ -243,9 +245,12 @@ export const en = {
     states: {
       ok: "ok",
       silent: "no answer",
+      older: "older release",
       stalled: "disk stalls",
       full: "full",
       uncounted: "may lack more blocks",
+      /** @param {string} size */
+      takes: (size) => `takes ${size} on the disk`,
       /** @param {string} why */
       unusable: (why) => `disk unusable (${why})`,
       /** @param {number} count */
@@ -350,6 +355,8 @@ export const en = {
     roles: "Roles",
     empty: "There are no users.",
     create: "Create user",
+    /** @param {string} name */
+    sureDelete: (name) => `Delete the user ${name}? Its clients are refused from then on.`,
     rolesHint: "with commas between them",
     rolesTitle: "Roles",
     role: "Role",
@@ -377,6 +384,8 @@ export const en = {
     size: "Data",
     quota: "Quota in MB",
     create: "Create keyspace",
+    /** @param {string} name */
+    sureDelete: (name) => `Delete the keyspace ${name} with all its keys, leases and users? They are gone for good.`,
     open: "Open",
     doubtTitle: "Transactions in doubt",
     doubtWhy: "They have locked keys and wait for a decision, for example because a keyspace has lost its majority.",

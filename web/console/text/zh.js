@@ -92,6 +92,7 @@ export const zh = {
     this: "本页",
     zone: (zone) => `区域 ${zone}`,
     states: { UP: "正常", DOWN: "已停止", OLDER_RELEASE: "旧版本" },
+    draining: "正在排空",
     drained: "已排空",
     space: (used, free) => `已用 ${used}，可用 ${free}`,
     upTo: (release, level) => `${release || "旧版本"}，级别 ${level}`,
@@ -201,6 +202,7 @@ export const zh = {
     state: "状态",
     troubles: {
       silent: (count) => `${count} 个成员没有应答`,
+      older: (count) => `${count} 个成员运行旧版本`,
       full: (count) => `${count} 个成员已满`,
       unusable: (count) => `${count} 个磁盘不可用`,
       missing: (count) => `缺失 ${number.format(count)} 个数据块`,
@@ -210,9 +212,11 @@ export const zh = {
     states: {
       ok: "正常",
       silent: "没有应答",
+      older: "旧版本",
       stalled: "磁盘卡顿",
       full: "已满",
       uncounted: "可能缺失更多数据块",
+      takes: (size) => `占用磁盘 ${size}`,
       unusable: (why) => `磁盘不可用（${why}）`,
       unreadable: (count) => `${number.format(count)} 次读取失败`,
       clock: (seconds) => `时钟偏差 ${seconds} 秒`,
@@ -297,6 +301,7 @@ export const zh = {
 
   user: {
     title: "用户",
+    sureDelete: (name) => `删除用户 ${name}？此后它的客户端将被拒绝。`,
     off: "用户功能已关闭：能连上此成员的人可以做任何事。",
     on: "用户功能已打开。",
     closed: "此键空间是封闭的，使用集群的用户。下面是它自己的用户，只有在其中运行“quorate auth enable”后才生效。",
@@ -318,6 +323,7 @@ export const zh = {
 
   space: {
     title: "键空间",
+    sureDelete: (name) => `删除键空间 ${name} 及其所有键、租约和用户？删除后无法恢复。`,
     why: "每个键空间都是同一集群中独立的存储。默认键空间在每个成员上都有副本。封闭的键空间使用默认键空间的用户。",
     only: "这是某一个键空间的端口。整个集群的情况在默认键空间的端口上。",
     name: "键空间",

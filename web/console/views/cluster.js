@@ -69,7 +69,7 @@ function identity({ member: text }, { known }, { id, name, state }, at) {
     [h(`b.dot.hue-${at % HUES}`, { title: hex(id) }, name), notes.length > 0 && h("small.soft", {}, ` ${notes.join(", ")}`)],
     [
       h(`span.badge.${{ UP: "up", DOWN: "down", OLDER_RELEASE: "warn" }[state]}`, {}, text.states[state]),
-      isDrained && [" ", h("span.badge.warn", {}, text.drained)],
+      isDrained && [" ", h("span.badge.warn", {}, known.emptied.includes(id) ? text.drained : text.draining)],
     ],
     state === "DOWN" ? "–" : role,
   ];

@@ -13,13 +13,20 @@ import { size, table } from "./parts.js";
  * @param {import('../models/cluster.js').Cluster} cluster
  * @param {import('../models/scope.js').Scope} scope
  * @param {(name: string) => void} open
+ * @param {(name: string) => void} forget called once a keyspace is deleted
  */
-export function keyspacesView(words, cluster, { api, session, data: { keyspaces: list, actions } }, open) {
+export function keyspacesView(words, cluster, { api, session, data: { keyspaces: list, actions } }, open, forget) {
   const { space: text } = words;
   const listed = new Map(list.content?.keyspaces.map((keyspace) => [keyspace.name, keyspace]));
   // An open keyspace is a surprise only in a cluster that has users.
   const access = (/** @type {keyof typeof text.accesses} */ kind) =>
     h(kind === "OPEN" && session.hasUsers ? "span.badge.warn" : "span", {}, text.accesses[kind]);
+  const remove = async (/** @type {string} */ name) => {
+    await api.change("keyspace/delete", { name });
+    forget(name);
+    void list.load();
+    await cluster.askState();
+  };
   const row = (/** @type {import('../models/cluster.js').Group} */ group) => {
     const { name, wanted } = group;
     const action = rowButton(text.open, name, () => open(isDefault(group) ? "" : name));
@@ -32,7 +39,8 @@ export function keyspacesView(words, cluster, { api, session, data: { keyspaces:
     // Without a member that answers, the size is not known.
     const bytes = own && own.revision > 0 ? size(own.bytes) : "–";
     const cells = [access(own?.access ?? "UNKNOWN"), bytes, own?.port || "–", wanted];
-    return { name, cells, placement: own, action };
+    const ask = () => actions.keyspace.ask(text.sureDelete(name), words.key.delete, () => remove(name));
+    return { name, cells, placement: own, action: [rowButton(words.key.delete, name, ask), " ", action] };
   };
   const fields = [
     field(text.name, "name", { required: true, maxlength: 63 }),

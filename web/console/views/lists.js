@@ -5,7 +5,7 @@ import { compare, fromBase64, prefixEnd, spell } from "../bytes.js";
 import { h } from "../dom.js";
 import { addUser } from "../models/lists.js";
 import { fromPermission } from "../ranges.js";
-import { field, form } from "./form.js";
+import { field, form, rowButton } from "./form.js";
 import { button, keyLink, loaded, table } from "./parts.js";
 
 /** @typedef {import('./parts.js').Words} Words */
@@ -69,6 +69,12 @@ export function usersView(words, { api, session: { hasUsers, isClosed, isRoot },
     const roles = value("roles").split(",").map((role) => role.trim()).filter(Boolean);
     return addUser(api, value("name"), value("password"), roles).finally(() => list.load());
   };
+  const remove = async (/** @type {string} */ name) => {
+    await api.change("auth/user/delete", { name });
+    await list.load();
+  };
+  const removal = (/** @type {string} */ name) =>
+    isRoot && rowButton(words.key.delete, name, () => actions.user.ask(text.sureDelete(name), words.key.delete, () => remove(name)));
   return [
     h("p.summary", {}, hasUsers ? (isClosed ? text.closed : text.on) : text.off),
     loaded(words, list, ({ users, roles }) => [
@@ -80,8 +86,8 @@ export function usersView(words, { api, session: { hasUsers, isClosed, isRoot },
         users.length === 0
           ? h("p", {}, text.empty)
           : table(
-              [text.name, text.roles],
-              users.map(({ name, roles: own }) => ({ key: name, cells: [name, own.join(", ") || words.none] })),
+              [text.name, text.roles, ""],
+              users.map(({ name, roles: own }) => ({ key: name, cells: [name, own.join(", ") || words.none, removal(name)] })),
             ),
       ),
       roles.length > 0 &&

@@ -98,6 +98,6 @@ function service(console) {
     case "repairs":
       return repairsView(words, cluster);
     default:
-      return keyspacesView(words, cluster, home, (name) => console.openKeyspace(name));
+      return keyspacesView(words, cluster, home, (name) => console.openKeyspace(name), (name) => console.forgetKeyspace(name));
   }
 }

@@ -11,6 +11,9 @@ import { problem, size, table } from "./parts.js";
 /** A clock that is off by more milliseconds than this is mentioned. */
 const CLOCK_OFFSET = 60_000;
 
+/** Blocks that take more than twice their bytes and these on the disk are mentioned. Pack files have tables and padding. */
+const OVERHEAD = 32 * 2 ** 20;
+
 /**
  * @param {Words} words
  * @param {import('../models/cluster.js').Cluster} cluster
@@ -54,7 +57,8 @@ export function repairSummary({ repair: text }, { members = [], volumes = 0, mov
     members.reduce((/** @type {number} */ all, /** @type {Answer} */ member) => all + Number(figure(member) ?? 0), 0);
   /** @type {[number, (count: number) => string][]} */
   const counts = [
-    [sum(({ report }) => !report), text.troubles.silent],
+    [sum(({ report, older_release: isOlder }) => !report && !isOlder), text.troubles.silent],
+    [sum(({ older_release: isOlder }) => isOlder), text.troubles.older],
     [sum(({ report }) => report?.full), text.troubles.full],
     [sum(({ health }) => Boolean(health?.disk_failure)), text.troubles.unusable],
     [sum(({ report }) => report?.missing), text.troubles.missing],
@@ -71,9 +75,10 @@ export function repairSummary({ repair: text }, { members = [], volumes = 0, mov
  */
 function state({ states: text }, member) {
   const { report, health = {}, joining = 0, leaving = 0 } = member;
-  if (!report) return h("span.badge.down", {}, text.silent);
+  if (!report) return member.older_release ? h("span.badge.warn", {}, text.older) : h("span.badge.down", {}, text.silent);
   const [blocks = 0, missing = 0, scrubbed = 0] = [report.blocks, report.missing, report.scrubbed].map((count) => Number(count ?? 0));
   const offset = Number(health.clock_offset_ms ?? 0);
+  const used = Number(health.used_bytes ?? 0);
   const bad = [
     health.disk_failure && text.unusable(health.disk_failure),
     health.stalled && text.stalled,
@@ -82,6 +87,7 @@ function state({ states: text }, member) {
     Math.abs(offset) > CLOCK_OFFSET && text.clock(Math.round(offset / 1000)),
   ].filter(Boolean);
   const busy = [
+    used / 2 > Number(report.bytes ?? 0) + OVERHEAD && text.takes(size(used)),
     isUncounted(member) && text.uncounted,
     joining > 0 && text.joining(joining),
     missing > 0 && text.fetching(Math.floor((blocks * 100) / (blocks + missing))),

@@ -49,6 +49,7 @@ export function findings({ verdict: text }, { assessment, summary, members, acti
   if (alarms.size > 0) lines.push({ tone: "alarm", text: text.alarms([...alarms].join(", ")) });
   const full = members.flatMap(({ name, disks }) => disks.filter(isNearlyFull).map((disk) => `${name} (${percent(disk)} %)`));
   if (full.length > 0) lines.push({ tone: "warn", text: text.full(full.join(", ")) });
+  if (assessment) lines.push(...consequences(text, assessment.groups));
   if (assessment && open.length > 0) {
     lines.push({ tone: "warn", text: text.open(list(text, open.map((name) => ({ kind: "keyspace", name })), 3)) });
   }
@@ -75,14 +76,24 @@ function ofGroups(text, groups, members) {
     const why = isRed && names !== "" ? ` ${text.absent(names)}` : "";
     return { tone: isRed ? "alarm" : "warn", text: text.states[state](list(text, own, isRed ? NAMED : 3)) + why };
   });
+  const isServed = groups.every((group) => !isUnavailable(group) && group.state !== "UNKNOWN");
+  if (isServed) lines.unshift({ tone: "good", text: text.served });
+  return lines;
+}
+
+/**
+ * What else the unavailable groups stop, and the remedy.
+ *
+ * @param {Words["verdict"]} text
+ * @param {import('../models/cluster.js').Group[]} groups
+ * @returns {Line[]}
+ */
+function consequences(text, groups) {
   const stopped = groups.filter(isUnavailable);
   const effects = [stopped.some(isDefault) && text.noDefault, stopped.some(isAccessKeys) && text.noS3].filter(Boolean);
   const lost = stopped.filter(({ state }) => state !== "NO_LEADER");
   if (lost.length > 0) effects.push(lost.some(isDefault) ? text.recoverDefault : text.recover);
-  if (effects.length > 0) lines.push({ tone: "alarm", text: effects.join(" ") });
-  const isServed = stopped.length === 0 && groups.every(({ state }) => state !== "UNKNOWN");
-  if (isServed) lines.unshift({ tone: "good", text: text.served });
-  return lines;
+  return effects.length > 0 ? [{ tone: "alarm", text: effects.join(" ") }] : [];
 }
 
 /**
