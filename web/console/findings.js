@@ -62,6 +62,17 @@ export function troubles(groups, members) {
   return found.toSorted((a, b) => worst(a.groups) - worst(b.groups));
 }
 
+/**
+ * The assessment is read at other times than `emptied`. It must agree, or a row would count replicas beside "drained".
+ *
+ * @param {import('./models/cluster.js').Cluster["known"]} known
+ * @param {string} id of a member that is to have no replicas
+ */
+export function drainState({ emptied, assessment }, id) {
+  const isHeld = (/** @type {Group} */ group) => !isDefault(group) && (group.current.includes(id) || group.absent.includes(id));
+  return emptied.includes(id) && !assessment?.groups.some(isHeld) ? "drained" : "draining";
+}
+
 /** @param {import('./models/cluster.js').Disk} disk */
 export function percent({ used, free }) {
   return Math.floor((used * 100) / Math.max(1, used + free));

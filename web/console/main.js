@@ -153,7 +153,8 @@ export class Console {
       this.opened = opened;
       this.home.data.objects.open(path);
       // A question must not outlive the page that it is about.
-      for (const action of Object.values(this.home.data.actions)) if (action.asked) action.clear();
+      const actions = [...this.scopes.values()].flatMap(({ data }) => Object.values(data.actions));
+      for (const action of actions) if (action.asked) action.clear();
       this.#read(route.view);
     }
     const key = route.view === "keys" ? route.key : null;

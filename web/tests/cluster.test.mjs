@@ -214,6 +214,7 @@ test("a keyspace and a user are deleted", async () => {
   await go("Users");
   await remove("bob");
   await rowOf("bob").waitFor({ state: "detached" });
+  assert.equal(await rowOf("root").getByRole("button").count(), 0);
   assert.deepEqual((await api.change("auth/user/list", {})).users, ["alice", "root"]);
 });
 
@@ -221,6 +222,7 @@ test("a member is drained and undrained", async () => {
   await go("Cluster");
   await drain("e");
   await rowOf("e").getByText("drained", { exact: true }).waitFor();
+  assert.equal(await rowOf("e").locator("[data-head=Replicas]").innerText(), "1", "only the default keyspace is left");
   const { replicas = 0, moving = 0 } = await node("e");
   assert.deepEqual([replicas, moving], [0, 0]);
   await picture("drained");
@@ -296,7 +298,7 @@ test("the table of members has disks, levels and alarms", async () => {
   await page.getByText(`The cluster is held at level ${level}`).waitFor();
   await rowOf("b").getByText("NOSPACE").waitFor();
   assert.equal(await page.getByRole("table").getByText("NOSPACE").count(), 1);
-  assert.match(await firstLine().innerText(), /refuses writes because of an alarm: NOSPACE/u);
+  await firstLine().filter({ hasText: "refuses writes because of an alarm: NOSPACE" }).waitFor();
   await picture("alarm");
   await api.change("maintenance/alarm", { action: "DEACTIVATE", ...alarm });
   command("upgrade", "resume");

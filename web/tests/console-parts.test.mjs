@@ -8,6 +8,7 @@ import * as bytes from "../console/bytes.js";
 import { Metrics } from "../console/metrics.js";
 import { Cluster } from "../console/models/cluster.js";
 import { rates, syncTimes } from "../console/models/history.js";
+import { Objects } from "../console/models/objects.js";
 import { Session } from "../console/models/session.js";
 import { Level } from "../console/models/tree.js";
 import { EVERYTHING, covers, intersect, merge, withPrefix } from "../console/ranges.js";
@@ -258,4 +259,15 @@ test("repairs mention blocks that take far more than their size", () => {
   const member = (/** @type {number} */ used) => ({ id: String(used), report: { bytes: 1e8 }, health: { counted: true, used_bytes: used } });
   const shown = texts(repairsView(en, clusterWith({ files: { volumes: 64, members: [member(2e8), member(1e9)] } })));
   assert.deepEqual(shown.filter((text) => /^(badge|warn)/u.test(text)).toSorted(), ["badge up: ok", "warn: takes 1 GB on the disk"]);
+});
+
+test("deleting the only object of the last page turns back", async () => {
+  const keys = new Set(["a", "b"]);
+  const api = new Api();
+  api.change = async (_, request) => keys.delete(Reflect.get(request, "key"));
+  api.call = async (_, request = {}) => ({ objects: [...keys].filter((key) => key > Reflect.get(request, "after")).map((key) => ({ key })) });
+  const objects = new Objects(api, () => {});
+  objects.turn("a");
+  await objects.delete("", "b");
+  assert.deepEqual(objects.turned, []);
 });

@@ -81,6 +81,8 @@ export class Objects {
   async delete(bucket, key) {
     await this.api.change("files/object/delete", { bucket, key });
     await this.list.load();
+    const page = this.list.content;
+    if (this.turned.length > 0 && page?.next === "" && page.objects.length + page.folders.length === 0) this.turn("");
   }
 
   /**

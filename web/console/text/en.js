@@ -357,7 +357,7 @@ export const en = {
     create: "Create user",
     /** @param {string} name */
     sureDelete: (name) => `Delete the user ${name}? Its clients are refused from then on.`,
-    rolesHint: "with commas between them",
+    rolesHint: "comma-separated",
     rolesTitle: "Roles",
     role: "Role",
     may: "May",

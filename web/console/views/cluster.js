@@ -2,7 +2,7 @@
 
 import { hex } from "../api.js";
 import { h } from "../dom.js";
-import { isAccessKeys, isNearlyFull, isUnavailable, percent } from "../findings.js";
+import { drainState, isAccessKeys, isNearlyFull, isUnavailable, percent } from "../findings.js";
 import { rates, syncTimes, values } from "../models/history.js";
 import { outcome, rowButton } from "./form.js";
 import { short, size, table } from "./parts.js";
@@ -69,7 +69,7 @@ function identity({ member: text }, { known }, { id, name, state }, at) {
     [h(`b.dot.hue-${at % HUES}`, { title: hex(id) }, name), notes.length > 0 && h("small.soft", {}, ` ${notes.join(", ")}`)],
     [
       h(`span.badge.${{ UP: "up", DOWN: "down", OLDER_RELEASE: "warn" }[state]}`, {}, text.states[state]),
-      isDrained && [" ", h("span.badge.warn", {}, known.emptied.includes(id) ? text.drained : text.draining)],
+      isDrained && [" ", h("span.badge.warn", {}, text[drainState(known, id)])],
     ],
     state === "DOWN" ? "–" : role,
   ];

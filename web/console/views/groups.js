@@ -3,7 +3,7 @@
 // Its rows come from the assessment, which needs no quorum. What only the groups themselves know is added once it is there.
 
 import { h } from "../dom.js";
-import { byUrgency, isAccessKeys, isUnavailable } from "../findings.js";
+import { byUrgency, drainState, isAccessKeys, isUnavailable } from "../findings.js";
 import { button, problem, table } from "./parts.js";
 
 /** @typedef {import('./parts.js').Words} Words */
@@ -23,13 +23,13 @@ const PAGE = 100;
  * @param {string[]} columns.heads those of the name, and of `cells`
  * @param {(group: Group) => { name: Child, cells: Child[], placement: Placement | undefined, action: Child }} columns.row
  */
-export function groupsTable(words, { known: { assessment, members, activity, emptied } }, list, { kind, heads, row }) {
+export function groupsTable(words, { known }, list, { kind, heads, row }) {
   const { group: text } = words;
+  const { assessment, members, activity } = known;
   if (!assessment) return h("p.soft", {}, words.loading);
   const groups = assessment.groups.filter((group) => group.kind === kind && !isAccessKeys(group)).toSorted(byUrgency);
   if (groups.length === 0) return h("p", {}, text.empty);
-  const drain = (/** @type {string} */ id) => (emptied.includes(id) ? words.member.drained : words.member.draining);
-  const memberHeads = members.map(({ id, name }) => (activity.get(id)?.isDrained ? `${name} (${drain(id)})` : name));
+  const memberHeads = members.map(({ id, name }) => (activity.get(id)?.isDrained ? `${name} (${words.member[drainState(known, id)]})` : name));
   const rows = groups.slice(0, list.pages * PAGE).map((group) => {
     const { name, cells, placement, action } = row(group);
     const tone = isUnavailable(group) ? "down" : group.state === "HEALTHY" ? "up" : "warn";

@@ -73,8 +73,10 @@ export function usersView(words, { api, session: { hasUsers, isClosed, isRoot },
     await api.change("auth/user/delete", { name });
     await list.load();
   };
+  // The store keeps `root` while its own users are on.
+  const canDelete = (/** @type {string} */ name) => isRoot && (name !== "root" || !hasUsers || isClosed);
   const removal = (/** @type {string} */ name) =>
-    isRoot && rowButton(words.key.delete, name, () => actions.user.ask(text.sureDelete(name), words.key.delete, () => remove(name)));
+    canDelete(name) && rowButton(words.key.delete, name, () => actions.user.ask(text.sureDelete(name), words.key.delete, () => remove(name)));
   return [
     h("p.summary", {}, hasUsers ? (isClosed ? text.closed : text.on) : text.off),
     loaded(words, list, ({ users, roles }) => [
