@@ -6,6 +6,7 @@
 rule_files: [../packaging/monitoring/alerts.yaml]
 tests:
   - name: below every limit
+    interval: 1m
     input_series:
       - {series: 'up{job="quorate"}', values: 1x40}
       - {series: 'etcd_server_has_leader', values: 1x40}
@@ -43,6 +44,7 @@ tests:
     promql_expr_test:
       - {expr: ALERTS, eval_time: 35m, exp_samples: []}
   - name: past every limit
+    interval: 1m
     input_series:
       - {series: 'up{job="quorate"}', values: 0x40}
       - {series: 'etcd_server_has_leader', values: 0x40}

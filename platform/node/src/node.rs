@@ -18,6 +18,7 @@ pub mod parked;
 pub mod peers;
 pub mod process;
 pub mod readiness;
+pub mod removal;
 pub mod rpc;
 pub mod scrubbing;
 pub mod shutdown;
@@ -45,6 +46,7 @@ use mailbox::Sender;
 use metrics::Metrics;
 use peers::registry::Peers;
 use readiness::Readiness;
+use removal::Removal;
 use shutdown::Shutdown;
 use stop_signal::StopSignal;
 use threads::ThreadBudget;
@@ -104,6 +106,7 @@ pub struct NodeContext {
     pub workers: Workers,
     pub stop_signal: StopSignal,
     pub readiness: Readiness,
+    pub removal: Removal,
     /// The member's shutdown state, which the first group shares.
     pub shutdown: Arc<Shutdown>,
     pub descriptors: Descriptors,

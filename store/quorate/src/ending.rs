@@ -71,7 +71,8 @@ impl ExitReasons {
                 Ok(StopReason::Removed) => {
                     let why = format!(
                         "member {name}: the member has been permanently removed from the cluster; the data-dir used by \
-                         this member must be removed before it can join again"
+                         this member must be removed before it can join again; keep a copy if a \
+                         recovery has named losses"
                     );
                     End::Removed { member: name, why }
                 }

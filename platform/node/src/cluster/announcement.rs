@@ -46,8 +46,9 @@ pub async fn run(cluster: Arc<Cluster>) {
         };
         match published {
             Ok(Applied { outcome: Ok(_), .. }) => break,
-            // This member is not in the table: it has been removed, or the table is stale.
-            Ok(_) if cluster.first.view.is_removed() || cluster.first.is_stopping() => return,
+            _ if node.removal.is_known() => return,
+            // This member is not in the table, which may be stale.
+            Ok(_) if cluster.first.is_stopping() => return,
             Ok(_) => report_failure("cannot join the cluster yet: it does not know this member"),
             Err(error) if cluster.first.is_stopping() => {
                 return tracing::info!("stopped before serving: {error}");

@@ -107,6 +107,7 @@ impl Replica {
         if !self.view.set_removed() {
             return;
         }
+        self.node.removal.record();
         self.view.changed.send_replace(());
         tracing::warn!("this member has been removed from the cluster; it stops serving");
         let (node, keyspaces, own) = (Arc::clone(&self.node), self.all_others(), NodeId(self.member()));

@@ -88,10 +88,11 @@ impl<T> Proposer<T> {
     /// Admits a client's write.
     ///
     /// # Errors
-    /// The replica is stopping, or too many committed entries are waiting to be applied.
+    /// The replica is stopping, its member has been removed, or too many committed entries are waiting to be
+    /// applied.
     pub fn check(&self) -> Result<(), RequestError> {
         let replica = &self.replica;
-        if replica.is_stopping() {
+        if replica.is_stopping() || replica.node.removal.is_known() {
             return Err(RequestError::Stopped);
         }
         match replica.committed.load(Ordering::Relaxed)

@@ -1,5 +1,6 @@
 //! Shared by all tests: the binary, free ports, and processes that never outlive a test.
 
+use std::io::{PipeReader, PipeWriter, Write};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
@@ -74,4 +75,12 @@ pub fn copy(from: &Path, to: &Path) {
             false => drop(std::fs::copy(&from, &to).expect("copied")),
         }
     }
+}
+
+/// Returns a pipe that is full, so that a process which writes to it blocks until somebody reads.
+pub fn full_pipe() -> (PipeReader, PipeWriter) {
+    const CAPACITY: usize = 1 << 16;
+    let (reader, mut writer) = std::io::pipe().expect("a pipe");
+    writer.write_all(&[b'\n'; CAPACITY]).expect("there is room");
+    (reader, writer)
 }

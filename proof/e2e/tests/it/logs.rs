@@ -1,15 +1,12 @@
 //! The log of a member: logging never waits for the reader, and log shippers find etcd's fields.
 
-use std::io::{PipeReader, Read, Write};
+use std::io::{PipeReader, Read};
 use std::process::{Child, ExitStatus};
 
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::common::{quorate, setup};
-
-/// The capacity of a pipe.
-const PIPE_BYTES: usize = 1 << 16;
+use crate::common::{full_pipe, quorate, setup};
 
 /// A member whose log goes into a pipe that is full already.
 struct Unread {
@@ -19,8 +16,7 @@ struct Unread {
 
 impl Unread {
     fn start(cluster: &Cluster) -> Unread {
-        let (log, mut pipe) = std::io::pipe().expect("a pipe");
-        pipe.write_all(&[b'\n'; PIPE_BYTES]).expect("there is room");
+        let (log, pipe) = full_pipe();
         let mut command = quorate();
         command.args(cluster.words(0)).args(["--log-level=debug", "--log-format=json"]);
         Unread { child: command.stderr(pipe).spawn().expect("the binary starts"), log }

@@ -197,7 +197,7 @@ finds! {
     rests_through_campaign: Raft RestsThroughCampaign, &["Liveness"], 12, IDLE;
     guard_sees_default_only: Raft GuardSeesDefaultOnly, &["StaysAvailable"], 3, OPERATIONS;
     unknown_taken_for_healthy: Raft UnknownTakenForHealthy, &["StatusTrue"], 0, OPERATIONS;
-    recovered_from_stale_replica: Raft RecoveredFromStaleReplica, &["NothingLost"], 0, OPERATIONS;
+    recovered_from_stale_replica: Raft RecoveredFromStaleReplica, &["NothingLost"], 51, OPERATIONS;
 
     paxos_forget_promise_on_restart: Paxos ForgetPromiseOnRestart, LOGS, 5;
     paxos_promise_any_ballot: Paxos PromiseAnyBallot, LOGS, 1;

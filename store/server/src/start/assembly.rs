@@ -40,6 +40,7 @@ use quorate_node::peers::registry::{Local, Peers};
 use quorate_node::peers::stream::PeerTls;
 use quorate_node::ports::{ClientPorts, Listener, check_free};
 use quorate_node::readiness::Readiness;
+use quorate_node::removal::Removal;
 use quorate_node::replica::consensus::Core;
 use quorate_node::stop_signal::{StopReason, StopSignal};
 use quorate_node::threads::ThreadBudget;
@@ -96,6 +97,9 @@ fn assemble(
     let groups = Arc::new(Mutex::new(vec![first]));
     let mut manager = ReplicaManager::new(&cluster, found, promises, &groups, start_group);
     manager.follow_or_fail();
+    if node.removal.is_known() {
+        cluster.first.end_removed();
+    }
     let peer_addresses = listen_to_peers(&mut threads, &node, peers);
     let manager = std::thread::Builder::new()
         .name(format!("replicas {}", node.config.name))
@@ -167,6 +171,7 @@ fn context(
             config.snapshot_rate_bytes,
             Arc::clone(&descriptors.peers),
         )),
+        removal: Removal::read(&config.data_dir),
         threads: ThreadBudget::new(config.nodes_in_process),
         config,
         identity,
@@ -214,6 +219,7 @@ fn open_data(
     }
     let identity = opened.identity;
     force_new::force(config, services, opened)?;
+    Removal::forget(&config.data_dir).map_err(io("cannot delete the record of this member's removal"))?;
     data_dir::open(config, protocol, Bootstrap::Restart(identity))
 }
 

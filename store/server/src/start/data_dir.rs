@@ -5,6 +5,7 @@
 //! | `wal/` | the log of all groups, or a symbolic link to `--wal-dir` |
 //! | `state/` | the state of the first group |
 //! | `state-<id>/` | the state of a keyspace's group |
+//! | `removed` | exists once the member knows that it has been removed from the cluster |
 //! | `files-label` | a copy of the label that identifies the member's folder of blocks |
 //!
 //! The lock on the directory and the identity in the log keep two processes, and two members, from using one

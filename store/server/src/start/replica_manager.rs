@@ -114,7 +114,7 @@ impl ReplicaManager {
                     return;
                 }
             }
-            if has_caught_up {
+            if has_caught_up && !self.cluster.node.removal.is_known() {
                 // Become ready only after the replicas have been started, or clients would be told that their
                 // keyspace does not exist.
                 self.cluster.node.readiness.set();

@@ -210,3 +210,30 @@ fn a_lost_bucket_keeps_its_blocks_until_it_is_deleted_and_can_then_be_restored()
     cluster.ok(left, &["restore", folder, "--only=alone"]);
     store.verify(left, "alone", &objects);
 }
+
+#[test]
+fn members_that_were_declared_lost_never_serve_again_although_they_are_a_majority() {
+    let mut cluster = Cluster::start(Store::setup(3, "raft"));
+    cluster.await_write(&[0]);
+    (0..3).for_each(|at| cluster.kill(at));
+    force(&mut cluster, 0, &[0]);
+    cluster.await_ready(0);
+    let come_back = |cluster: &mut Cluster| {
+        (1..3).for_each(|at| cluster.launch(at));
+        for at in 1..3 {
+            cluster.member_mut(at).ends_with(0, &["permanently removed"]);
+            let said = cluster.member_mut(at).said();
+            assert!(!said.contains("ready to serve client requests"), "{said}");
+        }
+        (1..3).for_each(|at| cluster.bury(at));
+    };
+    come_back(&mut cluster);
+    // Now nobody is there to tell them.
+    cluster.kill(0);
+    come_back(&mut cluster);
+
+    force(&mut cluster, 1, &[1]);
+    cluster.await_write(&[1]);
+    cluster.kill(1);
+    cluster.restart(1);
+}

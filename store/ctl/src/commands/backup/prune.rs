@@ -120,7 +120,10 @@ fn checked_records(
         match group.kind {
             Kind::Keyspace(_) => {}
             Kind::Bucket(_) => {
-                check_pool(&Pool::of(folder), &file)?;
+                // An incomplete entry names files that were never copied. No run is deleted in its favour.
+                if entry.failure.is_empty() {
+                    check_pool(&Pool::of(folder), &file)?;
+                }
                 records.push(file);
             }
         }

@@ -27,6 +27,9 @@ use crate::commands::Context;
 
 const DEFAULT_KEYSPACE: &str = "default";
 
+const NOW_CLOSED: &str = "as in the backup, all keyspaces without users of their own now require the cluster's, also \
+                          those that were here before: see `quorate auth keyspaces`";
+
 /// Fill a new, running cluster from a folder of `quorate backup`, or bring back single keyspaces and buckets
 ///
 /// Nothing is overwritten: a keyspace or bucket that has other content is left as it is, and named. If the
@@ -71,7 +74,8 @@ impl Restore {
         let run = folder.find(&self.run)?;
         let manifest = folder.manifest(&run)?;
         let entries = self.select(&run, &manifest)?;
-        let existing = session.plan()?.groups;
+        let pb::BackupPlanResponse { settings, groups: existing } = session.plan()?;
+        let is_closed = |settings: Option<pb::SavedSettings>| settings.is_some_and(|it| it.closed_keyspaces);
         let needs_users = manifest.settings.is_some_and(|settings| settings.authentication);
         let pool = &Pool::of(&folder);
         let mut restored = Vec::new();
@@ -93,6 +97,9 @@ impl Restore {
                     check_protected(session)?;
                 }
                 restore_settings(session, &manifest)?;
+                if is_closed(manifest.settings) && !is_closed(settings) && existing.len() > 1 {
+                    session.warn(NOW_CLOSED);
+                }
             }
         }
         session.clear();

@@ -61,6 +61,11 @@ impl<'a> Findings<'a> {
             sentences
                 .push("If members are lost for good, `quorate recover` brings back what is left.".into());
         }
+        if self.status.groups.iter().any(|group| group.state() == State::NoCopy) {
+            sentences.push(
+                "What has no replica left after that must be deleted, and restored from a backup.".into(),
+            );
+        }
         sentences.extend(self.status.members.iter().filter_map(|member| self.of_disks(member)));
         sentences.extend(self.of_open_keyspaces());
         sentences.extend(self.of_tolerance());
@@ -75,7 +80,9 @@ impl<'a> Findings<'a> {
         // During an upgrade it is normal that groups are unknown.
         let is_upgrading = !self.members_in(MemberState::OlderRelease).is_empty();
         if !is_upgrading && self.status.groups.iter().any(|group| group.state() == State::Unknown) {
-            return Some("objects may be unreadable: see `quorate files status`".into());
+            return Some(
+                "objects may be unreadable: see `quorate files status` and `quorate files lost`".into(),
+            );
         }
         let has_started = |member: &&pb::MemberHealth| !member.name.is_empty();
         let started = self.status.members.iter().filter(has_started);

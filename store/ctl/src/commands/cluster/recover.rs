@@ -56,7 +56,10 @@ impl Recover {
             }
             (true, true) => {
                 context.until_moved(await_rebuilds(&calls, &plan)).await?;
-                eprintln!("Recovered. Add members in the place of the lost ones, and see `quorate status`.");
+                eprintln!(
+                    "Recovered. Add members in the place of the lost ones, and see `quorate status` and \
+                     `quorate files lost`."
+                );
             }
         }
         Ok(())

@@ -76,10 +76,13 @@ fn summary(status: &pb::FilesStatusResponse) -> String {
     if status.volumes == 0 {
         return "The object store has not been used yet.".into();
     }
-    let silent = status.members.iter().filter(|member| member.report.is_none()).count() as u64;
+    let without_report = || status.members.iter().filter(|member| member.report.is_none());
+    let older = without_report().filter(|member| member.older_release).count() as u64;
+    let silent = without_report().count() as u64 - older;
     let uncounted = status.members.iter().filter(|member| is_uncounted(member)).count() as u64;
     let troubles = [
         (silent, "member", "not answering"),
+        (older, "member", "of an older release"),
         (total(status, |report| report.full.into()), "member", "full"),
         (health_total(status, |health| (!health.disk_failure.is_empty()).into()), "disk", "unusable"),
         (total(status, |report| report.missing), "block", "missing"),
@@ -199,6 +202,11 @@ mod tests {
         assert_eq!(
             summary(&pb::FilesStatusResponse { members, volumes: 64, moving: 3 }),
             "64 volumes: 1 member not answering, 1 member full, 10 blocks missing, 3 volumes moving."
+        );
+        let members = vec![pb::FilesMember { older_release: true, ..Default::default() }];
+        assert_eq!(
+            summary(&pb::FilesStatusResponse { members, volumes: 64, moving: 0 }),
+            "64 volumes: 1 member of an older release."
         );
     }
 

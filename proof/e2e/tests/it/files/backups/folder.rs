@@ -9,7 +9,8 @@ use quorate_harness::s3::Request;
 use quorate_harness::{Cluster, TIMEOUT, raw, run_async, wait_until};
 
 use super::{back_up, begin, blank, fails, files_in, json, said, single, text};
-use crate::common::{free_ports, ok, refused};
+use crate::common::{free_ports, full_pipe, ok, quorate, refused};
+use crate::files::packs;
 use crate::files::store::{BLOCK_BYTES, BUCKET, Objects, Store, content, small_blobs};
 
 fn size_of(folder: &Path) -> u64 {
@@ -134,16 +135,18 @@ fn runs_that_fail_are_killed_or_overlap_harm_no_other() {
         run.ends_with(0, &[]);
     }
 
-    // This run cannot end before it has given up on the keyspace.
     cluster.kill(2);
     cluster.await_write(&[0]);
-    let mut killed = begin(cluster, &["backup", dir]);
-    killed.says("saving");
-    killed.signal(rustix::process::Signal::STOP);
+    // This run cannot end, because nobody reads its progress.
+    let (_unread, stderr) = full_pipe();
+    let mut command = quorate();
+    command.args(["backup", dir, "--endpoints", &cluster.endpoint(0)]);
+    let mut killed = command.stderr(stderr).spawn().expect("the binary starts");
+    wait_until!(fs::read_dir(folder.join("runs")).expect("runs").count() == 3, TIMEOUT, "it has not begun");
     let mut prune = begin(cluster, &["backup", "prune", dir, "--keep=1"]);
     prune.says("waiting for another command");
     assert_eq!(states(&folder), ["complete"; 2]);
-    killed.kill();
+    killed.kill().and_then(|()| killed.wait()).expect("it ends");
     prune.ends_with(0, &[]);
     assert_eq!(fs::read_dir(folder.join("runs")).expect("runs").count(), 1);
 
@@ -237,4 +240,15 @@ fn the_port_of_a_keyspace_serves_no_backups() {
         let refusal = raw::at(&endpoint).receive(&pb::KeyspaceSaveRequest {}).await.err().expect("a refusal");
         assert!(refusal.message().contains("only the default keyspace"), "{refusal}");
     });
+}
+
+#[test]
+fn a_run_that_lacks_a_lost_object_does_not_stop_a_prune() {
+    let store = single();
+    let folder = back_up(&store.cluster).0;
+    store.fill(BUCKET, &small_blobs("lost", 1));
+    packs::blocks(&store.files_dir(0)).iter().for_each(|block| block.damage(0));
+    fails(&store.cluster, &["backup", text(&folder)], &["1 blob could not be read"]);
+    ok(&["backup", "prune", text(&folder), "--keep=1"]);
+    assert_eq!(states(&folder), ["complete", "incomplete"]);
 }

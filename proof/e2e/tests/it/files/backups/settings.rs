@@ -60,7 +60,9 @@ fn nothing_comes_back_unprotected_if_the_default_keyspace_is_in_use() {
 
     ok(cluster, "user add root:secret");
     ok(cluster, "auth enable");
-    fails(cluster, &["restore", text(&folder), ROOT], &["not restored: keyspace default\n"]);
+    ok(cluster, "keyspace create live");
+    let texts = ["not restored: keyspace default\n", "also those that were here before"];
+    fails(cluster, &["restore", text(&folder), ROOT], &texts);
     fails(cluster, &["get", "k", "--keyspace", "t"], &["user name is empty"]);
     assert_eq!(ok(cluster, "get k --keyspace t"), "k\nv\n");
 }

@@ -1,0 +1,62 @@
+//! Remembers that this member has been removed from its cluster.
+//!
+//! The log of a member that was declared lost does not have its removal; it learns of that from a peer.
+//! Several such members can still be a majority of what their logs know. So from that moment a member takes
+//! no writes, and a file in its data directory keeps it from serving after a restart.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The file's name. Only its existence matters.
+const FILE: &str = "removed";
+
+const EXPLANATION: &str =
+    "This member has been removed from its cluster. While this file exists, it serves nothing.\n";
+
+#[derive(Debug)]
+pub struct Removal {
+    data_dir: PathBuf,
+    is_known: AtomicBool,
+}
+
+impl Removal {
+    pub fn read(data_dir: &Path) -> Self {
+        Removal { data_dir: data_dir.to_owned(), is_known: data_dir.join(FILE).exists().into() }
+    }
+
+    /// Returns true if this member knows that it has been removed.
+    pub fn is_known(&self) -> bool {
+        self.is_known.load(Ordering::SeqCst)
+    }
+
+    /// Records the removal. If the disk fails, the member knows it only until it ends.
+    pub fn record(&self) {
+        if !self.is_known.swap(true, Ordering::SeqCst)
+            && let Err(error) = self.write()
+        {
+            tracing::warn!("cannot record the removal in {}: {error}", self.data_dir.display());
+        }
+    }
+
+    fn write(&self) -> io::Result<()> {
+        let path = self.data_dir.join(FILE);
+        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        file.write_all(EXPLANATION.as_bytes())?;
+        file.sync_all()?;
+        File::open(&self.data_dir)?.sync_all()
+    }
+
+    /// Deletes the record, for a member that has become a new cluster.
+    ///
+    /// # Errors
+    /// The file exists, and cannot be deleted.
+    pub fn forget(data_dir: &Path) -> io::Result<()> {
+        match fs::remove_file(data_dir.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| File::open(data_dir)?.sync_all()),
+        }
+    }
+}
