@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const FILE: &str = "removed";
 
 const EXPLANATION: &str =
-    "This member has been removed from its cluster. While this file exists, it serves nothing.\n";
+    "This member has been removed from its cluster. While this file exists, it serves no client.\n";
 
 #[derive(Debug)]
 pub struct Removal {
@@ -49,7 +49,7 @@ impl Removal {
         File::open(&self.data_dir)?.sync_all()
     }
 
-    /// Deletes the record, for a member that has become a new cluster.
+    /// Deletes the record, for a new member in an old directory, or one that has become a new cluster.
     ///
     /// # Errors
     /// The file exists, and cannot be deleted.

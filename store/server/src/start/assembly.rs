@@ -214,12 +214,17 @@ fn open_data(
 ) -> Result<Opened, StartError> {
     let has_run = matches!(found, Bootstrap::Restart(_));
     let opened = data_dir::open(config, protocol, found)?;
+    let forget_removal =
+        || Removal::forget(&config.data_dir).map_err(io("cannot delete the record of an earlier removal"));
+    if !has_run {
+        forget_removal()?;
+    }
     if !config.force_new_cluster || !has_run {
         return Ok(opened);
     }
     let identity = opened.identity;
     force_new::force(config, services, opened)?;
-    Removal::forget(&config.data_dir).map_err(io("cannot delete the record of this member's removal"))?;
+    forget_removal()?;
     data_dir::open(config, protocol, Bootstrap::Restart(identity))
 }
 

@@ -237,3 +237,12 @@ fn members_that_were_declared_lost_never_serve_again_although_they_are_a_majorit
     cluster.kill(1);
     cluster.restart(1);
 }
+
+#[test]
+fn a_new_member_does_not_inherit_the_record_of_a_removal() {
+    let mut cluster = Cluster::prepare(Store::setup(1, "raft"));
+    std::fs::create_dir_all(cluster.data_dir(0)).expect("a directory");
+    std::fs::write(cluster.data_dir(0).join("removed"), "").expect("a file");
+    cluster.start_all();
+    cluster.await_write(&[0]);
+}
