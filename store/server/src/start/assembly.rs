@@ -97,9 +97,6 @@ fn assemble(
     let groups = Arc::new(Mutex::new(vec![first]));
     let mut manager = ReplicaManager::new(&cluster, found, promises, &groups, start_group);
     manager.follow_or_fail();
-    if node.removal.is_known() {
-        cluster.first.end_removed();
-    }
     let peer_addresses = listen_to_peers(&mut threads, &node, peers);
     let manager = std::thread::Builder::new()
         .name(format!("replicas {}", node.config.name))

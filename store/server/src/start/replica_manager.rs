@@ -92,6 +92,9 @@ impl ReplicaManager {
 
     /// Runs until told to stop. A failure of the disk stops the member.
     pub fn run(mut self, inputs: &Receiver<ManagerInput>) {
+        if self.cluster.node.removal.is_known() {
+            self.cluster.first.end_removed();
+        }
         let mut taken = Vec::new();
         let (mut next_balance, mut next_follow) = (Instant::now(), Instant::now());
         loop {
