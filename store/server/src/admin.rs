@@ -191,10 +191,13 @@ impl pb::files_server::Files for FilesAdmin {
     ) -> Result<Response<pb::BucketDeleteResponse>, Status> {
         let (caller, pb::BucketDeleteRequest { name }) = self.0.admit(request)?;
         check_bucket_name(&name)?;
-        if !buckets::delete_if_lost(&caller, &name).await? {
-            let delete = |store: Arc<S3Service>| async move { store.files.delete_bucket(&name).await };
-            in_object_store(&caller, delete).await?.map_err(status_of)?;
-        }
+        let delete = |store: Arc<S3Service>| async move {
+            match store.files.delete_bucket_if_lost(&name).await? {
+                true => Ok(()),
+                false => store.files.delete_bucket(&name).await,
+            }
+        };
+        in_object_store(&caller, delete).await?.map_err(status_of)?;
         Ok(Response::new(pb::BucketDeleteResponse {}))
     }
 

@@ -105,16 +105,6 @@ impl Survey {
         Ok(plan)
     }
 
-    /// Returns true if a group can never serve again: all members that had its data are gone, and those that
-    /// were joining it report that they have received nothing.
-    pub fn is_lost(&self, entry: &DirectoryEntry) -> bool {
-        let has_nothing = |member: &u64| {
-            entry.joining.contains(member)
-                && self.report(*member).is_some_and(|report| !report.replicas.contains_key(&entry.id))
-        };
-        entry.replicas.iter().chain(&entry.leaving).all(has_nothing)
-    }
-
     /// Returns `None` if the group can elect a leader. Otherwise adds its former members to `lost`.
     fn fate_of_group(&self, entry: &DirectoryEntry, lost: &mut BTreeSet<u64>) -> Option<Fate> {
         let holders = entry.replicas.iter().chain(&entry.leaving);

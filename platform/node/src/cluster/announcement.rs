@@ -47,8 +47,8 @@ pub async fn run(cluster: Arc<Cluster>) {
         match published {
             Ok(Applied { outcome: Ok(_), .. }) => break,
             _ if node.removal.is_known() => return,
-            // This member is not in the table, which may be stale.
             Ok(_) if cluster.first.is_stopping() => return,
+            // This member is not in the table, which may be stale.
             Ok(_) => report_failure("cannot join the cluster yet: it does not know this member"),
             Err(error) if cluster.first.is_stopping() => {
                 return tracing::info!("stopped before serving: {error}");

@@ -61,11 +61,6 @@ impl<'a> Findings<'a> {
             sentences
                 .push("If members are lost for good, `quorate recover` brings back what is left.".into());
         }
-        if self.status.groups.iter().any(|group| group.state() == State::NoCopy) {
-            sentences.push(
-                "What has no replica left after that must be deleted, and restored from a backup.".into(),
-            );
-        }
         sentences.extend(self.status.members.iter().filter_map(|member| self.of_disks(member)));
         sentences.extend(self.of_open_keyspaces());
         sentences.extend(self.of_tolerance());
