@@ -378,3 +378,23 @@ fn the_encoding_of_a_report_is_that_of_level_6() {
     assert_eq!(String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))), recorded);
     assert_eq!(Reader::whole(bytes).as_ref(), Ok(&*report));
 }
+
+#[test]
+fn a_group_is_lost_only_if_the_members_that_were_joining_it_report_no_replica() {
+    let mut cluster = Cluster::of(5);
+    let id = cluster.create(GroupKind::Bucket, "b", &[1, 5]);
+    let is_lost = |cluster: &Cluster| {
+        cluster.0.has_no_replica(cluster.0.directory.get(&GroupKind::Bucket.name("b")).expect("it stays"))
+    };
+    cluster.report(1).replicas.remove(&id);
+    cluster.directory().remove_member(5);
+    assert!(!is_lost(&cluster), "member 1 may have a replica that it does not run");
+    cluster.directory().replace_member(1, 2);
+    assert!(is_lost(&cluster));
+    cluster.report(2).replicas.insert(id, Default::default());
+    assert!(!is_lost(&cluster), "member 2 has received it");
+    cluster.0.answers.remove(&2);
+    assert!(!is_lost(&cluster), "member 2 may have received it");
+    cluster.directory().remove_member(2);
+    assert!(is_lost(&cluster));
+}

@@ -22,13 +22,24 @@ pub fn of_member(node: &NodeContext) -> Vec<Family> {
     [log(node), peers::families(node), budgets::families(node), usage()].into_iter().flatten().collect()
 }
 
-/// Returns the metrics of the workers, the assessment, the volumes and all services.
+/// Returns the metrics of the workers, the replicas, the assessment, the volumes and all services.
 pub fn of_services(cluster: &Cluster) -> Vec<Family> {
     let mut families = workers(&cluster.node);
+    families.push(quiescent_replicas(cluster));
     families.extend(assessment::families(cluster));
     families.extend(volumes::families(cluster));
     families.extend(cluster.services().iter().flat_map(|service| service.metrics()));
     families
+}
+
+fn quiescent_replicas(cluster: &Cluster) -> Family {
+    let count = cluster.first.all_others().iter().filter(|replica| replica.is_quiescent()).count();
+    one(
+        Gauge,
+        "quorate_replicas_quiescent",
+        "Replicas of idle groups, which send no heartbeats",
+        count as i64,
+    )
 }
 
 fn log(node: &NodeContext) -> Vec<Family> {

@@ -187,6 +187,11 @@ impl Replica {
         self.view.report(self.leadership.is_leader())
     }
 
+    /// Returns true if the group is quiescent here, so that its consensus core gets no ticks.
+    pub(crate) fn is_quiescent(&self) -> bool {
+        !self.orderer_needs_ticks.load(Ordering::Relaxed)
+    }
+
     /// Returns true if the member or this replica is stopping.
     pub fn is_stopping(&self) -> bool {
         self.shutdown.is_stopping()

@@ -28,6 +28,7 @@ pub use activity::ACTIVITY;
 pub use buckets::BUCKETS;
 pub use objects::OBJECTS;
 use quorate_etcd_host::grpc::admission::{Caller, Service};
+use quorate_etcd_host::grpc::guards::is_forced;
 use quorate_s3_host::S3Service;
 use status::ProgressStream;
 
@@ -189,15 +190,13 @@ impl pb::files_server::Files for FilesAdmin {
         &self,
         request: Request<pb::BucketDeleteRequest>,
     ) -> Result<Response<pb::BucketDeleteResponse>, Status> {
+        let is_forced = is_forced(&request);
         let (caller, pb::BucketDeleteRequest { name }) = self.0.admit(request)?;
         check_bucket_name(&name)?;
-        let delete = |store: Arc<S3Service>| async move {
-            match store.files.delete_bucket_if_lost(&name).await? {
-                true => Ok(()),
-                false => store.files.delete_bucket(&name).await,
-            }
-        };
-        in_object_store(&caller, delete).await?.map_err(status_of)?;
+        if !buckets::delete_if_lost(&caller, &name, is_forced).await? {
+            let delete = |store: Arc<S3Service>| async move { store.files.delete_bucket(&name).await };
+            in_object_store(&caller, delete).await?.map_err(status_of)?;
+        }
         Ok(Response::new(pb::BucketDeleteResponse {}))
     }
 

@@ -105,6 +105,16 @@ impl Survey {
         Ok(plan)
     }
 
+    /// Returns true if all members that had a group's data are gone, and those that were joining it report
+    /// that they run no replica of it.
+    pub fn has_no_replica(&self, entry: &DirectoryEntry) -> bool {
+        let has_nothing = |member: &u64| {
+            entry.joining.contains(member)
+                && self.report(*member).is_some_and(|report| !report.replicas.contains_key(&entry.id))
+        };
+        entry.replicas.iter().chain(&entry.leaving).all(has_nothing)
+    }
+
     /// Returns `None` if the group can elect a leader. Otherwise adds its former members to `lost`.
     fn fate_of_group(&self, entry: &DirectoryEntry, lost: &mut BTreeSet<u64>) -> Option<Fate> {
         let holders = entry.replicas.iter().chain(&entry.leaving);

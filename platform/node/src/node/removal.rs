@@ -23,8 +23,12 @@ pub struct Removal {
 }
 
 impl Removal {
-    pub fn read(data_dir: &Path) -> Self {
-        Removal { data_dir: data_dir.to_owned(), is_known: data_dir.join(FILE).exists().into() }
+    /// Looks for the record in a data directory.
+    ///
+    /// # Errors
+    /// The file system does not say whether the file exists.
+    pub fn read(data_dir: &Path) -> io::Result<Self> {
+        Ok(Removal { data_dir: data_dir.to_owned(), is_known: data_dir.join(FILE).try_exists()?.into() })
     }
 
     /// Returns true if this member knows that it has been removed.

@@ -2,6 +2,7 @@
 //! blocks are in the volumes, which all buckets share.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
@@ -9,7 +10,7 @@ use quorate_etcd_host::grpc::admission::{Caller, Service};
 use quorate_etcd_host::grpc::guards::{Guard, is_forced};
 use quorate_etcd_host::keyspace::shared::AdminService;
 use quorate_files::Error;
-use quorate_kv::{Command, DirectoryChange, GroupKind, GroupSettings};
+use quorate_kv::{Command, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings};
 use quorate_s3_host::S3Service;
 use tonic::{Request, Response, Status, async_trait};
 
@@ -40,6 +41,35 @@ async fn change(caller: &Caller<'_>, name: &str, replicas: u32, is_forced: bool)
         Err(ApiError::KeyspaceNotFound) => Err(status_of(Error::NoSuchBucket)),
         outcome => Ok(outcome.map(drop)?),
     }
+}
+
+/// Deletes a bucket that has no replica left, and so can never confirm that it is empty. Returns false, and
+/// changes nothing, if it has one.
+///
+/// A member that was joining the bucket may have it on its disk without running it. So while the directory
+/// lists such a member, the deletion must be forced.
+pub(super) async fn delete_if_lost(caller: &Caller<'_>, name: &str, is_forced: bool) -> Result<bool, Status> {
+    caller.check_cluster()?;
+    caller.confirm_read().await?;
+    let cluster = &caller.as_node().cluster;
+    let name = GroupKind::Bucket.name(name);
+    // The directory alone answers for most buckets, which spares the survey.
+    let has_data = |entry: &DirectoryEntry| entry.replicas.len() > entry.joining.len();
+    if cluster.directory().get(&name).is_none_or(has_data) {
+        return Ok(false);
+    }
+    let survey = &cluster.survey(Duration::ZERO).await.survey;
+    let entry = survey.directory.get(&name);
+    let Some(entry) = entry.filter(|entry| survey.has_no_replica(entry)) else { return Ok(false) };
+    if !entry.joining.is_empty() && !is_forced {
+        return Err(Status::failed_precondition(
+            "quorate: no member runs a replica of this bucket, but one that was joining it may have it on \
+             its disk; --force deletes it all the same",
+        ));
+    }
+    let change = Command::Keyspace(DirectoryChange::Remove { id: entry.id });
+    caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
+    Ok(true)
 }
 
 #[async_trait]

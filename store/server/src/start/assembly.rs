@@ -73,7 +73,7 @@ fn assemble(
         open_disks(&config, &services, protocol, found)?;
     let files_runtime = volumes::runtime(&config).map_err(io("cannot start the threads of the volumes"))?;
     let level = Arc::new(Level::new(wal.level()));
-    let (node, inputs) = context(config, protocol, identity, level, peer_tls, runtime.handle());
+    let (node, inputs) = context(config, protocol, identity, level, peer_tls, runtime.handle())?;
 
     let mut threads = Threads { list: Vec::new(), member: node.config.name.clone() };
     let mut found = groups.into_iter();
@@ -148,7 +148,7 @@ fn context(
     level: Arc<Level>,
     peer_tls: PeerTls,
     runtime: &Handle,
-) -> (Arc<NodeContext>, Inputs) {
+) -> Result<(Arc<NodeContext>, Inputs), StartError> {
     let (cluster, member) = (identity.cluster, NodeId(identity.member));
     let local =
         Local { protocol, cluster, node: member, incarnation: incarnation(), level: Arc::clone(&level) };
@@ -168,7 +168,7 @@ fn context(
             config.snapshot_rate_bytes,
             Arc::clone(&descriptors.peers),
         )),
-        removal: Removal::read(&config.data_dir),
+        removal: Removal::read(&config.data_dir).map_err(io("cannot look for the record of a removal"))?,
         threads: ThreadBudget::new(config.nodes_in_process),
         config,
         identity,
@@ -187,7 +187,7 @@ fn context(
         waiting_replicas: 0.into(),
         started: Instant::now(),
     });
-    (node, Inputs { log: log_inputs, manager: manager_inputs, stop_reasons })
+    Ok((node, Inputs { log: log_inputs, manager: manager_inputs, stop_reasons }))
 }
 
 /// Opens the data directory and the folder of the blocks, which must belong together.

@@ -246,3 +246,50 @@ fn a_new_member_does_not_inherit_the_record_of_a_removal() {
     cluster.start_all();
     cluster.await_write(&[0]);
 }
+
+#[test]
+fn a_lost_bucket_that_a_member_was_joining_is_deleted_only_by_force() {
+    let mut store = Store::of(Cluster::start(Store::setup(3, "raft")));
+    store.cluster.ok(0, &["files", "bucket", "create", "alone", "--replicas=1"]);
+    let objects = small_blobs("object", 1);
+    store.fill(BUCKET, &objects);
+    let lost = holders_of(&await_health(&store.cluster, 0), "alone")[0];
+    let left = (lost + 1) % 3;
+    store.cluster.kill(lost);
+    let cluster = &store.cluster;
+    cluster.await_write(&[left]);
+    cluster.retry(&[left], &["files", "bucket", "set", "alone", "--replicas=3"], TIMEOUT);
+    let joining = || {
+        let listed: Value =
+            serde_json::from_str(&cluster.ok(left, &["files", "bucket", "list", "-w", "json"]))
+                .expect("JSON");
+        let mut buckets = listed["buckets"].as_array().expect("buckets").iter();
+        buckets.find(|bucket| bucket["name"] == "alone").and_then(|it| it["joining"].as_array().map(Vec::len))
+    };
+    wait_until!(joining() > Some(0), TIMEOUT, "no member joins");
+    let delete = |words: &[&str]| cluster.run(&[left], &[&["files", "bucket", "delete"], words].concat());
+    assert!(!delete(&["alone", "--force"]).status.success(), "its member may come back");
+
+    let plan = recover(cluster, left, &[&format!("m{lost}"), "--apply"]);
+    assert_eq!(planned(&plan, "lost").len(), 1, "{plan}");
+    let refusal = said(&delete(&["alone"]));
+    assert!(refusal.contains("was joining it") && refusal.contains("--force"), "{refusal}");
+    assert!(delete(&["alone", "--force"]).status.success());
+    assert_eq!(joining(), None);
+
+    let refusal = said(&delete(&[BUCKET, "--force"]));
+    assert!(refusal.contains("has objects"), "{refusal}");
+    store.verify(left, BUCKET, &objects);
+}
+
+#[test]
+fn a_member_does_not_start_if_it_cannot_tell_whether_it_was_removed() {
+    let mut cluster = Cluster::start(Store::setup(1, "raft"));
+    cluster.await_write(&[0]);
+    cluster.kill(0);
+    // A link to itself makes every access fail, also for the superuser.
+    std::os::unix::fs::symlink("removed", cluster.data_dir(0).join("removed")).expect("a link");
+    cluster.launch(0);
+    cluster.member_mut(0).ends_with(1, &["cannot look for the record of a removal"]);
+    cluster.bury(0);
+}

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::process::Output;
 
-use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use quorate_harness::{Cluster, Process, TIMEOUT, wait_until};
 use serde_json::Value;
 
 use super::store::{BUCKET, Store, small_blobs};
-use crate::common::start;
+use crate::common::{quorate, start};
 use crate::http::get;
 
 const KEYSPACES: [&str; 4] = ["k0", "k1", "k2", "k3"];
@@ -218,4 +218,51 @@ fn what_has_no_majority_can_be_read_and_saved_and_does_not_hold_up_a_backup() {
     cluster.kill(3 - lost - left);
     let refusal = said(&cluster.run(&[left], &["status", root, "--command-timeout=2s"]));
     assert!(refusal.contains("a login with a password needs a majority"), "{refusal}");
+}
+
+#[test]
+fn the_status_wakes_no_quiescent_group() {
+    let cluster = start(3);
+    KEYSPACES.iter().for_each(|name| _ = cluster.ok(0, &["keyspace", "create", name]));
+    await_health(&cluster, 1);
+    let quiescent = || -> usize {
+        let of_member = |at| {
+            let metrics = get(&cluster.endpoint(at), "/metrics").body;
+            let count = metrics.lines().find_map(|line| line.strip_prefix("quorate_replicas_quiescent "));
+            count.and_then(|count| count.parse::<usize>().ok()).expect("the metric")
+        };
+        (0..3).map(of_member).sum()
+    };
+    let all = 3 * KEYSPACES.len();
+    // A group that is woken stays awake for two seconds. On a busy machine a late answer to a ping wakes
+    // groups, too, so each command gets several attempts.
+    let after = |words: &[&str]| {
+        wait_until!(quiescent() == all, TIMEOUT, "{} replicas are quiescent", quiescent());
+        cluster.retry(&[0], words, TIMEOUT);
+        quiescent()
+    };
+    for words in [&["status"][..], &["status", "--groups"], &["node", "can-stop", "m1"]] {
+        assert!((0..5).any(|_| after(words) == all), "{words:?} wakes a group");
+    }
+    assert!((0..5).any(|_| after(&["get", "k", "--keyspace=k0"]) < all), "a read wakes its group");
+}
+
+#[test]
+fn a_backup_saves_a_group_whose_majority_returns_during_the_run() {
+    let cluster = start(3);
+    cluster.ok(0, &["keyspace", "create", "pair", "--replicas=2"]);
+    cluster.ok(0, &["keyspace", "create", "whole"]);
+    let before = await_health(&cluster, 0);
+    let pair = groups(&before).find(|group| group["name"] == "pair").expect("it is listed");
+    let [away, left] = holders(&before, pair)[..] else { panic!("{before}") };
+    // A paused member is back at once, however slow the machine is.
+    cluster.hang(away, true);
+    cluster.await_write(&[left]);
+    let folder = cluster.home().join("backups");
+    let mut backup =
+        Process::start(quorate().arg("backup").arg(folder).args(["--endpoints", &cluster.endpoint(left)]));
+    backup.says("for a majority of keyspace pair");
+    cluster.hang(away, false);
+    backup.ends_with(0, &[]);
+    assert!(backup.output().contains("3 keyspaces"), "{}", backup.everything());
 }

@@ -122,21 +122,6 @@ impl ObjectStore {
         let removed = self.host().change_directory(DirectoryChange::Remove { id: bucket.id }).await;
         removed.map_err(|_| Error::OutcomeUnknown)
     }
-
-    /// Deletes a bucket that has no replica left, and so can never confirm that it is empty. Returns false,
-    /// and changes nothing, if it has one.
-    ///
-    /// # Errors
-    /// [`Error::NoSuchBucket`], for example.
-    pub async fn delete_bucket_if_lost(&self, name: &str) -> Result<bool, Error> {
-        self.host().confirm_directory().await?;
-        let bucket = self.bucket(name).await?;
-        if !bucket.is_lost() {
-            return Ok(false);
-        }
-        let removed = self.host().change_directory(DirectoryChange::Remove { id: bucket.id }).await;
-        removed.map(|()| true).map_err(|_| Error::OutcomeUnknown)
-    }
 }
 
 /// Runs a query, and extracts the matching variant of the answer.

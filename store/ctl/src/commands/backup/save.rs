@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use std::{fs, mem, thread};
 
 use bytes::Bytes;
@@ -27,6 +27,9 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A run that began this much later than this one may still be one that runs beside it.
 const CLOCK_SLACK_MS: u64 = 60_000;
+
+/// How long a run waits at its end for groups without a majority. That is enough for a member to restart.
+const OUTAGE_GRACE: Duration = Duration::from_secs(15);
 
 const NO_MAJORITY: &str = "no majority of its replicas is left (see `quorate status`)";
 
@@ -61,19 +64,8 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
     let run = Run { session, pool: Adder::new(Pool::of(&folder), &dir)?, dir, copied: AtomicU64::new(0) };
     let mut manifest = pb::BackupManifest { format: FORMAT, begun_ms, settings, entries: Vec::new() };
     let mut incomplete = Vec::new();
-    let mut stuck = without_majority(session);
-    for (saved, number) in groups.iter().zip(1..) {
+    for (saved, entry) in groups.iter().zip(run.save_all(&groups)?) {
         let group = Group::of(Some(saved))?;
-        session.begin(format!("saving {group} ({number} of {})", groups.len()), None);
-        let key = (group.noun().to_owned(), group.name.to_owned());
-        if stuck.contains(&key) {
-            // Its members may have come back since.
-            stuck = without_majority(session);
-        }
-        let entry = match stuck.contains(&key) {
-            true => Some(pb::BackupEntry { failure: NO_MAJORITY.into(), ..Default::default() }),
-            false => run.save(group)?,
-        };
         let Some(entry) = entry else { continue };
         if !entry.failure.is_empty() {
             session.warn(format_args!("{group}: {}", entry.failure));
@@ -109,6 +101,38 @@ fn show(session: &Session, name: &str, manifest: &pb::BackupManifest, copied: u6
 }
 
 impl Run<'_> {
+    /// Saves the groups, and returns the result of [`Self::save`] for each, in their order. Groups without a
+    /// majority are put off until all others are saved, and then get `OUTAGE_GRACE` to regain it.
+    fn save_all(&self, groups: &[pb::SavedGroup]) -> Result<Vec<Option<pb::BackupEntry>>> {
+        let no_majority = pb::BackupEntry { failure: NO_MAJORITY.into(), ..Default::default() };
+        let mut entries = vec![Some(no_majority); groups.len()];
+        let mut pending = Vec::from_iter(0..groups.len());
+        let (mut number, mut deadline) = (0, None);
+        loop {
+            let stuck = without_majority(self.session);
+            for at in mem::take(&mut pending) {
+                let group = Group::of(Some(&groups[at]))?;
+                if stuck.contains(&(group.noun().to_owned(), group.name.to_owned())) {
+                    pending.push(at);
+                    continue;
+                }
+                number += 1;
+                self.session.begin(format!("saving {group} ({number} of {})", groups.len()), None);
+                entries[at] = self.save(group)?;
+            }
+            let Some(&first) = pending.first() else { return Ok(entries) };
+            if deadline.is_none() {
+                let group = Group::of(Some(&groups[first]))?;
+                let seconds = OUTAGE_GRACE.as_secs();
+                self.session.warn(format_args!("waiting up to {seconds} s for a majority of {group}"));
+            }
+            if Instant::now() > *deadline.get_or_insert_with(|| Instant::now() + OUTAGE_GRACE) {
+                return Ok(entries);
+            }
+            thread::sleep(OUTAGE_GRACE / 30);
+        }
+    }
+
     /// Saves a group, or returns an entry with the failure. Returns `None` if the group has been deleted.
     fn save(&self, group: Group<'_>) -> Result<Option<pb::BackupEntry>> {
         let file = group.file(&self.dir);

@@ -35,7 +35,13 @@ pub(super) enum Action {
     /// List the buckets, with their objects, their size and the members that have their records
     List,
     /// Delete a bucket that is empty, or that has no replica left
-    Delete { name: String },
+    Delete {
+        name: String,
+        /// Delete a bucket without a replica even if a member was joining it. A bucket that has a replica
+        /// must still be empty
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 impl Action {
@@ -62,8 +68,9 @@ impl Action {
                 context.client.write(&pb::BucketCreateRequest { name: name.clone() }).await?;
                 done(&name, "created")
             }
-            Action::Delete { name } => {
-                context.client.write(&pb::BucketDeleteRequest { name: name.clone() }).await?;
+            Action::Delete { name, force } => {
+                let request = pb::BucketDeleteRequest { name: name.clone() };
+                Force { force }.client(context).write(&request).await?;
                 done(&name, "deleted")
             }
             Action::List => {

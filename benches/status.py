@@ -1,0 +1,149 @@
+#!/usr/bin/env python3
+"""Measure `quorate status` in a cluster of five members with many idle keyspaces, TLS and users.
+
+    cargo build --release && benches/status.py [--keyspaces 5000] [--data-dir DIR]
+
+All members share this machine, which needs 12 threads for each keyspace: check `kernel.pid_max` and `ulimit -u`.
+Prints a Markdown table. Listens on loopback only, and ends what it has started.
+"""
+
+import argparse
+import concurrent.futures
+import json
+import pathlib
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections.abc import Callable
+
+from keyspaces import QUORATE, free_ports
+
+MEMBERS = 5
+ROUNDS = 11
+ROOT = "root:secret"
+
+# Each keyspace has three replicas. Those of the default keyspace are never quiescent.
+REPLICAS = 3
+
+
+class Cluster:
+    """Five members, each with a port for clients, one for peers and one for metrics."""
+
+    def __init__(self, work: pathlib.Path) -> None:
+        self.work = work
+        self.base = free_ports(3 * MEMBERS)
+        self.members: list[subprocess.Popen[bytes]] = []
+
+    def url(self, member: int, port: int, scheme: str = "https") -> str:
+        return f"{scheme}://127.0.0.1:{self.base + 3 * member + port}"
+
+    def start(self) -> None:
+        listed = ",".join(f"m{at}={self.url(at, 1)}" for at in range(MEMBERS))
+        for at in range(MEMBERS):
+            client, peer = self.url(at, 0), self.url(at, 1)
+            self.members.append(subprocess.Popen([
+                QUORATE, "serve", f"--name=m{at}", f"--data-dir={self.work}/m{at}", f"--initial-cluster={listed}",
+                f"--listen-client-urls={client}", f"--advertise-client-urls={client}",
+                f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}",
+                f"--listen-metrics-urls={self.url(at, 2, 'http')}", "--auto-tls", "--peer-auto-tls",
+                "--log-level=error",
+            ]))
+
+    def kill(self) -> None:
+        for member in self.members:
+            member.kill()
+        for member in self.members:
+            member.wait()
+
+    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
+        endpoints = ",".join(self.url(at, 0) for at in range(MEMBERS))
+        command = [str(QUORATE), *words, "--endpoints", endpoints, "--insecure-skip-tls-verify"]
+        return subprocess.run(command, check=False, capture_output=True, text=True)
+
+    def ok(self, *words: str) -> str:
+        done = self.run(*words)
+        if done.returncode:
+            raise SystemExit(f"{words}: {done.stderr}")
+        return done.stdout
+
+    def quiescent_replicas(self) -> int:
+        total = 0
+        for at in range(MEMBERS):
+            with urllib.request.urlopen(f"{self.url(at, 2, 'http')}/metrics", timeout=60) as response:
+                lines = response.read().decode().splitlines()
+            total += sum(int(line.split()[1]) for line in lines if line.startswith("quorate_replicas_quiescent "))
+        return total
+
+
+def wait_until(what: str, holds: Callable[[], bool], seconds: float) -> None:
+    deadline = time.monotonic() + seconds
+    while not holds():
+        if time.monotonic() > deadline:
+            raise SystemExit(f"waited {seconds} s in vain for {what}")
+        time.sleep(1)
+
+
+def fill(cluster: Cluster, count: int) -> None:
+    """Creates the keyspaces, and then turns authentication on."""
+
+    def create(at: int) -> None:
+        def exists() -> bool:
+            done = cluster.run("keyspace", "create", f"idle-{at}")
+            return done.returncode == 0 or "exists" in done.stderr
+
+        wait_until(f"keyspace {at}", exists, 300)
+        if at % 500 == 499:
+            print(f"{at + 1} keyspaces", file=sys.stderr)
+
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        list(pool.map(create, range(count)))
+    cluster.ok("user", "add", ROOT, "--command-timeout=60s")
+    cluster.ok("auth", "enable", "--command-timeout=60s")
+
+
+def measure(cluster: Cluster) -> None:
+    def status(*words: str) -> subprocess.CompletedProcess[str]:
+        return cluster.run("status", "--user", ROOT, *words)
+
+    wait_until("a healthy cluster", lambda: status().returncode == 0, 900)
+    groups = len(json.loads(status("--groups", "-w", "json").stdout)["groups"])
+    replicas = REPLICAS * (groups - 1)
+    wait_until("all keyspaces to be quiescent", lambda: cluster.quiescent_replicas() == replicas, 900)
+    print(f"| {groups:,} groups | seconds: median (range) | replicas woken |\n|---|---|---|")
+    for words in (), ("--groups",):
+        taken, woken = [], 0
+        for _ in range(ROUNDS):
+            begun = time.monotonic()
+            cluster.ok("status", "--user", ROOT, *words)
+            taken.append(time.monotonic() - begun)
+            # A group that is woken stays awake for two seconds.
+            woken = max(woken, replicas - cluster.quiescent_replicas())
+            time.sleep(2)
+        seconds = f"{statistics.median(taken):.2f} ({min(taken):.2f} to {max(taken):.2f})"
+        print(f"| `{' '.join(('quorate status', *words))}` | {seconds} | {woken} |", flush=True)
+    cluster.ok("get", "k", "--keyspace", "idle-0")
+    print(f"| for comparison, one `quorate get` in a keyspace | | {replicas - cluster.quiescent_replicas()} |")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--keyspaces", type=int, default=5000)
+    parser.add_argument("--data-dir", type=pathlib.Path, help="keep the cluster there, or use the one that is there")
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory() as scratch:
+        cluster = Cluster(options.data_dir or pathlib.Path(scratch))
+        is_new = not (cluster.work / "m0").exists()
+        cluster.start()
+        try:
+            if is_new:
+                fill(cluster, options.keyspaces)
+            measure(cluster)
+        finally:
+            cluster.kill()
+
+
+if __name__ == "__main__":
+    main()
