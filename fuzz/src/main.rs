@@ -1,7 +1,7 @@
 //! The fuzzer: libFuzzer, which calls one decoder again and again and prefers inputs that reach new code.
 //!
 //! `cargo xtask fuzz` builds this with instrumentation and runs it; `docs/develop/checking.md` has the rest.
-//! `FUZZ_TARGET` names the decoder, `FUZZ_SEEDS` a directory for the inputs to begin with.
+//! `FUZZ_TARGET` names the decoder, and `FUZZ_SEEDS` a directory for the seed inputs.
 #![no_main]
 
 mod memory;

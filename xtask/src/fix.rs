@@ -1,7 +1,7 @@
 //! `cargo xtask fix`: the corrections that can be made automatically.
 //!
-//! Formats all workspaces, writes the generated code, and lowers the ratchet's entries to today's sizes. The
-//! other findings of `verify` must be fixed by hand.
+//! Formats all workspaces, writes the generated code, and lowers the size exceptions in `xtask/ratchet.txt`
+//! to the current sizes. The other findings of `verify` must be fixed by hand.
 
 use std::fs;
 

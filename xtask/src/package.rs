@@ -70,7 +70,7 @@ pub fn run(profile: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Writes the tree as it will be in `/usr`.
+/// Fills the directory `tree` with the files that will be installed in `/usr`.
 fn fill(tree: &Path, binary: &Path) -> Result<(), String> {
     let installed = tree.join("bin/quorate");
     copy(binary, &installed, true)?;

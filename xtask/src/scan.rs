@@ -88,7 +88,8 @@ impl Source {
     }
 }
 
-/// Returns the code that follows the parentheses at the beginning of `code`, if it begins with some.
+/// Returns the code after the parenthesised group at the start of `code`, or `None` if there is no such
+/// group.
 fn after_parentheses(code: &str) -> Option<&str> {
     let inside = code.trim_start().strip_prefix('(')?;
     let mut depth = 1_usize;
@@ -200,7 +201,7 @@ fn quoted(bytes: &[u8], from: usize, quote: u8) -> usize {
     (at + 1).min(bytes.len())
 }
 
-/// Returns the end of the character literal at `at`, or nothing where it is a lifetime.
+/// Returns the end of the character literal at `at`, or `None` if the quote begins a lifetime.
 fn character(bytes: &[u8], at: usize) -> Option<usize> {
     let first = *bytes.get(at + 1)?;
     if first == b'\\' {

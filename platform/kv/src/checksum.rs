@@ -23,8 +23,8 @@ impl Checksum {
     }
 }
 
-/// Hashes a record as etcd stores it: the key is the revision, with a `t` appended for a tombstone, the value
-/// a `mvccpb.KeyValue`.
+/// Hashes a record as etcd stores it: the key is the revision, with a `t` appended for a tombstone, and the
+/// value is an encoded `mvccpb.KeyValue`.
 pub fn hash_record(crc: &mut Crc32c, revision: Revision, record: &Record) {
     crc.update(&revision.main.to_be_bytes());
     crc.update(b"_");

@@ -61,7 +61,7 @@ pub enum Error {
     AuthFailed,
     /// Users or roles have changed since the caller was identified.
     AuthRevisionOld,
-    /// The name is not a valid label of a host name.
+    /// The keyspace's name is not a valid DNS label.
     BadKeyspaceName,
     KeyspaceExists,
     KeyspaceNotFound,

@@ -6,10 +6,10 @@
 //!
 //! Source: etcd's `membership.RaftCluster`, its `ValidateConfigurationChange` and `IsReadyTo…` functions, and
 //! `docs/etcd/reference.md`, Members. The order of checks is etcd's: it decides which of several errors a
-//! client sees. What etcd checks before it proposes (`--strict-reconfig-check`, `--max-learners`) is carried
-//! in the command and checked here, so that two changes proposed at once cannot both pass checks against an
-//! outdated table. [`MemberChange::Replace`] is an addition to etcd: it gives a member that lost its disk a
-//! new id, so that it starts afresh.
+//! client sees. etcd checks `--strict-reconfig-check` and `--max-learners` before it proposes. Here the
+//! command carries these settings and is checked when applied, so that two changes proposed at once cannot
+//! both pass checks against an outdated table. [`MemberChange::Replace`] is an addition to etcd: it gives a
+//! member that lost its disk a new id, so that it starts afresh.
 //!
 //! Invariants:
 //! 1. Members ascend by id; no id is 0, and none occurs twice or is also among the removed.

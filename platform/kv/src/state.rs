@@ -257,8 +257,8 @@ impl<S: Storage> State<S> {
         Ok(Outcome::Keyspace)
     }
 
-    /// From cluster level 5 on, every directory entry counts the moves of its replicas in its `generation`.
-    /// A counter of 0 is disabled, so this enables such counters by setting them to 1.
+    /// From cluster level 5 on, every directory entry counts the moves of its replicas in its `generation`. A
+    /// `generation` of 0 means that moves are not counted, so this sets each such counter to 1.
     fn begin_generations(&mut self) {
         if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level >= 5) {
             Arc::make_mut(directory)

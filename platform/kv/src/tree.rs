@@ -54,7 +54,7 @@ pub trait Weigh {
     fn weight(&self) -> Weight;
 }
 
-/// Which entries to visit; subtrees without any are skipped.
+/// Selects the entries to visit. Subtrees without such entries are skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Only {
     Any,

@@ -11,8 +11,8 @@ use crate::command::{Command, DeleteRange, KeyRange, MemberChange, Op, Put, Rang
 use crate::span::{End, Span};
 use crate::state::MAX_TTL;
 
-/// The maximum nesting of transactions, whatever the number of operations, since functions that process them
-/// are recursive.
+/// The maximum nesting depth of transactions. It applies whatever the limit on operations is, because the
+/// functions that process transactions are recursive.
 const MAX_DEPTH: usize = 128;
 
 /// Checks a command; `max_txn_ops` operations are allowed in a transaction (etcd's default is 128).

@@ -273,7 +273,7 @@ impl Hub {
         }
     }
 
-    /// Returns the events for each synced watcher from the changes of one revision.
+    /// Returns, for each synced watcher, the events of one revision that it wants.
     fn interested<S: Storage>(
         &self,
         revision: i64,

@@ -34,7 +34,7 @@ pub enum StorageError {
     )]
     Format {
         path: PathBuf,
-        /// The format's number, as found.
+        /// The format number in the file.
         found: u32,
         /// The format that this release reads.
         expected: u32,

@@ -155,8 +155,8 @@ fn remove_if(dir: &Path, is_unwanted: impl Fn(u64, bool) -> bool) -> Result<(), 
 }
 
 /// Moves a damaged directory out of the way, for examination, to `<dir>.damaged-<n>` beside it. Returns the
-/// new path, or `None` if there was no directory. Only the newest is kept: older ones are deleted once this
-/// one is safe.
+/// new path, or `None` if there was no directory. Only the newest such directory is kept: older ones are
+/// deleted once this move is durable.
 ///
 /// The next [`Store::open`](crate::Store::open) then creates an empty state at index 0.
 ///

@@ -287,7 +287,7 @@ fn take_directory(input: &mut Reader) -> Result<Directory, Malformed> {
         .ok_or(Malformed("keyspaces: an id is there twice"))
 }
 
-/// Reads one generation for each keyspace of the directory, in the directory's order.
+/// Reads the `generation` (the counter of moves) of each directory entry, in the directory's order.
 fn take_generations(input: &mut Reader, meta: &mut Meta) -> Result<(), Malformed> {
     let generations: Vec<u64> = input.list()?;
     let directory = meta.directory.as_mut().filter(|directory| directory.len() == generations.len());

@@ -185,7 +185,7 @@ impl Store {
     /// value after the lock is released: it may have many records.
     ///
     /// # Panics
-    /// `done` is not the last checkpoint.
+    /// `done` is not the checkpoint in progress.
     pub fn finish_checkpoint(&mut self, done: Committed) -> Retired {
         let ours = self.frozen.as_ref().is_some_and(|layer| Arc::ptr_eq(layer, &done.layer));
         assert!(ours, "a checkpoint is finished on the store it was begun on, once");

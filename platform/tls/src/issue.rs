@@ -80,7 +80,7 @@ impl Authority {
         Authority::for_hosts(name, &[])
     }
 
-    /// Creates an authority whose certificate can also be a server's.
+    /// Creates an authority whose certificate is also valid as a server certificate for `hosts`.
     ///
     /// # Errors
     /// A host name is invalid.

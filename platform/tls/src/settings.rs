@@ -18,8 +18,8 @@ pub struct KeyPair {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerSettings {
     pub certificate: KeyPair,
-    /// Clients must show a certificate that one of these authorities has signed. `None`: they are not asked
-    /// for one.
+    /// Clients must show a certificate that one of these authorities has signed. With `None`, clients are not
+    /// asked for a certificate.
     pub trusted_ca_file: Option<PathBuf>,
     /// A file that lists revoked certificates, in PEM or DER.
     pub crl_file: Option<PathBuf>,

@@ -4,9 +4,9 @@ use std::fmt;
 
 /// A place in the log's files that cannot be read any more.
 ///
-/// Later frames, or the other copy of the superblock, have made up for it as far as possible. Entries that
-/// are lost are listed by [`Wal::missing`](crate::Wal::missing). The damage stays in the file, and is found
-/// at every start, until its segment is no longer needed.
+/// Its content has been recovered as far as possible from later frames, or from the other superblock copy.
+/// Entries that are lost are listed by [`Wal::missing`](crate::Wal::missing). The damage stays in the file,
+/// and is found at every start, until its segment is no longer needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     pub file: String,

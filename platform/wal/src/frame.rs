@@ -1,4 +1,5 @@
-//! The 40-byte header of a frame. Its checksum covers the frame's address, so it is valid only there.
+//! The 40-byte header of a frame. Its checksum covers the frame's address, so a header is valid only at the
+//! position for which it was written.
 //!
 //! The layout is in the crate's documentation. This module does no input or output and cannot panic on any
 //! input.
@@ -10,7 +11,7 @@ pub const SECTOR: u64 = 512;
 
 pub const HEADER_BYTES: usize = 40;
 
-/// The longest payload of a frame; far above what a host batches, and far below what a u32 holds.
+/// The maximum payload of a frame. It is far larger than any batch of a host, and fits well into a `u32`.
 pub const MAX_PAYLOAD_BYTES: usize = 1 << 30;
 
 static PADDING: [u8; SECTOR as usize] = [0; SECTOR as usize];

@@ -8,7 +8,7 @@
 //! 1. `base.index <= last`, and `held_before_damage` never decreases.
 //! 2. The entries have indexes from `base.index + 1` to `last`, without holes in an appended log. Each entry
 //!    is the last one written at its index.
-//! 3. No entry is greater than `held`. Only a [`WriteOp::Truncate`] of a log that ends at `held` lowers it.
+//! 3. `held` is the entries' high-water mark. Only a [`WriteOp::Truncate`] of a log ending there lowers it.
 //!
 //! Every frame carries a summary of these states. After a *gap* (lost frames), recovery must know which
 //! earlier entries a lost frame may have replaced. An appended log drops those entries; see
@@ -41,13 +41,13 @@ pub struct GroupLog {
     pub joined: Ballot,
     /// The last entry that was purged or is covered by a snapshot.
     pub base: LogId,
-    /// The greatest index of an entry, `base.index` if it has none.
+    /// The greatest index of an entry, or `base.index` if the log has no entries.
     pub last: Index,
     /// In an appended log, the greatest entry by (round, index) that it ever had, not counting truncated
     /// ones. In a put log, the greatest ballot and, independently, the greatest index that it ever had.
     pub held: LogId,
     pub form: Form,
-    /// In a put log, `held` as of the last damage or the last reset to before its end. Otherwise zero.
+    /// In a put log, `held` when damage was last found or the log was last reset to an earlier index; else 0.
     pub held_before_damage: LogId,
     /// The sequence number of the last frame that replaced or removed entries. If a recovery removed them, it
     /// is the first frame after the recovery. In a put log, every frame that put entries counts.
@@ -55,7 +55,7 @@ pub struct GroupLog {
     /// The lowest index at which entries were replaced or removed in this segment. In a start frame's
     /// summary, it refers to the previous segment.
     pub lowest_truncated: Index,
-    /// The first lost frame of the last gap, as of the last recovery that truncated this log.
+    /// Set when a recovery truncates this log: the sequence number of the first lost frame of the last gap.
     pub unchanged_since: u64,
     /// The sequence number of the last frame that reset the log.
     pub last_reset: u64,
@@ -327,8 +327,8 @@ impl GroupLog {
         }
     }
 
-    /// Returns the greatest ballot and index of the entries that may be lost with the frames from number
-    /// `gap` on. Only a log written by [`WriteOp::Put`], whose slots can be overwritten, has such a loss.
+    /// Returns the greatest ballot and index of the entries that may be lost in a gap that begins with frame
+    /// `gap`. Only a log written by [`WriteOp::Put`], whose slots can be overwritten, has such a loss.
     pub fn possible_loss(&self, gap: u64) -> Option<LogId> {
         let some = self.form == Form::Put && self.last_truncation >= gap && self.last > self.base.index;
         some.then_some(LogId { index: self.last, ..self.held })

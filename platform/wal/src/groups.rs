@@ -13,11 +13,11 @@ use quorate_protocol::{WriteOp, layout};
 use crate::GroupId;
 use crate::group_log::GroupLog;
 
-/// All groups, in order.
+/// The state of each group's log, by group id.
 pub type GroupLogs = BTreeMap<GroupId, GroupLog>;
 
 /// Up to this many groups, every summary covers all of them. With more groups, a summary covers only those
-/// that the previous frame changed, so that a commit of one group does not cost a summary of thousands.
+/// that the previous frame changed, so that one group's commit does not write the state of thousands.
 const SUMMARY_GROUPS: usize = 64;
 
 /// The state of the groups before a frame.

@@ -95,8 +95,8 @@
 //!
 //! - *A seal is lost or torn by a crash.* It has no sequence number of its own: the next frame takes its
 //!   place and number, so nothing depends on a seal having reached the disk.
-//! - *A crash while the next frame overwrites the seal.* Both headers are in one sector; either of them
-//!   proves that the frame before was durable.
+//! - *A crash while the next frame overwrites the seal.* Both headers go to the same sector, so one of them
+//!   survives, and either proves that the frame before was durable.
 //! - *A process killed between write and fdatasync* leaves a frame that is complete in the page cache but not
 //!   on the disk. Recovery therefore syncs before anything acts on what it read. If the process ended because
 //!   this fdatasync failed, the kernel considers the frame clean although it is not on the disk: recovery
@@ -118,13 +118,13 @@
 //!
 //! # Reading around damage
 //!
-//! A damaged log can be opened if the rest of it tells two things of every group: its last promise, and the
-//! greatest entry, by (round, index), that it ever held. Then the replica neither breaks a promise nor denies
-//! an entry: [`Recovered::held`] tells it how far its log had reached, and it fetches missing entries from
-//! its peers. Recovery continues at the first later frame with a readable summary, which has both values and
-//! the bounds of the log. Several damaged frames, a start frame, a whole segment: all are handled alike, as
-//! long as anything after them can be read. A sector that the device cannot read (EIO) counts as damage of
-//! the frames that touch it.
+//! A damaged log can be opened if its readable frames give two values for every group: its last promise, and
+//! the greatest entry, by (round, index), that it ever held. Then the replica neither breaks a promise nor
+//! denies having had an entry: [`Recovered::held`] tells it how far its log had reached, and it fetches
+//! missing entries from its peers. Recovery continues at the first later frame with a readable summary, which
+//! has both values and the bounds of the log. Several damaged frames, a start frame, a whole segment: all are
+//! handled alike, as long as anything after them can be read. A sector that the device cannot read (EIO)
+//! counts as damage of the frames that touch it.
 //!
 //! A replica that appends ([`WriteOp::Append`]) always gets a *prefix* of the log it had. Entries from before
 //! the gap are kept as far as no lost frame can have replaced them, according to the summary. This estimate
@@ -135,8 +135,8 @@
 //! Nothing is repaired in place: the damage stays, and every later start reads around it again, until its
 //! segment is purged. But the result of a recovery is recorded, in the seal it writes at the end and in the
 //! next frame's summary. From there the log continues as if the missing entries had been truncated, except
-//! that `held` never decreases. So it does not matter whether the replica has fetched its entries, in part or
-//! at all, when the next crash or the next damage occurs, nor whether a sector becomes readable again.
+//! that `held` never decreases. So the next crash or damage is handled correctly whether the replica has
+//! fetched all, some or none of its entries by then, and even if a sector becomes readable again.
 //!
 //! A log is refused, with [`WalError::Damaged`] and without changing the directory, if something had been
 //! durable after the last readable summary:
@@ -147,9 +147,9 @@
 //!   for the next seal;
 //! - the device cannot read the place where the log seems to end, and there is no seal.
 //!
-//! A single damaged place (a bit, a sector, a frame) can cause only the last of these, and only if it is an
-//! unreadable sector exactly where the next frame would go. Valid frames that contradict each other, as in a
-//! log put together from two, are refused as well; no disk causes that. A damaged superblock copy is
+//! A single damaged place (a bit, a sector, a frame) can cause only the last of these cases, and only if it
+//! is an unreadable sector exactly where the next frame would go. Valid frames that contradict each other, as
+//! in a log put together from two, are refused as well; no disk causes that. A damaged superblock copy is
 //! replaced from the other.
 //!
 //! # Logs of slots
@@ -167,8 +167,8 @@
 //! gets the same ones, whatever has been put since. They are recorded with the rest of the recovery's result
 //! and never decrease: later starts return them after the entries have been fetched, after the segment is
 //! gone, and when the sector has become readable again (then newer entries appear, all of them within these
-//! values). A lost frame that cannot have put anything in a group does not affect that group, nor do purged
-//! entries.
+//! values). A lost frame does not affect a group if it cannot have put any of the group's entries, or if
+//! those entries are purged.
 //!
 //! Entries at or before the caller's `applied` ([`Wal::open_at`]) are dropped where a lost frame may have
 //! overwritten their slots: another value may have been chosen there, and a replica never compares applied

@@ -1,14 +1,14 @@
 //! A disk in memory that simulates the faults of real disks, reproducibly.
 //!
 //! Used by this crate's tests and by the simulator. Handles are cheap to clone and share one disk; the
-//! simulator keeps one to cut the power ([`MemoryDisk::crash`]) under the member that holds another. There is
-//! no randomness here: a crash gets a function that picks a number below a bound, and faults come from a hook
-//! that sees every operation and returns an [`Injection`]. The caller seeds both.
+//! simulator keeps one, so that it can cut the power ([`MemoryDisk::crash`]) while a member uses another.
+//! There is no randomness here: a crash gets a function that picks a number below a bound, and faults come
+//! from a hook that sees every operation and returns an [`Injection`]. The caller seeds both.
 //!
 //! The model of a crash:
-//! - Unsynced bytes are decided *per sector of 512 bytes*: each has the content of any of the writes since
-//!   the last sync, or of none. A quarter of all crashes lose everything, a quarter keep everything.
-//! - An unsynced length is old or new.
+//! - Unsynced data survives or is lost *per sector of 512 bytes*: a sector keeps its content as of the last
+//!   sync, or as of any later write. A quarter of all crashes lose everything, a quarter keep everything.
+//! - A file whose length changed since the last sync has either the old or the new length.
 //! - Creations, renamings and removals since the last `sync_dir` are undone or kept one by one.
 //! - After a *failed* sync the sectors it should have written may be lost in a later crash even if a later
 //!   sync succeeds: the kernel has marked them clean.
@@ -245,7 +245,7 @@ impl MemoryDisk {
 
     /// Makes the disk read-only, as after `errors=remount-ro`, or writable again. While it is read-only, no
     /// file can be opened for writing, and whatever would change the disk fails, also through a file that is
-    /// open. A crash does not end that.
+    /// open. The setting survives a crash.
     pub fn set_read_only(&self, is_read_only: bool) {
         self.lock().is_read_only = is_read_only;
     }
@@ -278,7 +278,8 @@ impl MemoryDisk {
         }
     }
 
-    /// Flips one bit of a file, without an operation or a sync. Returns false if there is no such bit.
+    /// Flips one bit of a file directly, bypassing the hook and without a sync. Returns false if there is no
+    /// such bit.
     pub fn flip(&self, file: &str, byte: u64, bit: u8) -> bool {
         let mut state = self.lock();
         let Ok(id) = state.find(file) else { return false };

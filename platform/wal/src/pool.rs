@@ -24,7 +24,7 @@ pub struct Preparer<D: Disk> {
     disk: D,
     segment_bytes: u64,
     spares: usize,
-    /// Locked while files are being created; `state` is never locked that long.
+    /// Held during slow file operations, such as creating a segment, so that `state` is only locked briefly.
     work: Arc<Mutex<()>>,
     state: Arc<Mutex<State<D>>>,
 }

@@ -8,8 +8,8 @@
 //! "unwritten" extents, whose conversion is metadata that each fdatasync would have to journal. The zeros are
 //! synced piece by piece, because one sync of a whole segment would delay commits on the same disk.
 //!
-//! Files and directories are created for their owner alone, whatever the umask. Only what the caller names is
-//! removed, replaced or punched: the caller must know that it is no longer needed.
+//! Files and directories are created for their owner alone, whatever the umask. This module removes, replaces
+//! or punches holes in a file only on request: the caller must know that the data is no longer needed.
 
 use std::fs::{DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, IoSlice};
@@ -196,7 +196,7 @@ impl DiskFile for RealFile {
         for parts in parts.chunks(SLICES_PER_CALL) {
             let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
             let mut rest = &mut slices[..];
-            // An empty slice at the front would look like "wrote nothing".
+            // Skip empty slices at the front: a write of 0 bytes would be taken for an error.
             IoSlice::advance_slices(&mut rest, 0);
             while !rest.is_empty() {
                 match write_vectored(&self.file, rest, offset) {

@@ -1,13 +1,13 @@
 //! Reads the log back: finds its end, tells torn from damaged frames, and rebuilds every group.
 //!
 //! The rule and the subtle cases are in the crate's documentation. Nothing is written until everything has
-//! been read and judged ([`Walk`], [`Replay`](crate::replay::Replay)), so a refused log stays exactly as it
+//! been read and checked ([`Walk`], [`Replay`](crate::replay::Replay)), so a refused log stays exactly as it
 //! was. Then [`make_durable`] syncs what was read, removes unused segments, and seals the end; the seal's
 //! summary records the recovered state of each group, if the segment has room for that.
 //!
 //! Recovery overwrites the tail of the log only after it has read the tail and found it torn. It removes only
-//! segments that the superblock does not know. Entries that cannot be read are given up only if other members
-//! can send them: see [`RecoveredLog::refuse_losses`].
+//! segments that are newer than the one named in the superblock. Entries that cannot be read are given up
+//! only if other members can send them: see [`RecoveredLog::refuse_losses`].
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -39,9 +39,9 @@ pub struct RecoveredLog<D: Disk> {
 }
 
 impl<D: Disk> RecoveredLog<D> {
-    /// Fails if damage has cost entries. Without other members, the replica would wait for them forever. A
-    /// read error may also be transient, but the seal that recovery writes next would make the loss
-    /// permanent.
+    /// Fails if entries were lost to damage. This is for a log that no other member has a copy of: its
+    /// replica would wait for the entries forever. Besides, a read error may be transient, and the seal that
+    /// recovery writes next would make the loss permanent.
     pub fn refuse_losses(&self) -> Result<(), WalError> {
         match self.damage.iter().find(|damage| damage.why.contains(UNREADABLE)).or(self.damage.first()) {
             Some(Damage { file, offset, .. }) if !self.missing.is_empty() => {
@@ -94,7 +94,7 @@ pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &RecoveredLog<D>) -> Re
     let mut last = vec![0; (found.tip.offset - found.last) as usize];
     found.file.read_at(&mut last, found.last).map_err(|error| WalError::io("read", path(), error))?;
     write(&[last.into()], found.last)?;
-    // A seal may only ever follow what is durable.
+    // Sync before sealing: a seal asserts that the frame before it is durable.
     sync()?;
     let mut summary = Summary::all(&found.logs);
     let size = found.segments.back().map_or(0, |segment| segment.size);

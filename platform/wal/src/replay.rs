@@ -1,7 +1,7 @@
 //! Rebuilds a group's log from its frames, some of which may be lost.
 //!
 //! Entries are ordered by index and may have gaps: where a frame was lost, and where old segments are gone
-//! because a later purge makes their entries unnecessary. Gaps are accepted while reading and judged by
+//! because a later purge makes their entries unnecessary. Gaps are accepted while reading and evaluated by
 //! [`Replay::finish`]. For an *appended log* ([`Form::Appended`]) it returns the entries up to the first
 //! hole, and reports the rest as missing. For a *put log* ([`Form::Put`]), which is written slot by slot, it
 //! returns all entries that were read, and reports the slots that may have had newer ones.
@@ -52,7 +52,7 @@ impl fmt::Display for Missing {
 /// A gap in the sequence of frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// The segment where it begins; 0 if before the oldest segment.
+    /// The segment where the gap begins; 0 if it begins before the oldest segment.
     pub segment: u64,
     /// The first frame that is missing.
     pub from: u64,
@@ -225,8 +225,8 @@ impl Replay {
         (self.log, recovered, missing)
     }
 
-    /// Finishes a [`Form::Appended`] log: keeps only the entries that follow the base without a hole. If
-    /// `applied` covers all holes, the base is first moved there.
+    /// Finishes a [`Form::Appended`] log: keeps only the entries that follow the base without a hole. If all
+    /// holes are at or before `applied`, the base is first moved to `applied`.
     fn finish_appended(
         &mut self,
         group: GroupId,

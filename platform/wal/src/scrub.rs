@@ -2,8 +2,8 @@
 //!
 //! [`Wal::scrub`] checks the durable frames in turn, a few per call. It checks what recovery would check:
 //! that each frame has the expected offset and sequence number, and that its checksums match. It changes
-//! nothing; the next start repairs the damage, see the crate's documentation. Reads are served from the page
-//! cache where possible, so a scrub mainly tests the disk under old segments.
+//! nothing; the next start skips the damage and fetches the lost entries, see the crate's documentation.
+//! Reads are served from the page cache where possible, so a scrub mainly tests the disk under old segments.
 
 use crate::damage::Damage;
 use crate::disk::Disk;
@@ -70,9 +70,9 @@ impl Cursor {
 
 impl<D: Disk> Wal<D> {
     /// Verifies about `bytes` bytes of the log, in whole frames. It continues where the last call stopped,
-    /// and wraps around to the oldest segment. Returns newly found damage. A restart repairs that damage,
-    /// provided that the peers are up to supply the lost entries. Reads synchronously, so call it
-    /// regularly with small sizes.
+    /// and wraps around to the oldest segment. Returns newly found damage. A restart recovers from that
+    /// damage, provided that the peers are running and can supply the lost entries. Reads synchronously, so
+    /// call it regularly with small sizes.
     pub fn scrub(&mut self, bytes: u64) -> Result<Vec<Damage>, WalError> {
         self.check_failure()?;
         let mut cursor = self.scrub_cursor();

@@ -32,8 +32,8 @@ pub struct Segment {
     pub number: u64,
     /// The segment's length in bytes.
     pub size: u64,
-    /// The summary of its start frame cannot be read, so the previous segment must be kept: recovery needs it
-    /// to know the state of the groups at this segment's beginning.
+    /// True if the summary of this segment's start frame cannot be read, so the previous segment must be
+    /// kept: recovery needs it to know the state of the groups at this segment's beginning.
     pub needs_previous: bool,
     /// The highest index that the segment contains for each group, including entries that were replaced
     /// later.

@@ -1,9 +1,10 @@
 //! The identity of the log, in two copies that are rewritten in turn.
 //!
-//! A copy is one sector, so a crash leaves it old or new. If a copy is lost nevertheless, the other copy's
-//! number of the newest segment is too low by at most one. A copy is first created under a temporary name and
-//! renamed once durable, so an unreadable copy is always damage. Both are unreadable only after two faults,
-//! and then the log is not opened. A copy is overwritten only while the other one is valid.
+//! A copy is one sector, so after a crash it has either its old or its new content. If a copy is lost
+//! nevertheless, the newest segment that the other copy names is at most one behind. A copy is first created
+//! under a temporary name and renamed once durable, so an unreadable copy is always damage. Both are
+//! unreadable only after two faults, and then the log is not opened. A copy is overwritten only while the
+//! other one is valid.
 //!
 //! | bytes | field |
 //! |---|---|

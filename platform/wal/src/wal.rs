@@ -92,7 +92,7 @@ pub struct Wal<D: Disk> {
     pub(crate) tip: Tip,
     sealed: bool,
     pub(crate) pending: GroupLogs,
-    /// The first entry of each ballot by group, as of `pending`.
+    /// For each group, the first entry of each ballot, as of `pending`.
     pub(crate) ballots: BTreeMap<GroupId, BallotStarts>,
     pub(crate) durable: GroupLogs,
     pub(crate) changes: Vec<(GroupId, Change)>,

@@ -3,8 +3,9 @@
 //! 1. [`Walk::read_next`] reads the frame at the *tip*, the position reached so far, and applies its summary
 //!    and its operations.
 //! 2. If that fails, [`Walk::resume`] looks for the place where the log continues: the next start frame, or
-//!    the first readable summary of a later frame. The latter means that frames are lost, since each frame is
-//!    written only after the previous one was durable; the summary makes up for them.
+//!    the first readable summary of a later frame. The latter means that durable frames are lost, since each
+//!    frame is written only after the previous one was durable. The summary supplies the groups' state after
+//!    the lost frames.
 //! 3. If there is no such place, [`Walk::check_end`] decides whether this is the end of the log or whether
 //!    more had been durable. In the second case, the lost content is unknown, so the log is refused.
 //!
@@ -75,7 +76,7 @@ pub struct Walk<'a, D: Disk> {
     /// The tip's segment has been cut short.
     short: Option<Damage>,
     pub tip: Tip,
-    /// The offset of the last frame read in the tip's segment; that of the tip if there was none.
+    /// The offset of the last frame read in the tip's segment, or the tip's own offset if none was read.
     pub last: u64,
     pub segments: VecDeque<Segment>,
     pub replays: BTreeMap<GroupId, Replay>,
@@ -446,7 +447,7 @@ struct Witness {
 struct Search {
     salt: u32,
     sequence: u64,
-    /// The summary must cover everything changed since this frame.
+    /// The summary searched for must cover all changes since the frame with this sequence number.
     since: u64,
     /// The first later frame found whose summary is unreadable or misses changes since frame `since`.
     witness: Option<Witness>,

@@ -61,14 +61,14 @@ mod optional_levels {
     }
 }
 
-/// The expectations against which a hello is checked.
+/// This member's side of the handshake, against which a peer's hello is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Local<'a> {
     /// The name of the consensus protocol.
     pub protocol: &'a str,
     pub cluster: u64,
     pub node: NodeId,
-    /// The member that was dialled; `None` on the accepting end, which accepts any.
+    /// The member that was dialled; `None` on the accepting end, which accepts any member.
     pub dialled: Option<NodeId>,
 }
 

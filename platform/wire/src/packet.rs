@@ -132,7 +132,7 @@ impl Packet {
     pub fn decode(frame: Frame) -> Result<Packet, Malformed> {
         let payload = frame.payload;
         let mut input = Reader::new(payload.clone());
-        // The unread rest; `slice` cannot fail, as the reader never passes the end.
+        // Returns the unread bytes. `slice` cannot fail, as the reader never passes the end.
         let rest = |input: &Reader| payload.slice(payload.len() - input.remaining()..);
         let packet = match frame.kind {
             Kind::Hello => return Err(Malformed("packet: a second hello")),

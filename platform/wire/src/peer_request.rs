@@ -67,7 +67,7 @@ pub enum PeerRequest {
     Levels,
     /// Asks whether the member could start the replica of a new group. Needs level 6.
     Room,
-    /// Asks how advanced the member's replica of the first group is. Needs level 6.
+    /// Asks how far the member's log of the first group reaches. Needs level 6.
     Progress,
     /// A question to a group other than the first. It cannot be nested.
     InGroup {
@@ -148,7 +148,7 @@ pub enum PeerResponse {
         member: u64,
         /// The commit index if the log can have holes, and otherwise 0.
         chosen: u64,
-        /// The round of the last entry.
+        /// The round of the last entry's ballot (in Raft, its term).
         round: u64,
         /// The index of the last entry.
         last: u64,

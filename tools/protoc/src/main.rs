@@ -22,7 +22,7 @@ use prost::Message;
 /// flag.
 const VERSION: &str = "libprotoc 29.0";
 
-/// A run's arguments.
+/// The parsed command line.
 #[derive(Debug, Default, PartialEq)]
 struct Args {
     version: bool,

@@ -15,7 +15,7 @@ const LIBRARIES: [(&str, &str); 4] =
 
 const MAINTAINER: &str = "The Quorate authors <authors@quorate.invalid>";
 
-/// Builds the package from a tree as it will be in `/usr`.
+/// Builds the package from `tree`, the directory of the files to install in `/usr`.
 ///
 /// # Errors
 /// A step fails. If a program is missing, the message names it.

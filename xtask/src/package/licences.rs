@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use crate::cargo::output;
 
-/// Parts of the names of files with licences.
+/// Substrings by which the names of licence files are recognised.
 const NAMES: [&str; 4] = ["licen", "copying", "copyright", "notice"];
 
 /// A library: name and version, licence, and repository.

@@ -222,7 +222,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Calls `each` with line, table, name and value of every dependency in a manifest.
+/// Calls `each` with the line number, table, name and value of every dependency in a manifest.
 pub(super) fn dependencies(manifest: &str, mut each: impl FnMut(usize, &str, &str, &str)) {
     let mut table = "";
     for (at, line) in manifest.lines().enumerate() {

@@ -83,7 +83,7 @@ enum Kind {
     Block,
 }
 
-/// A piece of a document: at most a line, and of one kind.
+/// A piece of one line of a document: prose, a code span, or a line of a code block.
 #[derive(Debug)]
 struct Part<'a> {
     kind: Kind,

@@ -27,7 +27,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
     ("etcd-host", &["service", "edge", "grpc", "keyspace", "jwt", "metrics"]),
 ];
 
-/// From a file to the files it imports, each with the line of the first import.
+/// Maps each file to the files that it imports, each with the line of the first import.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, usize>>;
 
 pub fn check(tree: &Tree) -> Vec<Finding> {

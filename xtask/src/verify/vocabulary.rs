@@ -1,6 +1,7 @@
 //! Comments and documents use plain English and the field's terms, not private ones.
 //!
-//! The check knows the phrases that tend to come back. Text in backticks quotes code, and is exempt.
+//! The check looks for a list of unwanted phrases that tend to recur. Text in backticks quotes code, and is
+//! exempt.
 
 use crate::finding::Finding;
 use crate::scan::{Source, words};

@@ -24,8 +24,8 @@ const OURS: &[&str] = &[
 const HOSTS: [&str; 6] =
     ["github.com", "docs.rs", "www.apache.org", "www.w3.org", "www.debian.org", "s3.amazonaws.com"];
 
-/// Suffixes of host names that are always allowed: those reserved for examples (RFC 2606), and that of
-/// members in Kubernetes.
+/// Suffixes of host names that are always allowed: those reserved for examples (RFC 2606), and the suffix of
+/// members' host names in Kubernetes.
 const RESERVED: [&str; 5] = ["example.org", "example.com", "example.net", ".invalid", ".quorate"];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {

@@ -28,9 +28,9 @@ pub enum Principal {
         /// The auth revision at which the user was identified.
         revision: u64,
     },
-    /// A user of the cluster, in a keyspace that has no users of its own. Only the host can check its rights,
-    /// because they are in another group's state. In this state it has those of `Anonymous`, so that it is
-    /// never taken for a user of the same name.
+    /// A user of the cluster, in a keyspace that has no users of its own. Only the host can check the user's
+    /// rights, because another group stores them. Here the user has the rights of `Anonymous`, so that it is
+    /// never mistaken for a local user of the same name.
     ClusterUser { name: Bytes, revision: u64 },
 }
 
@@ -155,7 +155,7 @@ impl Auth {
     /// the rest of the state.
     ///
     /// # Errors
-    /// Those of [`Auth::access`] and [`Auth::check_root`].
+    /// The errors of [`Auth::access`] and [`Auth::check_root`].
     pub fn check_command(&self, principal: &Principal, command: &Command) -> Result<(), Error> {
         if !self.enabled {
             return Ok(());

@@ -28,7 +28,7 @@ struct Interval {
 impl Interval {
     fn of(range: &KeyRange) -> Interval {
         let end = match Span::from(range).end {
-            // The next key after `key`.
+            // The exclusive end is the smallest key after `range.key`: that key with a zero byte appended.
             End::Single => {
                 let mut next = BytesMut::with_capacity(range.key.len() + 1);
                 next.put_slice(&range.key);

@@ -23,7 +23,7 @@ use crate::versions::Version;
 /// A pass of physical removal.
 #[derive(Clone, Debug)]
 pub struct Compaction {
-    /// The compaction that this pass completes.
+    /// The revision of the compaction that this pass completes.
     target: i64,
     /// The first key not yet visited.
     cursor: Box<[u8]>,

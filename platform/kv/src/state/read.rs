@@ -4,8 +4,8 @@
 //! difference between the ranks of its two ends. Filtering and sorting read no record, unless the sort is by
 //! value. A page reads only the records that it returns.
 //!
-//! At an older revision, counting either corrects the present count by the changes since, or visits
-//! the keys of the range.
+//! At an older revision, the count is either derived from the present count and the changes since that
+//! revision, or found by visiting the keys of the range.
 //!
 //! Ties of a sort, unspecified in etcd, are ordered by ascending key.
 
@@ -72,9 +72,9 @@ impl<S: Storage> State<S> {
         (!version.tombstone).then(|| self.record(version.revision()))
     }
 
-    /// Visits the keys with a prefix that were live at a revision, ascending from `from` on, until `visit`
-    /// returns false. Unlike [`State::range`] it counts nothing and reads no record. The revision must not be
-    /// compacted.
+    /// Visits the keys that begin with `prefix` and were live at `revision`, ascending from `from` on, until
+    /// `visit` returns false. Unlike [`State::range`] it counts nothing and reads no record. The revision
+    /// must not be compacted.
     pub fn scan_keys(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool) {
         let only = if revision >= self.meta.revision { Only::Live } else { Only::Any };
         self.index.ascend(from.max(prefix), only, &mut |key, versions| {

@@ -25,7 +25,7 @@ use crate::span::Span;
 use crate::storage::Storage;
 use crate::versions::{Head, LATEST};
 
-/// The branch taken by each transaction of a tree, in execution order.
+/// The branch taken by a transaction and by each nested one that runs, in execution order.
 type Path = Vec<bool>;
 
 fn branch(txn: &Txn, taken: bool) -> &[Op] {

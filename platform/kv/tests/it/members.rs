@@ -178,7 +178,7 @@ fn invalid_tables_are_refused() {
     assert!(!parts(&[2, 1], &[]) && !parts(&[1, 1], &[]) && !parts(&[0], &[]) && !parts(&[1], &[1]));
 }
 
-/// Two members create the same cluster, with its members in different order.
+/// Two members create the same cluster, each from a differently ordered list of the initial members.
 #[test]
 fn initial_members_have_identical_states() {
     let membership = Bytes::from_static(b"voters 10 20 30");

@@ -5,7 +5,7 @@ use crate::model::Model;
 use proptest::prelude::*;
 use quorate_kv::*;
 
-/// A command, or another event in a store.
+/// One step of a random history: a command, or something else that the host does with a store.
 #[derive(Clone, Debug)]
 enum Step {
     Command(Command),

@@ -47,8 +47,8 @@ fn cut(blocks: &[Bytes], sizes: &[usize]) -> Vec<Bytes> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
-    /// Streamed from a file or made in memory, an image is the same bytes; and however it is cut, it becomes
-    /// the same state, in a file or in memory.
+    /// An image has the same bytes whether it is streamed from a file or encoded in memory. However it is
+    /// split into pieces, it restores the same state, both in a file and in memory.
     #[test]
     fn an_image_restores_the_state(model in model(), sizes in vec(1usize..400_000, 1..4)) {
         let mut store = store_of(&model);
@@ -134,7 +134,7 @@ fn blocks_are_bounded_and_numbered() {
     let mut endless = blocks.clone();
     endless.push(blocks[2].clone());
     assert_eq!(decode(&endless), Err(ImageError::Length));
-    // Two images of different states, spliced: every block is good, the whole is not.
+    // Splice the images of two different states: each block is valid, but the whole image is not.
     let mut other = large();
     other.records.insert(rev(2, 0), put(2, vec![9; 200]));
     let mut spliced = image::encode(&other);

@@ -21,8 +21,8 @@ const OPERATIONS: [Operation; 10] = [
 ];
 
 /// Runs one incarnation of a member: open, write over several segments, purge so that segments are reused and
-/// removed, seal, open again. `durable` has the acknowledged state, `ahead` the one being committed when an
-/// operation failed.
+/// removed, seal, open again. `durable` is the acknowledged state, and `ahead` is the state that was being
+/// committed when an operation failed.
 fn life(disk: &MemoryDisk, durable: &mut Model, ahead: &mut Model) -> Result<(), WalError> {
     let (mut wal, found) = open(disk)?;
     assert_eq!(found, *durable);

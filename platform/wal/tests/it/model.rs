@@ -274,7 +274,7 @@ fn tear(disk: &MemoryDisk, mut wal: Wal<MemoryDisk>, frame: &WriteOp, kept: u64)
 
 #[test]
 fn a_frame_torn_in_any_way_is_dropped_whole() {
-    // Six sectors, of which each is lost or kept: all 64 ways, and only one of them leaves a complete frame.
+    // Each of the frame's six sectors is lost or kept. Of the 64 cases, only one leaves a complete frame.
     let frame = append(1, 4..=4, 2700);
     for kept in 0..64u64 {
         let (disk, models) = small_log(3, true);

@@ -17,7 +17,7 @@ const GROUPS: [u32; 3] = [0, 1, PUT];
 struct World {
     disk: MemoryDisk,
     wal: Option<Wal<MemoryDisk>>,
-    /// The replicas' logs, without and with buffered operations.
+    /// The replicas' logs. `mine` excludes buffered operations, and `ahead` includes them.
     mine: Model,
     ahead: Model,
     /// The source for lost entries.
@@ -184,7 +184,7 @@ impl World {
                     self.disk.spoil(file, place..place + sectors + 1);
                 }
                 1 => {
-                    // A run of sectors.
+                    // Damage several consecutive sectors.
                     for sector in 0..=self.choices.below(5) {
                         let offset = (place - place % 512) + sector * 512;
                         if *file != newest || offset + 512 < end.offset {

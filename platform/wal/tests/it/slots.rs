@@ -285,7 +285,7 @@ fn a_long_log_is_recovered_quickly() {
 fn a_log_that_starts_over_accepts_any_entry_and_reports_held() {
     let dense = || vec![append(3, 1..=9, 20), joins(4, 2), purge(3, 6)];
     let slots = || vec![put(5, [2, 7], 20), put(3, [9], 20), joins(6, 2), purge(3, 6)];
-    // Purged beyond its last entry, as by a snapshot.
+    // A log that is purged beyond its last entry, as after a snapshot.
     let covered = || vec![put(5, [2], 20), joins(6, 2), purge(4, 6)];
     let only_covered = || vec![joins(6, 2), purge(4, 6)];
     let cases = [

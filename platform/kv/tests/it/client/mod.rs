@@ -26,7 +26,7 @@ pub struct Client {
     watched: BTreeMap<i64, Watched>,
     /// Every change received, by watcher id.
     pub seen: BTreeMap<i64, Vec<Event>>,
-    /// Ids the hub has chosen by itself so far.
+    /// Mirrors the hub's counter for watch ids: the next id that it tries if a request names none.
     chosen: i64,
     /// The fragments of a response that have arrived so far.
     parts: Option<WatchMessage>,

@@ -1,4 +1,4 @@
-//! Shared by the tests of the store: a naive model, and a disk in memory that loses power and runs full.
+//! Shared by the tests of the store: a naive model, and an in-memory disk that can lose power or fill up.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -136,7 +136,7 @@ pub fn apply(model: &mut Model, group: GroupId, op: &WriteOp) {
     match op {
         _ if is_put(group) => {}
         WriteOp::Append(entries) => entries.iter().for_each(|entry| hold(entry.id)),
-        // After a reset to before the log's end, the old base still counts as held.
+        // After a reset to an index before the log's end, the old base still counts as held.
         WriteOp::Reset { id } if id.index < end => {
             hold(base);
             if held_some {
