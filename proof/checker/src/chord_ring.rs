@@ -8,8 +8,8 @@
 //! dead, and a node leaves or fails only if the invariant holds without it. See [`may_go`].
 //!
 //! Positions are numbers on a circle. A node changes its pointers when an answer arrives, and does not reveal
-//! them while it waits. So if an answer is in flight, pass its receiver in the state that it will have after
-//! the answer has arrived.
+//! them while it waits. So if an answer is in flight, the caller must give its receiver's `Node` the state
+//! that it will have after the answer has arrived.
 
 use crate::Violation;
 use alloc::collections::BTreeMap;

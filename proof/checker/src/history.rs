@@ -32,7 +32,7 @@ pub struct Record {
     pub create_revision: u64,
     /// Revision of the newest put.
     pub mod_revision: u64,
-    /// Puts since creation, 1 for the creating one.
+    /// The number of puts since the key was created, including the put that created it.
     pub version: u64,
 }
 
@@ -50,10 +50,10 @@ pub enum Call {
     Delete {
         key: Bytes,
     },
-    /// Transaction: if the key's mod_revision equals `expect` (0: no such key) put, else get.
+    /// A compare-and-swap: a put if the key's `mod_revision` equals `expect` (0: no such key), else a get.
     Cas {
         key: Bytes,
-        /// The mod_revision compared with.
+        /// The `mod_revision` that the key must have for the put to happen.
         expect: u64,
         value: Bytes,
     },
@@ -94,7 +94,7 @@ pub enum Return {
     Cas {
         revision: u64,
         succeeded: bool,
-        /// The result of the get in the other branch, if the comparison failed.
+        /// The record that the get found, if the comparison failed.
         found: Option<Record>,
     },
 }

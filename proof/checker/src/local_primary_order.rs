@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 
 const PROPERTY: &str = "LocalPrimaryOrder";
 
-/// The proposals of each leader, and the deliveries.
+/// The proposals of each leader, and the entries that were delivered (committed).
 #[derive(Clone, Debug, Default)]
 pub struct LocalPrimaryOrder {
     proposed: BTreeMap<Ballot, Vec<Entry>>,

@@ -36,7 +36,7 @@ pub struct Entry {
     pub round: u64,
     /// Node of the entry's ballot (Raft's leader of that term).
     pub node: u64,
-    /// Digest of kind and contents; see [`crate::digest`].
+    /// Digest of the entry's kind and contents; see [`crate::digest`].
     pub digest: u64,
 }
 

@@ -21,7 +21,7 @@ pub struct Promise {
     /// The promised ballot. Its `node` is the node to which the promise was made, or 0 if no promise has been
     /// made to any node in this round.
     pub promised: Ballot,
-    /// Zab's currentEpoch; round 0 elsewhere.
+    /// Zab's currentEpoch. In other protocols its round is 0.
     pub joined: Ballot,
 }
 

@@ -4,9 +4,9 @@
 //! so, across all keys:
 //!
 //! 1. If `a` was answered before `b` was invoked, `revision(a) <= revision(b)`; when `b` wrote,
-//!    `revision(a) < revision(b)`, because its revision is new. For a linearizable read this says that its
-//!    header is not older than any answer given before it was asked: the stale read shows here at once.
-//! 2. No two transactions made the same revision.
+//!    `revision(a) < revision(b)`, because its revision is new. So the header of a linearizable read is not
+//!    older than any answer given before the read was invoked. A stale read violates this rule.
+//! 2. No two transactions write at the same revision.
 //! 3. A record read at header revision `h` has `create_revision <= mod_revision <= h`.
 //!
 //! This takes one pass over the history, in n log n, and determines the order of answered operations, which

@@ -5,7 +5,8 @@
 //! row: the class's name in `--faults`, its number `faults.NAME` in `--set`, its counters in the summary, the
 //! call of its function. A test compares the list in `docs/develop/checking.md` with this table.
 //!
-//! To add a class, add a row and write its function. There are three kinds of classes:
+//! To add a class, add a row and write its function. The *level* of a class is a number that says how strong
+//! the class is in a run; it is unrelated to the cluster's level. There are three kinds of classes:
 //!
 //! | kind | level | effect |
 //! |---|---|---|

@@ -43,8 +43,8 @@ use std::cell::Cell;
 use quorate_protocol::codec::{Decode, Encode};
 use quorate_protocol::{Ballot, Index, Recovered};
 
-/// Implements the rules of a consensus core. Each rule is given with the bug that breaks it and with its
-/// broken result.
+/// Implements the rules of a consensus core. For each rule, the caller names the bug that breaks it, and the
+/// result that the rule has under that bug.
 macro_rules! broken_rules {
     ($core:ident: $(fn $rule:ident($($argument:ident: $type:ty),*) -> $result:ty { $bug:ident => $broken:expr })*) => {
         /// The published rules, except for the one that the planted bug breaks.

@@ -448,7 +448,7 @@ impl World {
 
     /// Returns true if no request may fail, because the store must tolerate all faults so far. An unreadable,
     /// read-only or full disk must be tolerated only if no other disk has had such a fault, no copy of a
-    /// block has been lost, and the cluster has at least three founders.
+    /// block has been lost, and the cluster began with at least three members.
     fn must_be_available(&self) -> bool {
         let is_one_of_three =
             self.troubled_disks.len() <= 1 && self.losses.is_empty() && self.settings.founders >= 3;

@@ -1,8 +1,8 @@
 //! The copies of blocks: how many there are and must be, and which of them a fault may destroy.
 //!
-//! Copies are counted on the disks themselves, also of members that are down. The blocks that must exist are
-//! taken from the records of objects and parts, not from the bucket's list of blobs, which is checked against
-//! them.
+//! Copies are counted on the disks themselves, including the disks of members that are down. The blocks that
+//! must exist are taken from the records of objects and parts, not from the bucket's list of blobs: that list
+//! is itself checked against the records.
 
 use std::collections::{BTreeMap, BTreeSet};
 

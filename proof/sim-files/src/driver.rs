@@ -149,7 +149,8 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Passes a node's state of the first group to its object store, which starts once the node is a member.
+    /// Passes the first group's state, as a node has applied it, to that node's object store. Starts the
+    /// object store once the node is a member.
     fn follow(&mut self, id: u64, view: &View) {
         let mut world = self.sim.world();
         world.observe_view(view);
@@ -270,7 +271,8 @@ impl<C: Consensus> FilesWorld<C> {
         is_here
     }
 
-    /// Applies the nemesis's pauses and cuts to the object store. Members notice most partitions.
+    /// Applies the nemesis's pauses and cuts to the object store. A random 60 % of the partitions are noticed
+    /// by the members at both ends of the cut links.
     fn follow_nemesis(&mut self) {
         let Base { env, nodes } = &mut self.cluster.base;
         let mut world = self.sim.world();

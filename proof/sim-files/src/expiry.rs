@@ -2,8 +2,8 @@
 //! lifecycle rules.
 //!
 //! Whatever disappears from a bucket by a command that no client has sent has expired. It must have been due
-//! just before that command: by true time, by the rules that were in force, and by its tags and its rank
-//! among the versions of its key.
+//! just before that command, judged by *true time* (the simulator's, not a member's clock), by the rules that
+//! were in force, and by its tags and its rank among the versions of its key.
 //!
 //! A run lasts only seconds, so true time is advanced in leaps of 25 hours, on all clocks at once. That way
 //! no age comes near a whole number of days, and the seconds by which healthy clocks differ do not matter.

@@ -18,7 +18,7 @@ pub struct Folder {
     pub label: Option<Label>,
     /// The data directory's copy of `label`. The label identifies the folder of blocks.
     pub remembered: Option<Label>,
-    /// How the data directory was created. It is known only until the first start.
+    /// How the data directory was created. The member's first start takes this value and leaves `None`.
     pub origin: Option<Origin>,
     /// The label that the process has yet to write.
     pub unrecorded: Option<Label>,

@@ -243,8 +243,8 @@ impl Sim {
         });
         let answer = self.runtime.within(self.settings.store.timeout_ms, outcome).await.flatten();
         let mut world = self.world();
-        // Record that the replica has ended, since only then does it answer `OutcomeUnknown`. After a
-        // timeout, `answer` is `None` instead.
+        // A replica answers `OutcomeUnknown` only when it ends, so record that it has ended. After a timeout,
+        // `answer` is `None` instead.
         if answer == Some(Err(Error::OutcomeUnknown)) {
             let stamp = world.stamp();
             world.ended_at.insert((group, origin), stamp);

@@ -25,9 +25,9 @@
 //! | property | what it demands |
 //! |---|---|
 //! | Durable | when a record first names a blob, each block is on the disks of a majority of its replicas |
-//! | CopiesKept | while a record names a blob, only bit flips and lost disks cost its blocks that majority |
+//! | CopiesKept | blocks that a record names keep that majority, except through bit flips and lost disks |
 //! | RemovalSafe | the removal of a member that answers does not take a block below that majority |
-//! | ForeignKept | a cluster removes no block of another |
+//! | ForeignKept | a cluster removes no block that belongs to another cluster |
 //! | ExpiryDue | a version or upload expires only when its bucket's rules make it due, by true time |
 //! | StatusTrue | members that report no missing blocks have all their blocks |
 //! | BlobsListed | a bucket lists exactly the blobs that its records name |
@@ -38,8 +38,8 @@
 //! | AppliedOnce | a change is made at most once, and never if its client was told that it failed |
 //! | BucketFound | a bucket that exists throughout a request is found |
 //! | Available | no request fails because of a fault that the store must tolerate; see below |
-//! | Prompt | no upload waits for a member that has hung for two seconds, if all else is well |
-//! | Liveness | after the faults, moves settle, what is due expires, every replica has every block, and all is readable at every member |
+//! | Prompt | if a hang is the only fault, no upload waits for a member that has hung for two seconds |
+//! | Liveness | in the end moves settle, due items expire, no replica lacks a block, and all reads succeed |
 //! | NoGarbage | after that, two sweeps leave no block on any disk that no record names |
 //!
 //! Under Available, the store must tolerate moves, flipped bits, duplicated or reordered messages, a lagging

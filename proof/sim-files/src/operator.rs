@@ -13,7 +13,7 @@ use super::world::{Order, Sim, World};
 /// The interval between two checks whether the store has its id.
 const CHECK_MS: u64 = 250;
 
-/// The maximum number of members in a run, beyond its founders.
+/// The maximum number of members that are added in a run, besides the founding members.
 const MAX_NEW_MEMBERS: u64 = 3;
 
 /// Gives the store its id once there are volumes, as the leader of the first group does.

@@ -1,5 +1,5 @@
-//! A member that is started with a new or restored data directory, while its folder still has the blocks of
-//! the old one.
+//! A fault: a member is started with a new or restored data directory, while its folder of blocks still has
+//! the blocks that belong to the old data directory.
 //!
 //! The member then runs in a separate world without faults, while the original world is suspended. The new
 //! cluster has the same cluster id, and assigns the same group ids. Afterwards the member gets its old data

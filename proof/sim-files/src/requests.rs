@@ -14,7 +14,7 @@ use super::world::World;
 pub struct Progress {
     /// The request's last command, if its outcome is unknown.
     pub undecided: Option<Sent>,
-    /// For each block, the generations (placements) of its volume under which it was sent.
+    /// For each block, the generations that its volume had when the block was sent.
     generations: BTreeMap<BlockId, BTreeSet<u64>>,
 }
 
@@ -27,7 +27,8 @@ pub struct Sent {
 }
 
 impl World {
-    /// Returns the progress of the request that is being polled, or `None` in any other task.
+    /// Returns the progress of the request whose task is being polled, or `None` if that task runs no
+    /// request.
     fn progress(&mut self) -> Option<&mut Progress> {
         self.requests.get_mut(&self.runtime.current_task())
     }

@@ -14,7 +14,7 @@ pub struct Settings {
     pub victim: Option<u64>,
     /// The duration of the phase with clients and faults.
     pub faults_ms: u64,
-    /// The chance that an operation of a disk is late. `stall_percent` is the chance that a transfer stalls.
+    /// The chance that a disk operation is delayed. `stall_percent` is the chance that a transfer stalls.
     pub late_percent: u64,
     pub stall_percent: u64,
     pub has_crashes: bool,

@@ -7,8 +7,8 @@
 //! * A record referred to the block before the member started.
 //! * A record has referred to the block for some seconds, and the member must by now know whether it was
 //!   skipped. This is assumed if all members report themselves healthy and know the current directory, and
-//!   none has a pending notice for a skipped member. Also, no member may have crashed since the record was
-//!   written, because a crash can lose such a notice.
+//!   none has a pending hint for a skipped member. Also, no member may have crashed since the record was
+//!   written, because a crash can lose such a hint.
 
 use quorate_files::{BlockId, Health};
 

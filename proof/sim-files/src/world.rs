@@ -183,7 +183,7 @@ pub struct World {
     pub history: History,
     /// True until the fault phase ends.
     pub is_faulty: bool,
-    /// The time by which everything that is delayed has arrived.
+    /// The time by which all delays and pauses that have begun so far are over.
     pub late_until: u64,
     pub has_recovered: bool,
     pub violation: Option<Violation>,
@@ -280,7 +280,7 @@ pub fn complete<T>(waiting: &mut BTreeMap<u64, End<T>>, number: u64, result: T) 
     }
 }
 
-/// Returns true if no request may fail because of this fault.
+/// Returns true if the store must mask this fault: no request is allowed to fail because of it.
 pub fn is_masked(fault: Fault) -> bool {
     use Fault::{BlockFlip, Drain, Duplicate, Grow, Move, Reorder, WrongClock};
     matches!(fault, Duplicate | Reorder | BlockFlip | Move | Drain | Grow | WrongClock)

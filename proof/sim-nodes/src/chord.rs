@@ -95,7 +95,7 @@ impl<R: Rules + Clone> ChordWorld<R> {
         world
     }
 
-    /// Checks the invariant if this node has changed its pointers or has sent them.
+    /// Checks Zave's invariant if this node has changed its pointers or has sent them to another node.
     fn check_ring(&mut self, node: usize) {
         let Base { env, nodes } = &mut self.base;
         if nodes[node].take_changed() && env.swarm.ring.gentle {

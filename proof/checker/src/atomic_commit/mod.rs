@@ -68,7 +68,7 @@ pub enum Vote {
     No,
 }
 
-/// The participants, and the Yes votes.
+/// The participants of a transaction, and which of them have voted yes.
 #[derive(Clone, Debug, Default)]
 struct Poll {
     participants: BTreeSet<u64>,

@@ -1,8 +1,8 @@
 //! Property **AC4**: if there are no failures and all participants voted yes, the decision is commit.
 //!
 //! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC4. A failure is anything that excuses an abort: a
-//! process that went down, a message that was lost or exceeded the timeout. It excuses all transactions that
-//! are open at that time.
+//! process that went down, a message that was lost or exceeded the timeout. After a failure, every
+//! transaction that was open at that time is allowed to abort.
 
 use super::{Decision, Poll, Polls, Txn, Vote};
 use crate::Violation;

@@ -1,9 +1,9 @@
 //! Property **OneRevision**: a transaction has exactly one revision at each participant, and each revision
 //! belongs to one transaction.
 //!
-//! Source: etcd gives each transaction one revision (`docs/etcd/reference.md`, Revisions), and so must a
-//! transaction over several sites. All replicas of a site must report the same one; a replica may report it
-//! more than once.
+//! Source: etcd gives each transaction one revision (`docs/etcd/reference.md`, Revisions), and the same must
+//! hold for a transaction over several sites. All replicas of a site must report the same revision; a replica
+//! may report it more than once.
 
 use super::Txn;
 use crate::Violation;
@@ -12,7 +12,7 @@ use alloc::format;
 
 const PROPERTY: &str = "OneRevision";
 
-/// The revision of each transaction at each site, and the reverse.
+/// For each site, the revision of each transaction and the transaction of each revision.
 #[derive(Clone, Debug, Default)]
 pub struct OneRevision {
     of: BTreeMap<(u64, Txn), u64>,

@@ -1,8 +1,8 @@
 //! Property **ToldIsDurable**: an outcome reported to a client is decided, and durable.
 //!
 //! A client that was told "committed" relies on it, so the decision to commit must be durable. "Aborted" may
-//! be reported without a durable decision, since presumed abort makes it true, but never if a decision to
-//! commit is or becomes durable.
+//! be reported without a durable decision, since under presumed abort a transaction without a decision counts
+//! as aborted. But it must never be reported if a decision to commit is or becomes durable.
 
 use super::{Decision, Txn};
 use crate::Violation;

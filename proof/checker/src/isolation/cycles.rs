@@ -1,4 +1,4 @@
-//! Cycles, and their kinds.
+//! Finds the cycles of the precedence graph, and classifies them as anomalies.
 //!
 //! All cycles of a graph are within its strongly connected components (Tarjan 1972); in a correct history,
 //! each component has only one node. Each component is searched for the most severe kind of cycle first. A

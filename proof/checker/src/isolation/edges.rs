@@ -6,8 +6,8 @@
 //! - the versions of a key whose order is known (its *chain*) were written in that order;
 //! - a transaction that reads a version and writes the key makes the *next* one, since nothing comes between
 //!   its read and its write;
-//! - elements of a list that are not in its longest read come after that read; writes to a register have no
-//!   such order.
+//! - elements of a list that are missing from its longest read were appended after that read; nothing similar
+//!   is known for the writes to a register.
 
 use alloc::collections::BTreeMap;
 use alloc::format;

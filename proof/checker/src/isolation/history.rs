@@ -5,9 +5,10 @@
 //! a whole history, so a read identifies its writer. A list reveals more than a register, since a read shows
 //! the order of all earlier writes; prefer lists in a workload.
 //!
-//! There are three outcomes. [`Status::Aborted`]: it certainly did not happen. [`Status::Unknown`]: it may
-//! have happened, at any time after its start, or may yet happen, or never. If unsure, record `Unknown`: the
-//! checks remain sound, only weaker. Leave out operations whose reads are unknown.
+//! A transaction that is not known to have committed has one of two outcomes. [`Status::Aborted`]: it
+//! certainly did not happen. [`Status::Unknown`]: it may have happened, at any time after its start, or may
+//! yet happen, or never. If unsure, record `Unknown`: the checks remain sound, only weaker. Leave out
+//! operations whose reads are unknown.
 //!
 //! Times have any monotonic unit. A transaction precedes another if it was completed *before* the other was
 //! invoked; equal times count as concurrent.

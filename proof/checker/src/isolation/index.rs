@@ -27,7 +27,7 @@ pub(super) type Version = Option<u64>;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Written {
     pub by: u32,
-    /// True if this is the writer's last value for the key: the version that others see.
+    /// True if this is the last value that the transaction wrote to the key, and so the one that others see.
     pub last: bool,
     /// The value's position in the key's known order of versions, if it has one.
     pub place: Option<u32>,

@@ -7,8 +7,8 @@
 //!   modification revision and version that the register must reach. A state that cannot reach them is
 //!   dropped ([`doomed`]).
 //! - *No idle insertions* ([`Search::useful`]): a put is inserted only to raise the version towards the one
-//!   that will be shown, to make a key exist that the next answer needs, or to be the value shown. A delete
-//!   is never inserted directly after an inserted put.
+//!   that will be shown, to create a key that the next answer needs, or to write the value that will be
+//!   shown. A delete is never inserted directly after an inserted put.
 //! - *Reserved values.* A read may return a value with a modification revision that no answered write has
 //!   made. Each such revision needs an ambiguous write of that value. If these revisions need all ambiguous
 //!   writes of the value, those writes are not tried anywhere else.
@@ -18,8 +18,9 @@
 //! itself, with all ambiguous writes available. Nearly every violation is found here, early and close to its
 //! cause. The second search covers the whole history, where no write may be used twice.
 //!
-//! A failed configuration is remembered with the ambiguous writes used so far. A later visit to the same
-//! position and state fails too if it has used at least those writes.
+//! A failed configuration (a position in the order, and the register's state there) is remembered with the
+//! ambiguous writes used so far. A later visit to the same position and state fails too if it has used at
+//! least those writes.
 
 use super::PROPERTY;
 use super::model::{Action, OPEN, Shown, State, UNSEEN};

@@ -16,7 +16,7 @@
 //! revision; the checks do the same ([`Stream::deliveries`]).
 //!
 //! A reconnect may start from a revision that was received before. Events received again are not duplicates:
-//! every check forgets those at or above the requested revision.
+//! at a reconnect, every check forgets the events at or above the requested revision.
 
 pub mod atomic;
 pub mod bookmarkable;

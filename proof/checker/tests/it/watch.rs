@@ -39,7 +39,7 @@ fn fragment(events: Vec<Event>) -> Received {
     Received::Events { revision: 8, events, fragment: true }
 }
 
-/// Watches a and b, from revision 3 unless said otherwise.
+/// Returns the stream of a watcher of the keys "a" and "b" that starts at revision 3.
 fn stream(received: Vec<Received>) -> Stream {
     let range = Stream { key: b("a"), range_end: b("c"), start_revision: 3, ..Stream::default() };
     Stream { received, ..range }
@@ -109,7 +109,7 @@ fn unique_fails() {
     broken(run(vec![events(3..=4), events(4..=4)]), "WatchUnique", "received 2 times: revision 4");
     broken(run(vec![events(3..=4), reconnected(5), events(4..=5)]), "WatchUnique", "revision 4");
     run(vec![events(3..=4), reconnected(4), events(4..=5)]).unwrap();
-    // Fragments of a response that was never whole are dropped.
+    // The fragments of a response that was never completed are dropped.
     run(vec![events(3..=3), fragment(of(4..=4)), reconnected(4), events(4..=5)]).unwrap();
 }
 

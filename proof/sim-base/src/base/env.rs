@@ -45,7 +45,7 @@ impl PartialOrd for Scheduled {
     }
 }
 
-/// The earliest event is the greatest, since the heap returns the greatest first.
+/// The order is reversed, so that the max-heap returns the earliest event first.
 impl Ord for Scheduled {
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))
@@ -85,7 +85,7 @@ pub struct Env {
     pub endpoints: Vec<Vec<usize>>,
     /// The keyspaces that clients know.
     pub directory: Arc<Directory>,
-    /// The incarnations of the replica nodes that are up.
+    /// The current incarnation of each node that is up. Nodes of Chord are not included.
     pub lives: BTreeMap<usize, u64>,
     /// Nodes with a damaged disk, each with the incarnation in which it was damaged.
     pub damaged: BTreeMap<usize, u64>,

@@ -46,9 +46,9 @@ impl<N: SimNode> Base<N> {
         self.isolate(leader.unwrap_or(node), random);
     }
 
-    /// Attacks lease reads. Cuts the link between the leader and a follower until that follower is about to
-    /// campaign. Then isolates the leader and restarts a voter that has promised the leader not to vote for
-    /// others during its lease.
+    /// Tries to cause a stale lease read. Cuts the link between the leader and a follower until that follower
+    /// is about to campaign. Then isolates the leader and restarts a voter that has promised the leader not
+    /// to vote for others during its lease.
     pub(super) fn depose_leader(&mut self, _node: usize, random: &mut Random) {
         let Some(leader) = self.any_leader(random) else { return };
         let (candidate, voter) = (self.another_node(leader, random), self.another_node(leader, random));

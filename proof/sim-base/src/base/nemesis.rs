@@ -6,8 +6,9 @@
 //! vulnerable at these moments, which random times would rarely hit.
 //!
 //! Some periodic actions are targeted as well. One separates the new voters of a membership change from the
-//! old ones. Another isolates a leader while it transfers its leadership. A third attacks lease reads: it
-//! isolates the leader, and restarts a voter that has promised not to vote during the leader's lease.
+//! old ones. Another isolates a leader while it transfers its leadership. A third tries to cause a stale
+//! lease read: it isolates the leader, and restarts a voter that has promised not to vote during the leader's
+//! lease.
 //!
 //! Each action has a source of randomness of its own, see [`crate::faults::actions`].
 
@@ -50,7 +51,7 @@ impl Env {
         self.may_crash_soon(permille, 2_000, node, life);
     }
 
-    /// Reports that a node has sent a message that had waited for its disk.
+    /// Reports that a node has sent a message that was held back until a write was durable.
     pub fn sent_after_sync(&mut self, node: usize, life: u64) {
         self.may_crash_soon(self.swarm.faults.level(FaultClass::CrashAfterSync), 2_000, node, life);
     }

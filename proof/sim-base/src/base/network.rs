@@ -80,7 +80,7 @@ pub enum PacketState {
     #[default]
     Intact,
     Corrupted,
-    /// The receiver does not know the message: its sender has a later version.
+    /// The receiver cannot decode the message, because its sender runs a later release.
     Unknown,
 }
 

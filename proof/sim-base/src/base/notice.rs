@@ -1,5 +1,5 @@
-//! Notices from the nodes and the nemesis to the object store. Its tasks receive them before the next event
-//! is processed.
+//! Notices from the nodes and the nemesis to the object store. The object store's tasks receive them before
+//! the next event is processed.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Routes clients to keyspaces, by the directory as the operator last read it.
+//! Routes clients to keyspaces, using the copy of the directory that the operator last read.
 
 use quorate_group::{FIRST_GROUP, GroupId};
 

@@ -69,8 +69,8 @@ impl Faults {
     pub fn draw(random: &mut Random, timeout_us: u64, message_us: u64, leases: bool) -> Self {
         // If `storm` is true, one leader after another fails soon after its election, so logs diverge.
         let storm = random.percent(35);
-        // Voters crash as soon as they have voted, and restart while the election for the same term is still
-        // going on.
+        // With `amnesia`, voters crash as soon as they have voted, and restart while the election for the
+        // same term is still going on.
         let amnesia = random.percent(20);
         let mut faults = Faults::default();
         for class in [FaultClass::Loss, FaultClass::Duplicates, FaultClass::Corrupt] {

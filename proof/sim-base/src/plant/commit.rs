@@ -1,6 +1,6 @@
 //! Atomic commit with one broken rule.
 //!
-//! Without a planted bug all rules are the published ones, so worlds of atomic commit always use this type.
+//! Without a planted bug, `Broken` follows the published rules. So worlds of atomic commit always use it.
 
 use quorate_commit::{Paper, Rules};
 

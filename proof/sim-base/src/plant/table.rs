@@ -193,7 +193,7 @@ bugs! {
     RevokeOnOneNode: "revoke-keeps-keys", ANY,
         "etcd's lease guarantee",
         "members that differ";
-    /// A new leader does not extend leases.
+    /// A new leader does not restart the time to live of leases at its election.
     LeaseCutShort: "lease-cut-short", ANY,
         "etcd's lease guarantee",
         "a lease that expires early";
@@ -229,7 +229,7 @@ bugs! {
     LockedKeyRead: "locked-key-read", ANY,
         "BHG §7.1: strict two-phase locking",
         "a read misses an acknowledged transaction";
-    /// Some keyspaces take the other branch of a transaction than the one that was decided.
+    /// Some keyspaces execute the wrong branch of a transaction: the one that was not decided.
     BranchChosenAlone: "branch-chosen-alone", ANY,
         "docs/etcd/transactions.md: nobody sees a part of a transaction",
         "a transaction writes in some of its keyspaces only";
@@ -270,11 +270,11 @@ bugs! {
     GuardSeesDefaultOnly: "guard-sees-default-only", ANY,
         "docs/operate/members.md: guards",
         "a command that was not forced stops a keyspace";
-    /// The last report of a member that does not answer is taken for its present one.
+    /// If a member does not answer, its last report is treated as current.
     UnknownTakenForHealthy: "unknown-taken-for-healthy", ANY,
         "docs/operate/monitoring.md: the whole cluster",
         "the status is better than the truth";
-    /// A group is rebuilt from its least advanced replica.
+    /// A group that has lost its majority is rebuilt from its least advanced replica.
     RecoveredFromStaleReplica: "recovered-from-stale-replica", ANY,
         "docs/operate/recovery.md: the most advanced replica",
         "a write that a survivor had is lost";
@@ -310,11 +310,11 @@ bugs! {
     LocksReleasedEarly: "locks-released-early", ATOMIC,
         "BHG §7.1: strict two-phase locking",
         "two conflicting transactions commit";
-    /// A transaction prepares at or below the closed timestamp.
+    /// A transaction prepares at or below the closed timestamp, up to which no more commits are allowed.
     BelowClosed: "below-closed", ATOMIC,
         "docs/learn/commit.md: closed timestamps",
         "a snapshot with half of a transaction";
-    /// A transaction commits at a timestamp below that of one of its participants.
+    /// A transaction's commit timestamp is below the prepare timestamp of one of its participants.
     CommitsEarlier: "commits-earlier", ATOMIC,
         "docs/learn/commit.md: the commit timestamp is the latest prepare timestamp",
         "a snapshot with half of a transaction";
@@ -322,7 +322,7 @@ bugs! {
     ClassicalTermination: "classical-termination", THREE_PHASE,
         "Skeen 1981 §5, in a network that loses messages",
         "the sides of a partition decide differently";
-    /// Three-phase commit terminates with the participants that reply.
+    /// Three-phase commit terminates with the participants that reply, even if they are not a quorum.
     SkeenTermination: "skeen-termination", THREE_PHASE,
         "Skeen 1981 §6, in a network that loses messages",
         "the sides of a partition decide differently";

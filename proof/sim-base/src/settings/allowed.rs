@@ -1,6 +1,7 @@
 //! `--faults`: the fault classes that a run may have.
 //!
-//! A class that is allowed stays as the seed draws it, which may be off. A class that is not allowed is off.
+//! An allowed class keeps the level that the seed draws for it, so it may still be off. A class that is not
+//! allowed is off.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -81,7 +82,7 @@ impl Allowed {
         Allowed(others.map(|class| class.name()).filter(|name| self.0.contains(name)).collect())
     }
 
-    /// Switches all other classes off.
+    /// Switches off the classes that are not in this set.
     pub fn apply(&self, swarm: &mut Swarm) {
         let others = FaultClass::ALL.iter().filter(|class| !self.0.contains(class.name()));
         others.for_each(|class| swarm.switch_off(*class));

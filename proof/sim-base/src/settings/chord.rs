@@ -1,4 +1,5 @@
-//! The settings that only runs of Chord have.
+//! The settings that only runs of Chord have. A run is *gentle* if it keeps to the assumptions of Zave's
+//! theorem on the correctness of Chord, and *rough* otherwise.
 
 use quorate_protocol::Random;
 

@@ -12,10 +12,10 @@ use crate::faults::{FaultClass, Faults, Group};
 /// The longest delay of a slow message or disk operation.
 pub const LATE_MS: u64 = 4_000;
 
-/// The fault classes that the world of files cannot have. Damage to a log or a membership change could remove
-/// a member while its blocks are still needed, so only the object store's own operator changes the members.
-/// Buckets need the newest level, which rules out older releases. There are no lease reads here, so `depose`
-/// has nothing to attack.
+/// The fault classes that the world of files cannot have. Both log damage and the class `change` could lead
+/// to the removal of a member whose blocks are still needed, so only the object store's own operator changes
+/// the members. Buckets need the newest level, which rules out older releases. There are no lease reads here,
+/// so `depose` has nothing to attack.
 pub(super) const EXCLUDED: [FaultClass; 7] = [
     FaultClass::LostWrite,
     FaultClass::Misdirected,
@@ -31,7 +31,7 @@ pub(super) const EXCLUDED: [FaultClass; 7] = [
 const COMMON: [FaultClass; 5] =
     [FaultClass::Crash, FaultClass::Blackout, FaultClass::Pause, FaultClass::Partition, FaultClass::Wipe];
 
-/// The settings of the object store. Those without a comment are fields of `quorate_files::Options`.
+/// The settings of the object store. Most fields without a comment mirror those of `quorate_files::Options`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Store {
     pub buckets: usize,
@@ -82,7 +82,7 @@ impl Store {
 }
 
 impl Swarm {
-    /// Draws the settings of a run of the object store. `nodes` overrides the number of founders.
+    /// Draws the settings of a run of the object store. `nodes` overrides the number of founding members.
     pub fn with_files(mut random: Random, nodes: Option<usize>) -> Self {
         let random = &mut random;
         let is_restless = random.percent(30);
@@ -131,7 +131,7 @@ impl Swarm {
     fn draw_files_faults(&mut self, random: &mut Random, is_restless: bool) {
         let percent = one_of(random, &[0, 15, 15, 30, 30, 30, 50, 50, 50, 70, 70, 100]);
         let mishap_percent = one_of(random, &[1, 3, 10]);
-        // Some runs also have the faults that are aimed at consensus, as the other worlds draw them.
+        // Some runs also have faults that are aimed at consensus, at the levels that other worlds draw.
         if random.percent(percent / 2) {
             self.faults = Faults::draw(random, self.election_us() / 2, self.timing.network_us.1, false);
         }
@@ -168,7 +168,7 @@ impl Swarm {
         self.load.compact = false;
     }
 
-    /// Returns true in the world of files, which the lab in the browser does not have.
+    /// Returns true for a run of the object store. It is always false in the lab in the browser.
     #[inline]
     pub fn has_files(&self) -> bool {
         cfg!(not(target_arch = "wasm32")) && self.files.buckets > 0

@@ -48,8 +48,9 @@ impl Swarm {
         swarm
     }
 
-    /// Draws the settings of a world of operations. Its only faults are members that stop or are lost, so
-    /// that every group with a majority serves within a few election timeouts.
+    /// Draws the settings of a world of operations, in which an operator gives random commands. Its only
+    /// faults are members that stop or are lost, so that every group with a majority serves within a few
+    /// election timeouts.
     pub fn with_operations(random: Random, operations: usize, nodes: Option<usize>) -> Self {
         let drawn = Swarm::with_keyspaces(random, 4, nodes.or(Some(5)));
         let mut swarm = Swarm {

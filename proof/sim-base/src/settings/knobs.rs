@@ -1,4 +1,4 @@
-//! `--set`: every number that a seed draws, by name.
+//! `--set`: every number that a seed draws, by name. Such a named number is called a *knob*.
 //!
 //! `--set load.clients=1,timing.disk_max_us=300` changes them, the header of a trace file lists them, and
 //! shrinking lowers them. The list is complete: [`name_all_fields`] does not compile while a field is

@@ -98,7 +98,7 @@ impl Options {
     /// Returns the source of randomness for everything that happens during the run.
     pub fn random(&self) -> Random {
         let mut random = Random::new(self.plan.random_seed(self.seed));
-        // The first fork draws the settings.
+        // Skip the first fork, which is the source from which the settings are drawn.
         random.fork();
         random
     }

@@ -20,7 +20,7 @@ pub struct Plan {
     pub faults: Option<Allowed>,
     /// The numbers that `--set` overrides, by name.
     set: BTreeMap<&'static str, u64>,
-    /// Changes the random choices during the run, but not its settings.
+    /// A second seed: it changes the random choices during the run, but not the run's settings.
     pub roll: u64,
     /// The actions of the nemesis that are enabled; by default all.
     pub actions: Option<BTreeSet<ActionId>>,
@@ -31,7 +31,7 @@ pub struct Plan {
 /// The name of [`Plan::roll`] in `--set`.
 const ROLL: &str = "roll";
 
-/// Longer ranges of actions are refused: no run has as many.
+/// The longest range of actions that `--actions` accepts. No run has that many actions.
 const MAX_RANGE: u64 = 1_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

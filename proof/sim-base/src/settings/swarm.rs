@@ -31,7 +31,7 @@ pub struct Swarm {
     pub groups: usize,
     /// The number of keyspaces besides the default one. Their replicas are on the same nodes.
     pub keyspaces: usize,
-    /// The number of steps in a world of operations; 0 in all other worlds.
+    /// The number of random steps that the operator takes in a world of operations; 0 in all other worlds.
     pub operations: usize,
     /// The length of the fault phase, which is the first phase of a run.
     pub chaos_us: u64,
@@ -45,7 +45,7 @@ pub struct Swarm {
     pub mixed: bool,
     /// See `quorate_protocol::Config`.
     pub lease_drift: Option<u8>,
-    /// Whether nodes have different priorities.
+    /// Whether nodes have different priorities for becoming the leader.
     pub priorities: bool,
     /// See `quorate_protocol::Config`.
     pub election_ticks: u32,
@@ -290,12 +290,12 @@ const TICK_US: u64 = 10_000;
 pub const FASTEST_PERMILLE: u64 = 850;
 
 impl QueueLimits {
-    /// Returns limits that clients with one request at a time cannot reach.
+    /// Returns limits so high that the clients, which each send one request at a time, cannot reach them.
     pub(super) fn ample() -> Self {
         QueueLimits { uncommitted_bytes: 1 << 20, proposals: 100, reads: 100, patience_tenths: 40 }
     }
 
-    /// Returns true if proposals that arrive together may be refused.
+    /// Returns true if the limits are so low that proposals may be refused when several arrive together.
     pub fn are_tight(&self) -> bool {
         let QueueLimits { uncommitted_bytes, proposals, .. } = QueueLimits::ample();
         self.uncommitted_bytes < uncommitted_bytes || self.proposals < proposals

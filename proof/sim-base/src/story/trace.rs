@@ -1,4 +1,4 @@
-//! The trace of a run: a hash of everything, and a record of every event if there is a reader.
+//! The trace of a run: a hash of everything, and a record of every event if the run is recorded.
 //!
 //! The hash covers every event that the world processes, with its time, its node and its bytes. Two runs with
 //! equal hashes were equal. It depends on nothing but the seed: no addresses, no order of a hash map, no

@@ -50,7 +50,7 @@ pub struct Checks {
     /// The group of each node.
     group_of: Vec<usize>,
     last_timestamp: u64,
-    /// The number of indexes that rebuilds have skipped.
+    /// The number of log indexes that were skipped when groups were rebuilt; see `Checks::rebuilt`.
     skipped: u64,
     /// The resolution of a node's clock: a tick. `None` if clocks may jump, since then leases may end early.
     pub(super) clock_us: Option<u64>,
@@ -257,8 +257,9 @@ impl Checks {
         self.group(log).chosen_first.restarted(node, found, |entry| recorded_entry(entry).digest);
     }
 
-    /// Records that a group has been rebuilt, and continues after `found.base`. Its earlier log has no
-    /// bearing on the new one, since a rebuild may give up committed entries.
+    /// Records that a group that had lost its majority has been rebuilt from one replica, and that its log
+    /// continues after `found.base`. The new log is not compared with the earlier one, since a rebuild may
+    /// lose committed entries.
     pub fn rebuilt(&mut self, id: ReplicaId, found: &Recovered) {
         self.skipped += found.base.index.0 - self.group(id.log).applied.min(found.base.index.0);
         self.groups.insert(id.log, Group { applied: found.base.index.0, ..Group::new(self.sparse) });

@@ -1,10 +1,11 @@
 //! Property **ChosenFirst**: an entry is committed only after it was chosen.
 //!
-//! Every slot has an instance of single-decree Paxos whose learner ([`quorate_synod::Learner`]) sees only
-//! what nodes have accepted *durably*. When the first node commits an entry, this learner must have learned
-//! the same value: a quorum of voters holds it, all under one ballot. Source: Lamport 2001, §2.3, and Raft
-//! §5.3: "a log entry is committed once … replicated on a majority"; the same is true for the histories of
-//! Zab. The leader need not be among these voters, since its own disk may be the slowest.
+//! For every slot, the check runs an instance of single-decree Paxos whose learner
+//! ([`quorate_synod::Learner`]) sees only what nodes have accepted *durably*. When the first node commits an
+//! entry, this learner must have learned the same value: a quorum of voters holds it, all under one ballot.
+//! Source: Lamport 2001, §2.3, and Raft §5.3: "a log entry is committed once … replicated on a majority"; the
+//! same is true for the histories of Zab. The leader need not be among these voters, since its own disk may
+//! be the slowest.
 //!
 //! The learner is fed only the acceptances of the committed value, because another value can be on the disks
 //! of a quorum without having been chosen. That happens in two ways:

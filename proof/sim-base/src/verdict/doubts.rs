@@ -1,7 +1,7 @@
 //! How long sites of atomic commit are in doubt: from their Yes until they know the decision.
 //!
-//! A site in doubt holds locks, so this is what a crash costs the other sites. It depends on which site
-//! crashes, and when: this is the difference between two phases and three.
+//! A site in doubt holds locks, so this time measures how long a crash blocks the other sites. It depends on
+//! which site crashes and when, and it is where two-phase and three-phase commit differ.
 
 use std::fmt;
 use std::ops::AddAssign;

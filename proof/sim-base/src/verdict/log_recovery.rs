@@ -4,7 +4,7 @@
 //! * The promise is the durable one or a later one: the last write may have reached the disk before its
 //!   completion was reported. The same holds for what Zab calls currentEpoch.
 //! * A dense log ends at or after the last durable entry, in the order of (round, index), or it reports that
-//!   it has lost entries up to there.
+//!   it has lost the entries up to that one.
 //! * A sparse log (Paxos) still has every durable slot, under the same ballot or a later one, unless the slot
 //!   was purged or is covered by the loss that the log reports.
 

@@ -23,7 +23,7 @@ pub struct Stats {
     pub answered: u64,
     /// Operations with an unknown outcome.
     pub ambiguous: u64,
-    /// Changes that watchers have received.
+    /// The number of key changes that watchers have received.
     pub watched: u64,
     pub transactions_committed: u64,
     pub transactions_aborted: u64,

@@ -143,7 +143,7 @@ impl<R: Rules + Clone> Member<R> {
         process.keys.held.iter().copied().filter(|key| !process.keys.is_offered_to(*key, to)).collect()
     }
 
-    /// Returns true if the node has changed its pointers or has sent them since the last call.
+    /// Returns true if, since the last call, the node has changed its pointers or sent them to another node.
     pub fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.changed)
     }

@@ -1,5 +1,5 @@
-//! The recovery phase. Within a bounded time all nodes must be members with ideal pointers, every key must be
-//! at the responsible node and nowhere else, and lookups from all nodes must find the right owner.
+//! The recovery phase. Within a bounded time all nodes must be members with correct pointers, every key must
+//! be at the responsible node and nowhere else, and lookups from all nodes must find the right owner.
 
 use quorate_checker::chord_ring;
 use quorate_chord::{Id, Manner, Peer, Phase, Rules};
@@ -19,7 +19,7 @@ const CHECK_TICKS: u64 = 4;
 /// The next goal of the recovery. The discriminants of the variants are part of the trace hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
-    /// An ideal ring.
+    /// An ideal ring: all nodes are members, and all their pointers are correct.
     #[default]
     Ideal,
     /// All keys at the responsible nodes.

@@ -17,8 +17,8 @@ use crate::base::event::{Reply, Request};
 use crate::draw::one_of;
 use crate::verdict::store::Transaction;
 
-/// The positions of a transaction in the list of transactions, and of its operations in the histories of
-/// their keyspaces.
+/// Where a transaction is recorded: its index in the checks' list of transactions, and the index of its
+/// operation in the history of each keyspace.
 #[derive(Clone, Debug)]
 pub struct Across {
     transaction: usize,

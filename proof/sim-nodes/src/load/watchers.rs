@@ -217,7 +217,7 @@ impl Watcher {
             Received::Progress { revision }
         } else {
             let events: Vec<_> = message.events.iter().map(|(event, _)| recorded_event(event)).collect();
-            // A revision has been received when all its fragments have.
+            // A revision counts as received only once its last fragment has arrived.
             if !message.fragment {
                 self.next = self.next.max(events.last().map(|event| event.revision + 1));
             }

@@ -3,7 +3,7 @@
 //! | kind | what it reveals |
 //! |---|---|
 //! | reads, scans, appends and writes of lists and registers at several sites | dependency cycles of every kind |
-//! | a transfer from one account to another, if there is enough | read skew, partly executed transactions |
+//! | a transfer between two accounts, if the balance suffices | read skew, partly executed transactions |
 //! | a read of all accounts | the same |
 
 use std::collections::BTreeMap;
@@ -98,7 +98,7 @@ impl Generator {
         sites.into_iter().map(|site| (site, Self::draw_ops(site, window, env))).collect()
     }
 
-    /// Draws the operations at one site: a scan comes last.
+    /// Draws the operations at one site. If there is a scan, it comes last.
     fn draw_ops(site: usize, window: u64, env: &mut Env) -> Vec<Op> {
         let (keys, reads) = (env.swarm.load.keys, env.swarm.load.read_percent);
         let random = &mut env.random.clients;

@@ -175,7 +175,7 @@ impl<C: Consensus> Host<C> {
         }
     }
 
-    /// Carries out the directory's orders to rebuild groups from this node's replicas.
+    /// Rebuilds groups that have lost their majority from this node's replicas, if the directory says so.
     fn rebuild_replicas(&mut self, env: &mut Env) {
         let Some(directory) = self.first().meta().directory.clone() else { return };
         let own = self.process.id().0;

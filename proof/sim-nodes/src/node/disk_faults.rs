@@ -124,7 +124,7 @@ impl DiskFaults {
         self.lock().full = full;
     }
 
-    /// Ends the faults that have not happened yet.
+    /// Disarms the fault that has not happened yet, and frees a full disk.
     pub fn end(&self) {
         let mut state = self.lock();
         (state.armed, state.full) = (None, false);
@@ -151,7 +151,7 @@ impl DiskFaults {
         self.lock().silent.take()
     }
 
-    /// Records that a later frame, which detects the silent fault, is durable.
+    /// Records that a later frame is durable, by which the log can detect the silent fault.
     pub fn confirm(&self) {
         self.lock().unconfirmed = false;
     }

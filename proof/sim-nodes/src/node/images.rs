@@ -49,7 +49,7 @@ impl Outgoing {
         self.0.insert(to, Image { id, content, transfer: None });
     }
 
-    /// Sends the snapshot that belongs to a message of the core, then the message.
+    /// Sends the snapshot that `message`, a message of the core, announces. Then sends `message` itself.
     pub fn send(&mut self, to: usize, id: LogId, message: Bytes, cx: &mut Cx<'_>) {
         match self.0.get_mut(&to).filter(|image| image.id == id) {
             Some(image) => {

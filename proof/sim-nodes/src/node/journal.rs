@@ -9,13 +9,13 @@ pub struct Journal {
     pub replica: u64,
     /// The last write that was appended to the log.
     pub appended: Seq,
-    /// The last write that contains a promise, until it is durable.
+    /// The last write that contains a promise; `None` once that write is durable.
     pub promise: Option<Seq>,
     /// The last write that is part of a frame on the disk, synced or not.
     pub written: Seq,
     pub synced: Seq,
     pub pending: PendingWrites,
-    /// The last entry that the log has lost to damage, until it has been recovered.
+    /// The last entry that the log has lost to damage; `None` once the log reaches that far again.
     pub lost_to: Option<LogId>,
 }
 

@@ -258,8 +258,8 @@ impl LedgerService {
         }
     }
 
-    /// Reports the vote and the decisions that an applied record has produced to the checks. `was_known` is
-    /// true if the site had voted on or decided the transaction before.
+    /// Tells the checks which vote and which decisions an applied record has produced. `was_known` is true if
+    /// the site had voted on or decided the transaction before.
     fn check_record(&self, record: &Record, was_known: bool, env: &mut Env) {
         let Some(txn) = record.txn() else { return };
         let (site, group, name) = (&self.running.state.site, self.site, txn_of(txn));

@@ -11,13 +11,13 @@
 //! * These must be refused: the log of another node, a mixture of two logs, a log without a readable
 //!   superblock.
 //!
-//! This is done with the logs of all protocols, also with small segments, many groups and large frames.
+//! The logs of all protocols are fuzzed, including logs with small segments, many groups and large frames.
 //!
 //! These cases in the log's code are not reached: data that only another version of the program can have
 //! written (another format, frames of an unknown kind, a segment without a start frame); a commit of more
 //! than 1 GiB; two logs that diverge exactly at a change of segment, or behind a damaged frame with an intact
 //! header; a device that fails on more than 256 sectors of one segment, or with another error while the log
-//! reads around one; a truncation to the very base.
+//! reads around a bad sector; a truncation of all entries after a group's base.
 
 use std::collections::BTreeMap;
 

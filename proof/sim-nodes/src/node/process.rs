@@ -66,7 +66,7 @@ pub struct Process {
     pub wal: Wal<MemoryDisk>,
     /// The journals of the running replicas.
     pub journals: BTreeMap<GroupId, Journal>,
-    /// While a frame is being synced: where the log ended before it.
+    /// While a frame is being synced, the segment and offset at which the log ended before that frame.
     in_flight: Option<(u64, u64)>,
     disk_faults: DiskFaults,
     pub failed: bool,

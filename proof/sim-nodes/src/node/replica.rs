@@ -278,7 +278,8 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
-    /// Makes this replica the only voter of its group. No frame of the log may be in progress.
+    /// Rebuilds a group that has lost its majority: makes this replica its only voter. No frame of the log
+    /// may be in progress.
     pub fn rebuild(&mut self, index: Index, cx: &mut Cx<'_>) {
         self.apply(cx);
         let entries = self.orderer.rebuild(index, cx.env.random.host.fork());

@@ -31,7 +31,7 @@ impl Cx<'_> {
         self.process.durable.checkpoints.entry(self.group).or_default()
     }
 
-    /// Records an event of this node. Traces show the first group; events of the others become notes.
+    /// Records an event of this node. An event of any group but the first is recorded as a free-text note.
     pub fn record(&mut self, event: impl FnOnce(u64) -> TraceEvent) {
         match self.group {
             FIRST_GROUP => record!(self.env, event(self.process.id().0)),
@@ -48,7 +48,7 @@ impl Cx<'_> {
 pub enum Work {
     Tick,
     Apply(Entry),
-    /// All entries that were waiting are applied.
+    /// Marks the end of a batch: all entries that were waiting have been applied.
     Applied,
     Role {
         role: Role,

@@ -1,4 +1,5 @@
-//! Groups of replicas, each with its operator.
+//! Groups of replicas, each with its operator. A group that is numbered by a `usize` is a set of nodes, and
+//! is also called a site; only worlds of atomic commit have several. A `GroupId` names a log on those nodes.
 
 use quorate_group::GroupId;
 use quorate_protocol::{Consensus, Membership, NodeId, Random};
@@ -131,8 +132,8 @@ impl<C: Consensus> Cluster<C> {
         if let Some((class, node, mut random)) = self.base.choose_fault()
             && !self.base.inject(class, node, &mut random)
         {
-            // Leave a wipe to the object store, if there is one: only it knows whether the blocks on that
-            // disk can be lost safely.
+            // If there is an object store, let it handle the class `wipe` (a lost disk): only the store knows
+            // whether the blocks on that disk can be lost safely.
             match class.group() == Group::Files
                 || class == FaultClass::Wipe && self.base.env.swarm.has_files()
             {
@@ -151,8 +152,8 @@ impl<C: Consensus> Cluster<C> {
         members.filter_map(Node::host)
     }
 
-    /// Returns the running replicas of a keyspace, or with [`FIRST_GROUP`](quorate_group::FIRST_GROUP) those
-    /// of a site.
+    /// Returns the running replicas of `group` on the nodes of `site`. The site's own log is
+    /// [`FIRST_GROUP`](quorate_group::FIRST_GROUP).
     pub fn replicas(&self, site: usize, group: GroupId) -> impl Iterator<Item = (NodeId, &Replica<C>)> {
         self.hosts(site).filter_map(move |host| Some((host.process.id(), host.replicas.get(&group)?)))
     }

@@ -51,8 +51,9 @@ impl<C: Consensus> Cluster<C> {
         }
     }
 
-    /// Returns the commands that are still needed to publish all members and create all keyspaces and, once
-    /// the faults have ended, to reset the keyspaces' settings, which lifts their quotas.
+    /// Returns the commands that are still needed to publish the client URLs of all members and to create all
+    /// keyspaces. Once the faults have ended, adds commands that reset the keyspaces' settings, which lifts
+    /// their quotas.
     pub(super) fn missing(&self, members: &Members, write_quorum: u32) -> Vec<Command> {
         let (directory, settings) = (&self.base.env.directory, GroupSettings::default());
         let publish = |member| {

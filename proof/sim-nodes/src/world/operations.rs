@@ -1,13 +1,15 @@
 //! The world of operations: members stop and lose their disks, and an operator gives random commands, none of
-//! them forced. Only the product's guards and its plan of recovery keep the operator from doing harm.
+//! them forced. Only the product's guards (its checks that a command is safe) and its recovery plan keep the
+//! operator from doing harm.
 //!
-//! After most steps the world waits, and then probes which groups take writes.
+//! After most steps the world waits, and then runs a *probe*: it records which groups *serve*, that is,
+//! accept writes. A group that has lost its majority for good is *rebuilt* from one surviving replica.
 //!
 //! | property | |
 //! |---|---|
-//! | StaysAvailable | a group that served still does, unless a member has failed since |
-//! | StatusTrue | no group is assessed as serving that does not |
-//! | PlanComplete | once all members run and the lost ones are recovered from, all serves that the plan did not call lost |
+//! | StaysAvailable | a group that served at the last probe still serves, unless a member has failed since |
+//! | StatusTrue | every group that the status reports as serving does serve |
+//! | PlanComplete | after the final recovery, every group serves, unless a plan has declared it lost |
 //! | NothingLost | every acknowledged write is there, unless a rebuild found it on no survivor. Only a group that has lost a disk needs a rebuild |
 
 mod commands;
@@ -32,8 +34,8 @@ use crate::settings::options::Options;
 use crate::story::trace::{Trace, log};
 use writer::Writer;
 
-/// The world acts in rounds of half an election timeout. These are the rounds that it waits before a probe,
-/// and the rounds that a probe lasts.
+/// The world acts in rounds of half an election timeout. It waits `SETTLE_ROUNDS` before a probe, and the
+/// probe lasts `PROBE_ROUNDS`.
 const SETTLE_ROUNDS: u64 = 20;
 const PROBE_ROUNDS: u64 = 10;
 
@@ -49,15 +51,17 @@ pub struct OperationsWorld<C: Consensus> {
     cluster: Cluster<C>,
     writer: Writer,
     random: Random,
-    /// The number of steps taken. After the random ones, one step starts all members, and one recovers.
+    /// The number of steps taken. The random steps are followed by two more: the first starts all members,
+    /// and the second runs the recovery from the lost members.
     steps: usize,
     next: Next,
     wait_rounds: u64,
-    /// The groups that served at the last probe, unless a member has failed since.
+    /// The groups that served at the last probe. The set is cleared when a member fails.
     must_serve: BTreeSet<GroupId>,
     /// The groups that were assessed as serving when the probe began.
     said_to_serve: BTreeSet<GroupId>,
-    /// The groups that had a replica on a lost disk, and those that a plan has called lost.
+    /// The groups that had a replica on a lost disk. `given_up` has the groups that a recovery plan has
+    /// declared lost.
     harmed: BTreeSet<GroupId>,
     given_up: BTreeSet<GroupId>,
     /// The last report of each member, for [`Plant::UnknownTakenForHealthy`].
@@ -113,7 +117,8 @@ impl<C: Consensus> OperationsWorld<C> {
         env.schedule(env.swarm.election_us() / 2, Event::Timer);
     }
 
-    /// Collects the reports of the members that are up, as the most advanced of them would.
+    /// Collects the reports of the members that are up. The members table and the directory are taken from
+    /// the most advanced member.
     fn survey(&mut self) -> Survey {
         let Some(meta) = self.cluster.most_advanced(0).map(|host| host.first().meta().clone()) else {
             return Survey::default();

@@ -26,15 +26,15 @@ use crate::story::trace::record;
 /// Ticks between two checks.
 const CHECK_TICKS: u64 = 2;
 
-/// The next goal of the recovery. The numbers are part of the trace hash.
+/// The next goal of the recovery. The discriminants of the variants are part of the trace hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     #[default]
     Leader,
     /// Waits for the membership that the operator wants, with every lost member replaced.
     Membership,
-    /// The same state on all members. It must be reached without new requests, because a new request would
-    /// also make the leader replicate older entries, and so could hide a bug.
+    /// Waits until all members have the same state. That must happen without new requests, because a new
+    /// request would also make the leader replicate older entries, and so could hide a bug.
     Quiescence,
     /// Waits until a request through every member has succeeded.
     Service,

@@ -96,7 +96,7 @@ const SHARES: u64 = 150;
 const BATCH: u64 = 4;
 
 /// Searches for a smaller run that fails like this one. `progress` receives the number of runs so far and the
-/// size of the smallest run that fails; its actions are counted only at the end.
+/// size of the smallest run that fails. The `actions` of that size are not up to date until the search ends.
 pub fn shrink(failure: &Failure, effort: Effort, progress: &mut dyn FnMut(u64, &Size)) -> Shrunk {
     let began = Instant::now();
     let before = measure(failure);

@@ -66,8 +66,8 @@ fn the_same_seed_is_the_same_run() {
     }
 }
 
-/// Each bug with the property that it must be seen to violate, and the seed that found it last. That seed is
-/// tried first, and all seeds only if it no longer finds the bug.
+/// Each bug with the property that it must violate, and the seed that found it last. That seed is tried
+/// first, and all seeds only if it no longer finds the bug.
 const PLANTED: &[(Plant, &str, u64)] = &[
     (Plant::AckBeforeSync, "Durable", 4),
     (Plant::OneAckSuffices, "Durable", 7),

@@ -34,8 +34,8 @@ fn the_same_seed_is_the_same_run() {
 #[test]
 fn seeds_that_found_bugs_pass() {
     let found = [
-        // A node of higher priority and the balancer took the leadership of a keyspace from each other for
-        // ever.
+        // A node of higher priority kept taking the leadership of a keyspace, and the balancer kept moving it
+        // away again.
         (Protocol::Raft, 0),
         // A node whose directory was behind removed a replica that had become a voter again.
         (Protocol::Raft, 5),

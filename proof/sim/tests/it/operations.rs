@@ -21,7 +21,9 @@ fn no_property_is_violated() {
     }
 }
 
-/// A survivor holds a slot that it does not know to be chosen, and hears of the rebuilt replica's compaction.
+/// In this run, a group is rebuilt from one replica. Another survivor then hears that the rebuilt replica has
+/// compacted its log. It must not conclude that its own uncommitted slots were chosen: the rebuild may have
+/// dropped them.
 #[test]
 fn no_slot_is_committed_across_a_rebuild() {
     assert_eq!(run(&options(Protocol::Paxos, 20), None).failure, None);

@@ -66,7 +66,7 @@ fn time_never_goes_back_and_received_messages_were_sent() {
         kinds.insert(word(line, "kind"));
         match word(line, "kind") {
             "send" => {
-                // Skip messages without a name: they are of a later version, and so cannot be decoded.
+                // Skip messages without a name: they come from a later release, and so cannot be decoded.
                 if let Some(name) = line["message"]["name"].as_str() {
                     read += 1;
                     assert!(name == "SnapshotChunk" || line["message"]["term"].is_u64(), "{line}");

@@ -1,5 +1,5 @@
-//! The ledger as a kind of group. Unlike a keyspace it can be read as of a timestamp, so it lets the
-//! simulator check every rule of `quorate-commit`.
+//! The ledger, which is the state of a site of atomic commit, as a kind of group. Unlike a keyspace it can be
+//! read as of a timestamp, so it lets the simulator check every rule of `quorate-commit`.
 
 use bytes::Bytes;
 use quorate_commit::{Effect, Event, Record, Resource};
@@ -18,7 +18,7 @@ pub struct LedgerState {
     pub site: quorate_commit::State<Data>,
 }
 
-/// Adds the account of a new site to the first state of its group.
+/// Adds the account of a new site to the initial state of its group.
 pub fn with_account(storage: MemoryStorage, site: usize) -> MemoryStorage {
     let site = quorate_commit::State::new(Data::with_accounts([account(site)].into_iter(), BALANCE));
     let mut state = LedgerState { store: State::restore(storage), site };

@@ -20,18 +20,18 @@ use crate::node::ids::place_of;
 use crate::plant::Plant;
 use crate::story::trace::log;
 
-/// The numbers of replicas of the keyspaces, in turn; 0 is the cluster's. With an even number, a lost
-/// majority can leave several replicas to choose from.
+/// The replica counts that new keyspaces get in turn; 0 stands for the cluster's default. A group of four can
+/// lose its majority and still have two replicas, between which the recovery must choose.
 const REPLICAS: [u32; 4] = [0, 4, 0, 2];
 
 /// The cluster grows up to this many members, and shrinks to no fewer than three.
 const MAX_MEMBERS: usize = 6;
 
-/// A stopped member starts by itself only after this long, which no run reaches.
+/// The downtime of a stopped member. It is longer than any run, so the member never restarts by itself.
 const STOPPED_US: u64 = u64::MAX / 4;
 
 impl<C: Consensus> OperationsWorld<C> {
-    /// Creates the keyspaces that are missing, and publishes new members.
+    /// Creates the keyspaces that are missing, and publishes the client URLs of new members.
     pub(super) fn complete_cluster(&mut self) {
         let Some(meta) = self.cluster.most_advanced(0).map(|host| host.first().meta().clone()) else {
             return;
@@ -63,7 +63,7 @@ impl<C: Consensus> OperationsWorld<C> {
             roll => {
                 let member = one_of(&mut self.random, &voters);
                 self.draw_step(roll, member, &survey);
-                // A removed member runs until the next probe.
+                // A removed member is stopped only by the next probe, so probe after a removal (roll 7 or 8).
                 return !(7..9).contains(&roll) && self.steps < operations && self.random.percent(35);
             }
         }
@@ -118,7 +118,7 @@ impl<C: Consensus> OperationsWorld<C> {
         self.cluster.propose(0, FIRST_GROUP, &Command::Keyspace(change));
     }
 
-    /// Returns true if no group stands in a command's way.
+    /// Returns true if a command passes its guard. `against` lists the groups that the command would harm.
     fn passes(&mut self, mut against: Vec<Health>) -> bool {
         let env = &mut self.cluster.base.env;
         against.retain(|group| group.id == FIRST_GROUP || env.plant != Some(Plant::GuardSeesDefaultOnly));
@@ -142,7 +142,7 @@ impl<C: Consensus> OperationsWorld<C> {
         }
     }
 
-    /// Destroys as many disks as the first group survives, or fewer.
+    /// Destroys the disks of up to three members, but only as long as the first group keeps a quorum.
     fn lose_disks(&mut self, survey: &Survey) {
         let voters: Vec<u64> = survey.members.voters().collect();
         for _ in 0..3 {
@@ -164,7 +164,8 @@ impl<C: Consensus> OperationsWorld<C> {
         }
     }
 
-    /// Removes a member, with etcd's check for the first group and the guard for all others.
+    /// Removes a member if that is safe: by etcd's quorum check for the first group, and by the server's
+    /// guard for all other groups.
     fn remove(&mut self, id: u64, survey: &Survey) {
         let others = survey.members.voters().filter(|voter| *voter != id);
         let (all, up) =
@@ -185,7 +186,7 @@ impl<C: Consensus> OperationsWorld<C> {
         }
     }
 
-    /// Recovers from the members whose disks are lost.
+    /// Plans and proposes the recovery from the loss of the members whose disks are destroyed.
     fn recover(&mut self, survey: &Survey) {
         let lost: Vec<u64> = survey.members.voters().filter(|id| self.node(*id).is_lost()).collect();
         let planned = survey.plan_recovery(&lost);

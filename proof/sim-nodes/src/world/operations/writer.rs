@@ -15,7 +15,7 @@ pub struct Writer {
     rounds: u64,
     /// The keys that a replica has applied, and whose client would thus have been answered.
     acknowledged: BTreeMap<GroupId, Vec<Bytes>>,
-    /// The groups that have acknowledged a write since this was last cleared.
+    /// The groups that have acknowledged a write since this set was last cleared.
     pub served: BTreeSet<GroupId>,
 }
 
@@ -43,13 +43,15 @@ impl Writer {
         }
     }
 
-    /// Forgets the writes of a group that no running replica has, since a rebuild cannot bring them back.
+    /// Forgets those writes to `group` that none of its running replicas has, since a rebuild cannot bring
+    /// them back.
     pub fn keep_surviving<C: Consensus>(&mut self, cluster: &Cluster<C>, group: GroupId) {
         self.acknowledged.entry(group).or_default().retain(|key| any_has(cluster, group, key));
     }
 
-    /// Returns an acknowledged write that one of these groups lacks. A rebuilt replica has the highest index,
-    /// so the others, which it has yet to overwrite, cannot hide a loss.
+    /// Returns an acknowledged write that one of these groups lacks. Only the replica with the highest
+    /// applied index is examined. After a rebuild that is the rebuilt replica, so other replicas that still
+    /// have their old state cannot hide a loss.
     pub fn first_missing<C: Consensus>(
         &self,
         cluster: &Cluster<C>,
