@@ -39,8 +39,11 @@
 //! | BucketFound | a bucket that exists throughout a request is found |
 //! | Available | no request fails because of a fault that the store must tolerate; see below |
 //! | Prompt | if a hang is the only fault, no upload waits for a member that has hung for two seconds |
-//! | Liveness | in the end moves settle, due items expire, no replica lacks a block, and all reads succeed |
+//! | Liveness | the store recovers once the faults have ended; see below |
 //! | NoGarbage | after that, two sweeps leave no block on any disk that no record names |
+//!
+//! Liveness demands that moves settle, that whatever is due expires, that every replica gets all its blocks,
+//! and that every object can be read at every member.
 //!
 //! Under Available, the store must tolerate moves, flipped bits, duplicated or reordered messages, a lagging
 //! directory, wrong clocks, and a single disk that is unreadable, read-only or full. A request may still fail
