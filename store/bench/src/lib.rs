@@ -165,7 +165,7 @@ async fn fill(common: &Common, keys: KeySpace, targets: &Targets) -> Result<(), 
     Ok(())
 }
 
-/// Counts the keys of the run that exist.
+/// Counts how many keys of the key space exist in the store.
 async fn count(client: &Client, keys: KeySpace) -> Result<u64, BenchError> {
     let (key, range_end) = keys.interval();
     let request = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };

@@ -125,7 +125,7 @@ const REMEDIES: &[(&str, &str)] = &[
 ];
 
 fn remedy(message: &str) -> String {
-    // The refusal of a guard has its own remedy.
+    // A refusal that mentions `--force` comes from a safety guard, and already includes its remedy.
     let found = REMEDIES.iter().find(|(part, _)| message.contains(part) && !message.contains("--force"));
     found.map(|(_, remedy)| format!("\n  {remedy}")).unwrap_or_default()
 }

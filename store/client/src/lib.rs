@@ -76,7 +76,7 @@ struct Settings {
     keyspace: Option<AsciiMetadataValue>,
     /// The consistency of reads; `None` for linearizable reads.
     consistency: Option<AsciiMetadataValue>,
-    /// Commands override the guards that keep them from making data unavailable.
+    /// If true (`--force`), the server skips its guards against making data unavailable.
     is_forced: bool,
     dial_timeout: Duration,
     deadline: Deadline,
@@ -213,7 +213,7 @@ impl Client {
         Client { settings, session: self.session.clone() }
     }
 
-    /// Returns a client whose commands override the guards that keep them from making data unavailable.
+    /// Returns a client whose commands override the server's guards against making data unavailable.
     pub fn forced(&self) -> Client {
         Client {
             settings: Settings { is_forced: true, ..self.settings.clone() },

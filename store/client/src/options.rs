@@ -104,7 +104,8 @@ impl Options {
     fn credentials(&self) -> Result<Option<Credentials>, ClientError> {
         let user = self.user.as_ref().filter(|user| !user.0.is_empty() && self.auth_jwt_token.is_none());
         let Some(user) = user else { return Ok(None) };
-        // With a separate password, a colon is a part of the name. But a flag wins over a variable.
+        // If a password is given separately, a colon in the user is part of the name. The exception is
+        // `--user NAME:PASSWORD` with `ETCDCTL_PASSWORD`: the flag overrides the variable.
         let is_inherited = |variable, value: &Secret| std::env::var(variable).is_ok_and(|it| it == value.0);
         let has_own_password = self.password.as_ref().is_some_and(|password| {
             !is_inherited("ETCDCTL_PASSWORD", password) || is_inherited("ETCDCTL_USER", user)

@@ -1,7 +1,7 @@
 //! The service `Backups`, through which `quorate backup` and `quorate restore` reach every kind of group.
 //!
-//! Members keep no state of a run in memory: what must outlast a call is in the group that it concerns. So a
-//! client can go on at another member.
+//! Members keep no state of a run in memory: state that must outlast a call is stored in the group that it
+//! concerns. So a client can continue at another member.
 
 mod blobs;
 mod buckets;
@@ -27,15 +27,15 @@ pub const BACKUPS: AdminService = (pb::backups_server::NAME, |keyspace, call| {
 });
 
 struct Backups {
-    /// The default keyspace, which admits all calls.
+    /// The service of the default keyspace, which runs the admission check for all calls.
     cluster: Service,
     /// The keyspace to which the call is addressed.
     keyspace: Arc<KeyspaceReplica>,
 }
 
-/// Returns how a group is saved, or `None` if its data are saved with other groups. The match has no
-/// catch-all, and neither have the client's on the result, so a kind that cannot be saved and restored does
-/// not compile.
+/// Returns how a group is saved, or `None` if its data are saved with other groups. Neither this match nor
+/// the client's matches on the result have a catch-all, so a kind that cannot be saved and restored does not
+/// compile.
 #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 fn saved_kind(kind: GroupKind, settings: GroupSettings) -> Option<pb::saved_group::Kind> {
     use pb::saved_group::Kind;
@@ -68,7 +68,7 @@ fn plan(directory: &Directory, authentication: bool) -> pb::BackupPlanResponse {
     pb::BackupPlanResponse { settings: Some(settings), groups: groups.collect() }
 }
 
-/// Refuses a call below level 6. A cluster that has just been founded gets a moment to reach it.
+/// Refuses a call if the cluster's level is below 6. Waits briefly, since a new cluster is about to reach it.
 async fn check_level(caller: &Caller<'_>) -> Result<(), ApiError> {
     let of_level_6 = Command::Keyspace(DirectoryChange::DefaultReplicas(0));
     caller.as_node().cluster.wait_for_level(&of_level_6).await.then_some(()).ok_or(ApiError::NeedsLevel6)
@@ -117,7 +117,7 @@ impl pb::backups_server::Backups for Backups {
             caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
             caller.await_closing().await;
         }
-        // Taking replicas from groups that exist is left to `quorate replicas`, which has the guards for it.
+        // Never take replicas from existing groups: only `quorate replicas` has the safety checks for that.
         let is_safe = directory.is_empty() || replicas >= directory.default_replicas();
         if replicas > 0 && directory.chosen_replicas().is_none() && is_safe {
             let change = Command::Keyspace(DirectoryChange::DefaultReplicas(replicas));

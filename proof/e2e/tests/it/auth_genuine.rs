@@ -20,7 +20,7 @@ use crate::common::start;
 const LENGTH: usize = 400;
 const SEEDS: u64 = 3;
 
-/// Ranges of permissions. Each key occurs once: etcd confuses permissions that begin with the same key.
+/// The key ranges that are granted. No two start at the same key, because etcd confuses such permissions.
 const GRANTED: [(&str, &str); 5] = [("a", ""), ("b", "d"), ("c", "e"), ("e", "\0"), ("k/", "k0")];
 
 /// Ranges that are read, written and deleted.

@@ -301,7 +301,7 @@ fn etcdctl_sees_the_same_at_etcd_and_here() {
             for format in ["simple", "json"] {
                 let (etcd, one) = (Etcd::start(&binary), start(1));
                 let servers = || [etcd.endpoint(), one.endpoint(0)];
-                // 3.4 lists alarms without a header.
+                // etcd 3.4 lists alarms without a header, so skip that step there.
                 let is_newer = |step: &&Step| step.0 != "alarm list" || !etcd.version.starts_with("3.4.");
                 let data: Vec<Step> = DATA.iter().filter(is_newer).copied().collect();
                 compare(None, [&etcdctl, &etcdctl], servers(), &data, format);

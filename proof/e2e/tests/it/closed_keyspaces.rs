@@ -1,4 +1,4 @@
-//! The setting that makes keyspaces without users of their own require the cluster's, on every way in.
+//! Closed keyspaces: a keyspace without users of its own requires the cluster's users, on every access path.
 
 use bytes::Bytes;
 use prost::Message;
@@ -70,7 +70,7 @@ fn watch(key: &'static str) -> pb::WatchCreateRequest {
 fn valid_request(method: &str) -> Bytes {
     let leader = Some(election::LeaderKey { name: "k".into(), key: "k/1".into(), rev: 1, lease: 1 });
     match method {
-        // The first field of all these is a key or a name.
+        // Each of these requests has a key or a name as its first field, so an encoded put is valid for all.
         "Range" | "RangeStream" | "Put" | "DeleteRange" | "Lock" | "Unlock" | "Campaign" | "Leader"
         | "Observe" => raw::put("k", "").encode_to_vec(),
         "Proclaim" | "Resign" => election::ResignRequest { leader }.encode_to_vec(),
@@ -216,7 +216,7 @@ fn open_keyspaces_are_named_and_own_users_take_precedence() {
     root(&cluster, "auth enable --keyspace t");
     assert_access("own-users");
     assert!(said(&cluster, 0, "get k --keyspace t --user root:secret").contains("authentication failed"));
-    // The keyspace's own `root` cannot open it.
+    // The keyspace's own `root` cannot open the keyspace: without its own users, it is closed again.
     cluster.ok(0, &words("auth disable --keyspace t --user root:tenant"));
     assert!(said(&cluster, 1, "get k --keyspace t").contains(NO_USER));
     assert_eq!(root(&cluster, "get k --keyspace t"), "k\nv\n");
@@ -237,7 +237,7 @@ fn a_keyspaces_own_port_stays_closed_after_a_restart_and_can_be_followed() {
     let from = source.endpoint(0);
     let to = cluster.endpoint(0);
     ok(&words(&format!("follow --from {from} --to {to} --to-keyspace t --to-user root:secret --switch")));
-    // A member that is killed has the setting in its log, and one that is stopped in its checkpoint.
+    // After a kill the member recovers the setting from its log; after a graceful stop, from its checkpoint.
     for end in [Cluster::kill, Cluster::stop] {
         end(&mut cluster, 0);
         cluster.restart(0);

@@ -36,7 +36,7 @@ async fn the_last_member_goes_on_alone_with_all_its_data(protocol: &str) {
         client.put("more", "1", None).await.expect("it needs nobody for a write");
         let all = client.get("k", Some(GetOptions::new().with_prefix())).await.expect("get");
         assert_eq!(all.count(), 100);
-        // The second start is without the flag.
+        // Restart the member, this time without `--force-new-cluster`.
         cluster.kill(2);
         cluster.restart(2);
     }

@@ -200,7 +200,7 @@ fn hostile_requests_get_clear_errors_and_harm_nobody() {
     refused("/v3/lease/keepalive", b"[]", 400, "expected an object");
     let timeout = ask(&endpoint, "POST /v3/kv/range", "Grpc-Timeout: soon\r\n", b"{}");
     assert!(timeout.status == 400 && timeout.body.contains("invalid grpc-timeout: soon"), "{timeout:?}");
-    // Requests that never end.
+    // Requests whose bodies never arrive in full must not block other requests.
     let begin = |path| Exchange::begin(&endpoint, path, "Content-Length: 99\r\n", b"{\"key\":");
     let unfinished: Vec<Exchange> =
         ["POST /v3/kv/put", "POST /v3/watch"].repeat(50).into_iter().map(begin).collect();

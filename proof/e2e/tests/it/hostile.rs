@@ -279,7 +279,7 @@ fn floods_and_slow_readers_cost_only_themselves() {
         }
     });
     println!("overtaken beside pings {pings}, tiny windows {tiny_windows}, a slow reader {slow_reader}");
-    // A gigabyte was asked for, and nothing of it read.
+    // The slow reader has requested a gigabyte and read none of it. The member must not buffer all that.
     let grown = ours.member(0).memory_bytes().saturating_sub(before) >> 20;
     assert!(grown < 400, "{grown} MiB for a client that does not read");
     for slowest in [pings, tiny_windows, slow_reader] {

@@ -32,7 +32,7 @@ async fn every_call_in_a_keyspace(protocol: &str) {
     let setup = setup(3).protocol(protocol).flag(&domain);
     let cluster = Cluster::start(setup.flag("--watch-progress-notify-interval=300ms"));
     cluster.ok(1, &["keyspace", "create", "tenant"]);
-    // Two of the members have no replica of this one.
+    // Two of the members have no replica of the next keyspace.
     cluster.ok(1, &["keyspace", "create", "single", "--replicas", "1"]);
     let mut clients = Vec::new();
     for tenant in ["single", "tenant"] {

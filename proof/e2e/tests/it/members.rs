@@ -142,7 +142,7 @@ async fn a_member_that_moves_is_found_again_and_joiners_are_checked() {
     // The stopped member may have been the leader, so wait until writes succeed again.
     cluster.await_write(&[0]);
     ok(&["member", "update", &id, "--peer-urls", &moved, "--endpoints", &one]);
-    // The flags of a member that has run before are ignored.
+    // A member that has run before ignores `--initial-cluster`, which here lists no other member.
     let flags = ["--listen-peer-urls", &moved, "--initial-advertise-peer-urls", &moved];
     cluster.launch_with(2, &[&flags[..], &[&format!("--initial-cluster=m2={moved}")]].concat());
     cluster.await_ready(2);
@@ -239,7 +239,7 @@ async fn a_damaged_state_is_set_aside_and_sent_anew(protocol: &str) {
     let said = cluster.member(2).said();
     assert!(said.contains("the state cannot be used, is set aside"), "{said}");
     cluster.agree_so_far().await;
-    // It has kept its identity, and votes.
+    // Member 2 has kept its identity and its vote: without member 1, a write needs that vote.
     cluster.kill(1);
     cluster.await_write(&[2]);
     load.ends_kept(&cluster.endpoint(0)).await;
@@ -289,7 +289,7 @@ async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() 
     cluster.await_write(&[2, 4]);
 }
 
-/// The metric reports a refill until the entries that the disk has lost are restored.
+/// `quorate_log_repairing` is 1 until the member has fetched the entries that its disk has lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_refills_its_log_says_so() {
     let mut cluster = start(3);

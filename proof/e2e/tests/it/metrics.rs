@@ -163,7 +163,7 @@ fn labels_are_sorted() {
         let Some((_, labels)) = line.split_once('{') else { continue };
         let names = labels.split(',').map(|label| label.split_once('=').expect("a label").0);
         let names: Vec<&str> = names.collect();
-        // The bound of a bucket comes last.
+        // The exception is `le`, the upper bound of a histogram bucket, which always comes last.
         let (last, others) = names.split_last().expect("labels");
         assert!(
             others.is_sorted() && others.last().is_none_or(|before| before < last || *last == "le"),

@@ -176,7 +176,7 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     cluster.ok(0, &["keyspace", "create", "t", "--port", &port]);
     let keyspace = format!("http://127.0.0.1:{keyspace}");
 
-    // The watcher continues at the next endpoint when it is told to.
+    // The watcher moves on to the next endpoint at each call of `cut`.
     let (first, second) = (old.endpoint(), cluster.endpoint(1));
     let places = vec![first.clone(), second.clone(), keyspace.clone()];
     let mut watcher = Watcher::start(&Handle::current(), places, 0, 1);

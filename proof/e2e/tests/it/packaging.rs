@@ -38,7 +38,7 @@ fn alerts_and_the_dashboard_name_metrics_that_exist() {
     let metrics = || get(&cluster.endpoint(0), "/metrics").body;
     let round_trips = "\netcd_network_peer_round_trip_time_seconds_bucket{";
     wait_until!(metrics().contains(round_trips), TIMEOUT, "{}", metrics());
-    // The metrics of keyspaces appear with the first one.
+    // The metrics of keyspaces appear only once a keyspace has been created.
     cluster.retry(&[0], &["keyspace", "create", "tenant"], TIMEOUT);
     wait_until!(metrics().contains("\nquorate_keyspace_"), TIMEOUT, "{}", metrics());
     let metrics = metrics();
@@ -103,7 +103,7 @@ fn the_members_of_the_stateful_set_form_a_cluster() {
     }
 }
 
-/// Runs the backup as its unit does. Returns whether it succeeded.
+/// Runs the backup script as its systemd unit does. Returns whether it succeeded.
 fn back_up(endpoint: &str, home: &Path) -> bool {
     let path = format!("{}:{}", home.display(), std::env::var("PATH").unwrap_or_default());
     let mut command = Command::new("sh");

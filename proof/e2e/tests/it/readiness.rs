@@ -97,7 +97,7 @@ impl Shown {
             let shown = Arc::clone(self);
             observers.push(tokio::spawn(async move {
                 while !shown.is_over.load(Ordering::SeqCst) {
-                    // An error says that the member does not run.
+                    // Ignore errors: they only mean that the member is not running.
                     let _ = if turn % 2 == 0 { shown.read().await } else { shown.watch().await };
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }

@@ -199,8 +199,8 @@ async fn a_watch_survives_the_snapshot_its_member_is_given() {
     verdict.unwrap_or_else(|violation| panic!("{violation}\n{}", cluster.post_mortem()));
 }
 
-/// All members are killed right after a compaction, before it can have been carried out; leases and what is
-/// left of the history come back alike on all.
+/// All members are killed right after a compaction is requested, before it can have been carried out. After
+/// the restart, all must have the same leases and the same remaining history.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compaction_cut_short_is_finished_and_leases_come_back() {
     let mut cluster = start(3);

@@ -58,7 +58,7 @@ fn version_help_and_the_other_name() {
 
 #[test]
 fn three_processes_survive_the_loss_of_any_and_of_all() {
-    // As in Go, one dash will do.
+    // As in Go, a flag may be written with a single dash.
     let (mut cluster, all) = (Cluster::start(setup(3).flag("-wal-segment-bytes=4194304")), [0, 1, 2]);
     let endpoints = cluster.endpoints_of(&all);
     let first = || ok(&["get", "first", "--endpoints", &endpoints]);

@@ -43,7 +43,7 @@ impl Auth {
         let client = &context.client;
         match self.action {
             Action::Enable { all_keyspaces } => {
-                // The setting comes first: afterwards this client may have no user.
+                // Close the keyspaces first: once authentication is on, a client without a user is refused.
                 if all_keyspaces {
                     set_access(context, Access::Closed).await?;
                 }

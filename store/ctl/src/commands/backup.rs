@@ -185,7 +185,7 @@ fn list_groups(session: &Session, folder: &Folder, run: &str) -> Result<()> {
     session.output.show_rows(&json!({ "run": run, "groups": groups }), &columns, &rows, with_commas)
 }
 
-/// Counts groups by their kind, as in `2 keyspaces and 1 bucket`. The store's own groups are left out.
+/// Counts groups by their kind, as in `2 keyspaces and 1 bucket`. Internal groups are left out.
 fn census<'a>(groups: impl Iterator<Item = Group<'a>>) -> String {
     let mut counts: Vec<(&str, u64)> = Vec::new();
     for group in groups.filter(|group| !group.name.starts_with('.')) {

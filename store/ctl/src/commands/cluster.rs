@@ -47,9 +47,10 @@ pub(super) async fn status(context: &Context) -> Result<pb::ClusterStatusRespons
     context.client.read(&pb::ClusterStatusRequest::default()).await
 }
 
-/// Returns the status. If that is a failure, asks again for a moment, because an election or a connection
-/// that is being opened is not worth reporting. Returns `None` if the server does not assess the cluster for
-/// this client: it is etcd, an earlier release or a keyspace, or the user is not `root`.
+/// Returns the status. If it shows a failure, asks again for up to `SETTLE_TIME`, because an election or a
+/// connection that is being opened is not worth reporting. Returns `None` if the server does not assess the
+/// cluster for this client: the endpoint is etcd, an earlier release or a keyspace other than the default
+/// one, or the user is not `root`.
 pub(super) async fn lasting_status(
     context: &Context,
 ) -> Result<Option<pb::ClusterStatusResponse>, ClientError> {

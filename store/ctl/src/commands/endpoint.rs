@@ -46,7 +46,7 @@ impl Status {
         if self.groups {
             return cluster::show_groups(context).await;
         }
-        // Both run at once: an endpoint that hangs would leave the assessment no time.
+        // Assess the cluster concurrently: a hanging endpoint would otherwise use up the command's timeout.
         let client = targets(context, !context.has_endpoints).await?;
         let show = async {
             let (replies, names) = statuses_and_names(context, &client).await;
@@ -129,8 +129,8 @@ const STATUS: [&str; 11] = [
     "ENDPOINT", "ID", "VERSION", "DB SIZE", "ROLE", "TERM", "INDEX", "APPLIED", "RELEASE", "LEVEL", "ERRORS",
 ];
 
-/// Asks each endpoint for its status, and lists the members for a table. If they cannot be listed, the table
-/// shows ids.
+/// Asks each endpoint for its status. If the output is a table, also fetches the members' names; if that
+/// fails, the table shows ids.
 pub(super) async fn statuses_and_names(
     context: &Context,
     client: &Client,

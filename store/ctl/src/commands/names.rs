@@ -49,7 +49,7 @@ impl Names {
     }
 
     /// Returns the id of a member. A text such as `a` can be both an id and a name: it is an id if a member
-    /// has that id, or if none has that name. So the server judges an id that is not in this list.
+    /// has that id, or if none has that name. So an unknown id is left for the server to check.
     pub(super) fn resolve(&self, MemberArgument(text): &MemberArgument) -> Result<u64, ClientError> {
         let named = self.0.iter().filter(|(_, name)| !name.is_empty() && name == text);
         let named: Vec<u64> = named.map(|(id, _)| *id).collect();
@@ -86,7 +86,7 @@ impl Names {
 
     pub(super) fn list(&self, ids: &[u64]) -> String {
         let mut names = Vec::from_iter(ids.iter().map(|id| self.of(*id)));
-        // Without names, the list is one of ids, which scripts expect in the given order.
+        // Sort only names. Scripts expect a list of ids in its original order.
         if !self.0.is_empty() {
             names.sort();
         }

@@ -151,7 +151,7 @@ fn done(context: &Context, node: &pb::Node, what: &str) -> Result<(), ClientErro
 async fn show(context: &Context) -> Result<(), ClientError> {
     let (nodes, keyspaces) = (list(context).await?, keyspace::list(context).await?);
     let leads = |node: &pb::Node| keyspaces.iter().filter(|keyspace| keyspace.leader == node.id).count();
-    // Without an assessment, as from an earlier release, its columns show a dash.
+    // If the cluster's status is unavailable, as with an earlier release, the columns from it show a dash.
     let members = cluster::status(context).await.unwrap_or_default().members;
     let health = |node: &pb::Node| members.iter().find(|member| member.id == node.id);
     let row = |node: &pb::Node| {
@@ -187,7 +187,7 @@ async fn show(context: &Context) -> Result<(), ClientError> {
     context.output.show_rows(&json, &columns, &rows, |row| with_commas(&row[..7]))
 }
 
-/// Returns a member's state, and the used and the free space of its disk that has less room.
+/// Returns a member's state, and the used and free space of its data or files disk, whichever has less free.
 fn state_and_space(member: &pb::MemberHealth) -> [String; 3] {
     let disk = member.data_disk.into_iter().chain(member.files_disk).min_by_key(|disk| disk.free_bytes);
     let bytes = |read: fn(pb::DiskSpace) -> u64| disk.map_or("-".into(), |disk| files::bytes(read(disk)));

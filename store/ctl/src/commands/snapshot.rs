@@ -79,8 +79,8 @@ impl Snapshot {
     }
 }
 
-/// Says what the cluster has besides the keyspace of the snapshot. Prints nothing about what the server
-/// cannot list, for example because it is an etcd or cannot reach a majority.
+/// Warns of the data that the snapshot leaves out: buckets, access keys and other keyspaces. A list that the
+/// server cannot provide, for example because it is an etcd or has no majority, counts as empty.
 async fn warn_of_the_rest(connection: &Connection) {
     if connection.metadata().iter().any(|(name, value)| *name == "quorate-keyspace" && value != "default") {
         return eprintln!(

@@ -29,7 +29,7 @@ impl pb::activity_server::Activity for Activity {
         let describe = |member: &Member| {
             let history = histories.remove(&member.id).unwrap_or_default();
             let settings = directory.nodes().get(&member.id).cloned().unwrap_or_default();
-            // An alarm that names no member is the alarm of all.
+            // An alarm with member id 0 applies to all members.
             let alarms = maintenance.alarms.keys().filter(|alarm| [0, member.id].contains(&alarm.member));
             pb::MemberActivity {
                 id: member.id,

@@ -40,7 +40,7 @@ async fn download(
     let blob: Blob = decode(request.blob)?;
     let bucket = store.files.bucket(&request.bucket).await.map_err(status_of)?;
     let mut download = bucket.download(&Content::Blob(blob), 0..blob.size);
-    // All members have been asked for an unreadable block, so the client should go on with other blobs.
+    // `Unreadable` means that all members were tried. `DataLoss` tells the client to skip this blob.
     let failed = |error| match error {
         Error::Unreadable => Status::data_loss(format!("quorate: {error}")),
         error => status_of(error),

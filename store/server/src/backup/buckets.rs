@@ -1,4 +1,5 @@
-//! The records of a bucket in a backup: holds, pages, the steps of a restore, and which objects need one.
+//! Handlers for the backup of a bucket's records: holds, which keep a revision from being swept; reading
+//! pages; the steps of a restore; and listing the objects whose blocks are lost.
 
 use std::sync::Arc;
 
@@ -112,7 +113,7 @@ pub async fn restore(
     use pb::bucket_restore_request::Step;
     let pb::BucketRestoreRequest { bucket: name, origin, step, pages, page, saved } = request;
     let saved = saved.unwrap_or_default();
-    // The store's own buckets keep their names, and no other bucket takes their place.
+    // The internal bucket of access keys may only be restored as itself; other names must be valid in S3.
     if name != saved.name || name != quorate_s3::KEYS_BUCKET {
         check_bucket_name(&name)?;
         check_bucket_name(&saved.name)?;

@@ -116,7 +116,7 @@ pub enum StartError {
          member that has the most recent data"
     )]
     NothingToKeep { directory: PathBuf },
-    /// `--force-new-cluster` would give up more than it must.
+    /// `--force-new-cluster` is refused, for example because it could discard data that other members have.
     #[error("--force-new-cluster is refused, and nothing has changed: {why}")]
     NotForced { why: String },
     /// `--replace-lost-disk` is set, but the disk is not lost.

@@ -36,7 +36,7 @@ use super::survivors::{self, Own};
 /// Makes this member the only voter, on disk. The directory must then be opened again.
 ///
 /// # Errors
-/// The member has no data yet, more would be lost than necessary, or the disk fails.
+/// The member has no data yet, replicas on other members would be lost needlessly, or the disk fails.
 pub fn force(config: &Config, services: &Services, opened: Opened) -> Result<(), StartError> {
     let Opened { identity, mut wal, groups, .. } = opened;
     let has_data = |group: &OpenedGroup| group.state.meta().applied_index > 0;
@@ -117,7 +117,7 @@ fn with_survivors(state: &mut State<Store>, own: u64, others: &BTreeSet<u64>) ->
     let mut meta = state.meta().clone();
     let ids = meta.members.iter().map(|member| member.id);
     let lost: BTreeSet<u64> = ids.filter(|id| *id != own && !others.contains(id)).collect();
-    // This fails unless the member is a learner, which is the most advanced survivor.
+    // The most advanced survivor may be a learner, so promote it. For a voter this fails, which is harmless.
     let _ = Arc::make_mut(&mut meta.members).change(&MemberChange::Promote { id: own, strict: false });
     meta.members = Arc::new(meta.members.without(&lost).expect("this member votes"));
     Arc::make_mut(meta.directory.get_or_insert_default()).recover(&Recovery { lost, ..Recovery::default() });

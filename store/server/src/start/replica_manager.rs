@@ -192,7 +192,7 @@ impl ReplicaManager {
         let (node, own) = (Arc::clone(&self.cluster.node), NodeId(self.cluster.member()));
         let (mut leaders, mut shortage) = (None, None);
         for (at, (id, origin)) in self.waiting.startable().into_iter().enumerate() {
-            // Other processes may have taken threads since they were last measured.
+            // Other processes may have started threads since the free threads were last counted.
             if at == 0 || !node.threads.has_room_for_replica() {
                 node.threads.measure();
             }

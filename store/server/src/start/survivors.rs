@@ -1,8 +1,8 @@
-//! Checks that `--force-new-cluster` gives up no more than it must.
+//! Checks that `--force-new-cluster` does not needlessly discard data that other members still have.
 //!
-//! The members in `--surviving-members` are asked how advanced they are. The one that is forced must be the
-//! most advanced: the others replace their directory by its own, and would remove the replicas that an older
-//! directory does not list.
+//! The members in `--surviving-members` are asked how far their logs have advanced. The member that is
+//! started with the flag must be the most advanced: the others adopt its directory of groups, and would
+//! remove the replicas that an outdated directory does not list.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,7 +26,7 @@ const LEVEL: u32 = 6;
 
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The member that is forced.
+/// This member, which was started with `--force-new-cluster`.
 pub struct Own<'a> {
     config: &'a Config,
     identity: Identity,
@@ -36,7 +36,7 @@ pub struct Own<'a> {
 }
 
 impl<'a> Own<'a> {
-    /// `log` is that of the first group.
+    /// Computes this member's progress from `log`, the log of the first group.
     pub fn new(
         config: &'a Config,
         identity: Identity,
@@ -66,7 +66,8 @@ impl<'a> Own<'a> {
     }
 }
 
-/// Returns the other members that stay. `meta` is that of the first group, with its whole log applied.
+/// Returns the ids of the other surviving members. `meta` is the first group's metadata, after its whole log
+/// has been applied.
 ///
 /// # Errors
 /// The flags do not fit the state of the cluster.

@@ -34,7 +34,7 @@ fn blank(members: usize) -> Store {
     Store { cluster: Cluster::start(Store::setup(members, "raft")) }
 }
 
-/// Runs a backup into a folder of the cluster's. Returns the folder, and the run as JSON.
+/// Runs a backup into a folder in the cluster's home directory. Returns the folder, and the run as JSON.
 fn back_up(cluster: &Cluster) -> (PathBuf, Value) {
     let folder = cluster.home().join("backups");
     let run = json(&cluster.retry(&[0], &["backup", text(&folder), "-w", "json"], TIMEOUT));

@@ -14,7 +14,7 @@ use crate::common::{Process, ok, program, refused, setup};
 
 const LARGE_BYTES: usize = 16 * BLOCK_BYTES;
 
-/// Starts a member after this `ulimit`, without waiting.
+/// Starts a member under `ulimit` with the arguments `limit`. Does not wait until the member is ready.
 fn launch_limited(cluster: &Cluster, at: usize, limit: &str) -> Process {
     let mut shell = quorate_harness::cluster::bare("bash".as_ref());
     Process::start(

@@ -38,7 +38,7 @@ fn holders_of(status: &Value, name: &str) -> Vec<usize> {
     holders(status, groups(status).find(|group| group["name"] == name).expect("it is listed"))
 }
 
-/// Returns the keyspaces and buckets of three replicas that have this many on the members in `left`.
+/// Returns the keyspaces and buckets that have three replicas, exactly `count` of them on members in `left`.
 fn with_replicas(status: &Value, left: &[usize], count: usize) -> BTreeSet<String> {
     names(groups(status).filter(|group| {
         let holders = holders(status, group);
@@ -108,7 +108,7 @@ fn two_disks_are_lost(protocol: &str) {
     let is_redundant = || status(&store.cluster, left[0])["tolerance"] == 1;
     wait_until!(is_redundant(), TIMEOUT, "{}", status(&store.cluster, left[0]));
 
-    // The rebuilt groups are on the disks, and are not rebuilt again.
+    // The rebuilt groups are durable: after a restart they serve, and need no second recovery.
     left.iter().for_each(|at| store.cluster.kill(*at));
     left.iter().for_each(|at| store.cluster.launch(*at));
     left.iter().for_each(|at| store.cluster.await_ready(*at));
@@ -130,7 +130,7 @@ fn assert_refused(cluster: &mut Cluster, at: usize, why: &str) {
 
 fn three_disks_are_lost(protocol: &str) {
     let (mut store, objects, before) = filled(protocol);
-    // The bucket is not on the member that is forced.
+    // Choose a member without a replica of the bucket as the one that gets `--force-new-cluster`.
     let stale = holders_of(&before, BUCKET)[0];
     let forced = (0..5).find(|at| !holders_of(&before, BUCKET).contains(at)).expect("two have none");
     let left = [forced, stale];
@@ -228,7 +228,7 @@ fn members_that_were_declared_lost_never_serve_again_although_they_are_a_majorit
         (1..3).for_each(|at| cluster.bury(at));
     };
     come_back(&mut cluster);
-    // Now nobody is there to tell them.
+    // With member 0 down, no peer can tell the other two of their removal, so they must remember it.
     cluster.kill(0);
     come_back(&mut cluster);
 

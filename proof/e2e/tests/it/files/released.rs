@@ -169,7 +169,7 @@ fn load(writer: usize, mut roaming: Roaming, rounds: &AtomicUsize, is_enough: &A
     objects
 }
 
-/// Waits until `quorate status` succeeds, and names the last member as one that is not upgraded yet.
+/// Waits until `quorate status` succeeds and reports that the last member is not upgraded yet.
 fn await_status_of_mixed_releases(cluster: &Cluster) {
     let is_right = || {
         let output = cluster.run(&[0], &["status"]);

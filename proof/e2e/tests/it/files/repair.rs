@@ -26,8 +26,8 @@ fn damage_all(store: &Store, at: usize) -> usize {
     blocks.len()
 }
 
-/// Asserts that this member alone has an intact copy of everything, by deleting the copies of both others at
-/// once.
+/// Asserts that member `at` has an intact copy of every object, by reading them after deleting the blocks of
+/// both other members.
 fn verify_alone(store: &mut Store, at: usize, objects: &Objects) {
     for other in (0..3).filter(|other| *other != at) {
         store.cluster.kill(other);

@@ -19,7 +19,7 @@ fn sweep_twice(store: &Store) {
     (0..2).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
 }
 
-/// Leaves blocks that no object names, in every way that a client can. `taken` is a key that exists.
+/// Creates orphaned blocks, in every way that a client can. `taken` is a key that exists.
 fn break_uploads(store: &Store, taken: &str) {
     let (mut roaming, part) = (store.roaming(0), content("part", 100_000));
     let before = store.blocks(0).len();

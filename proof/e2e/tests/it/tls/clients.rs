@@ -96,7 +96,7 @@ fn each_port_speaks_what_its_urls_say() {
     let (secured, both) = (base, base + 10);
     office.server();
     let socket = office.path("socket");
-    // One URL twice, and one address with both schemes.
+    // The list has a duplicate URL, and an address with both `http` and `https`.
     let urls = format!(
         "https://127.0.0.1:{secured},https://127.0.0.1:{secured},http://127.0.0.1:{both},https://127.0.0.1:{both},unix://{}",
         socket.display()

@@ -59,7 +59,7 @@ impl Office {
             .expect("written");
     }
 
-    /// Returns `--flag=path` for each pair of a flag and a file's name here.
+    /// Returns `--flag=path` for each pair of a flag and the name of a file in this authority's directory.
     pub fn flags(&self, flags: &[(&str, &str)]) -> Vec<String> {
         flags.iter().map(|(flag, name)| format!("--{flag}={}", self.path(name).display())).collect()
     }

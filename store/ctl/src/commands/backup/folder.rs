@@ -7,8 +7,9 @@
 //! | `runs/RUN.part/` | a run that is in progress, or was killed |
 //! | `blobs/` | the [pool](super::pool) |
 //!
-//! A run gets its name once its manifest and everything that it refers to are durable. No file changes after
-//! that. Only a prune deletes, and it holds the lock exclusively, while all other commands share it.
+//! A run's folder loses the suffix `.part` once its manifest and all files that the manifest refers to are
+//! durable. No file changes after that. Only a prune deletes, and it holds the lock exclusively, while all
+//! other commands share it.
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::ErrorKind;
@@ -37,7 +38,7 @@ pub struct Folder {
     _lock: File,
 }
 
-/// Creates a folder with its parents, for its owner alone.
+/// Creates a folder with its parents, accessible to its owner only.
 pub fn create_dir(path: &Path) -> Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed(path))
 }
@@ -89,12 +90,12 @@ impl Folder {
         Folder::open(path)
     }
 
-    /// Opens a folder, which may be read-only. Waits for a prune.
+    /// Opens a folder, which may be read-only, with a shared lock. Waits until a running prune has ended.
     pub fn open(path: &Path) -> Result<Folder> {
         Folder::lock(path, false)
     }
 
-    /// Opens a folder once no other command uses it, and keeps them out.
+    /// Opens a folder with an exclusive lock. Waits until no other command uses the folder.
     pub fn open_alone(path: &Path) -> Result<Folder> {
         Folder::lock(path, true)
     }
@@ -173,7 +174,8 @@ impl Folder {
         }
     }
 
-    /// Writes a run's manifest, and gives the run its name. All its other files must be durable.
+    /// Writes a run's manifest, and renames its folder from `RUN.part` to `RUN`. All other files of the run
+    /// must already be durable.
     pub fn finish_run(&self, run: &str, manifest: &pb::BackupManifest) -> Result<()> {
         let path = self.unfinished_dir(run);
         let mut file = sealed::Writer::create(&path.join(MANIFEST))?;
@@ -184,11 +186,11 @@ impl Folder {
         sync_dir(&self.runs_dir())
     }
 
-    /// Deletes these runs, and all unfinished ones. The folder must have been opened alone.
+    /// Deletes these runs, and all unfinished ones. The folder must have been opened with `open_alone`.
     pub fn delete_runs(&self, runs: &[String]) -> Result<()> {
         create_dir(&self.runs_dir())?;
         self.delete_unfinished()?;
-        // A run loses its name first, so that it is never there in part.
+        // Rename each run to `RUN.part` first, so that a half-deleted run never looks finished.
         for run in runs {
             let path = self.run_dir(run);
             fs::rename(&path, self.unfinished_dir(run)).map_err(failed(&path))?;

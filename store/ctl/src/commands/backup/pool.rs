@@ -36,7 +36,8 @@ const BATCH_BYTES: u64 = 256 << 20;
 pub struct Name(pub u128);
 
 impl Name {
-    /// Names a content of a bucket: a blob by its identity, and the bytes of a small object by themselves.
+    /// Computes a file's name: a hash of the bucket's name and of the blob's identity or, for a small object
+    /// without a blob, of its bytes.
     pub fn new(bucket: &str, content: &pb::SavedContent) -> Name {
         let mut hash = Sha256::new();
         for part in [bucket.as_bytes(), &content.blob, &content.data] {
@@ -46,7 +47,7 @@ impl Name {
         Name(hash.finalize().iter().take(16).fold(0, |name, byte| name << 8 | u128::from(*byte)))
     }
 
-    /// Returns the name that a run has recorded for a content.
+    /// Returns the file name that a run has recorded in `content`.
     pub fn of(content: &pb::SavedContent) -> Result<Name> {
         let bytes = content.file[..].try_into();
         bytes
@@ -168,11 +169,12 @@ pub struct Adder {
     pool: Pool,
     staging: PathBuf,
     batch: Mutex<Batch>,
-    /// Set once a batch has failed. Its files may belong to groups that were counted as saved.
+    /// The error of a batch that could not be moved to the pool. It fails the whole run, because the batch
+    /// may have files of groups that were already counted as saved.
     failure: Mutex<Option<String>>,
 }
 
-/// Takes the bytes of a new file, part by part.
+/// A callback that receives the bytes of a new file, part by part.
 pub type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<()>;
 
 impl Adder {

@@ -21,7 +21,7 @@ use crate::commands::files::{bytes, counted};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
-/// About as many names are held in memory. A larger pool is swept in several passes over the records.
+/// The approximate limit on file names in memory. A larger pool is swept in several passes over the records.
 const NAMES_PER_PASS: u64 = 1_500_000;
 
 /// Delete old runs, and the objects that only they have
@@ -41,8 +41,8 @@ pub struct Prune {
 }
 
 impl Prune {
-    /// Returns the positions of the runs that are to be deleted. Each cluster is judged alone, so that the
-    /// runs of one that was founded anew do not displace the backup of the lost one.
+    /// Returns the positions of the runs that are to be deleted. The limits apply to each cluster separately,
+    /// so that the runs of a newly founded cluster do not displace the backups of a lost one.
     fn choose(&self, runs: &[pb::BackupManifest], now_ms: u64) -> BTreeSet<usize> {
         let mut by_cluster: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
         for (at, run) in runs.iter().enumerate() {
@@ -105,7 +105,7 @@ impl Prune {
     }
 }
 
-/// Checks the files of a run, and returns those that name files of the pool.
+/// Checks the files of a run. Returns the paths of its buckets' record files, which refer to the pool.
 fn checked_records(
     session: &Session,
     folder: &Folder,
@@ -120,7 +120,7 @@ fn checked_records(
         match group.kind {
             Kind::Keyspace(_) => {}
             Kind::Bucket(_) => {
-                // An incomplete entry names files that were never copied. No run is deleted in its favour.
+                // Skip an incomplete entry, which may lack pool files. Its run never displaces an older one.
                 if entry.failure.is_empty() {
                     check_pool(&Pool::of(folder), &file)?;
                 }
@@ -182,7 +182,7 @@ fn sweep(session: &Session, pool: &Pool, records: &[PathBuf]) -> Result<u64> {
 mod tests {
     use super::*;
 
-    /// `runs` has a letter for the run of each day: `c` if it is complete. The last is of today.
+    /// `runs` has one letter per daily run, ending with today's: `c` stands for a complete run.
     fn expired(runs: &str, keep: Option<usize>, keep_days: Option<u64>) -> usize {
         let run = |(letter, day): (char, u64)| {
             let failure = if letter == 'c' { "" } else { "no quorum" }.into();

@@ -1,12 +1,12 @@
 //! `quorate restore DIR`: fills a running cluster from a run.
 //!
 //! The members decide what may be written: a keyspace that has never been written, and a bucket that is blank
-//! or has a part of the same content. They also know what is done, so a restore keeps no state of its own,
-//! and can be repeated.
+//! or was partly restored from the same content. They also track the progress, so this command keeps no state
+//! of its own, and can be repeated.
 //!
-//! The default keyspace comes first. It has the cluster's users, so they protect everything that follows. If
-//! it cannot be restored, the rest follows only if the cluster has authentication on, or the saved one had
-//! it off.
+//! The default keyspace is restored first. It has the cluster's users, who then protect everything that
+//! follows. If it cannot be restored, the other groups are restored only if authentication is on in the
+//! target cluster, or was off in the saved one.
 
 mod bucket;
 mod keyspace;
@@ -167,7 +167,7 @@ fn restore_settings(session: &Session, manifest: &pb::BackupManifest) -> Result<
 }
 
 impl Task<'_> {
-    /// `existing` are the groups that the cluster had when the command began.
+    /// Restores the group. `existing` lists the groups that the cluster had when the command began.
     fn run(&self, existing: &[pb::SavedGroup]) -> Result<()> {
         if self.entry.sha256.is_empty() {
             let failure = &self.entry.failure;

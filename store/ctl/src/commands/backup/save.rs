@@ -22,10 +22,12 @@ use super::session::{Session, has_code, in_parallel};
 use super::{Group, Result, census, failed, sealed, summary};
 use crate::commands::files::{bytes, counted};
 
-/// The interval between two renewals of a hold, which lasts for about an hour.
+/// The interval between two renewals of a *hold*, which keeps a revision of a bucket and its blobs from being
+/// swept. Without a renewal, a hold lasts for about an hour.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A run that began this much later than this one may still be one that runs beside it.
+/// A run that is dated up to this much after the current one may be concurrent. A later date suggests a wrong
+/// clock, and causes a warning.
 const CLOCK_SLACK_MS: u64 = 60_000;
 
 /// How long a run waits at its end for groups without a majority. That is enough for a member to restart.
@@ -41,7 +43,7 @@ struct Run<'a> {
     copied: AtomicU64,
 }
 
-/// A content of an object that the pool must have.
+/// A blob, or the bytes of a small object, that must be copied to the pool unless it is already there.
 struct Job {
     key: String,
     name: Name,
@@ -177,7 +179,7 @@ impl Run<'_> {
         Ok(pb::BackupEntry { sha256: sealed::check(path, drop)?, bytes: size, ..Default::default() })
     }
 
-    /// Saves a bucket under a hold, which a thread renews meanwhile.
+    /// Saves a bucket at one revision. Takes a hold on that revision, which a thread renews meanwhile.
     fn bucket(&self, name: &str, path: &Path) -> Result<pb::BackupEntry> {
         let hold = |revision, release| {
             self.session.call(&pb::BucketHoldRequest { bucket: name.into(), revision, release })
@@ -187,13 +189,13 @@ impl Run<'_> {
             let (_running, ended) = mpsc::channel::<()>();
             scope.spawn(move || {
                 while ended.recv_timeout(RENEWAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                    // If the hold ends after all, reading the bucket fails.
+                    // Ignore an error: if the hold expires, reading the bucket fails and reports that.
                     _ = hold(revision, false);
                 }
             });
             self.held_bucket(name, revision, path)
         });
-        // A hold that is not released expires.
+        // Ignore an error: a hold that is not released expires by itself.
         _ = hold(revision, true);
         saved
     }
@@ -216,7 +218,7 @@ impl Run<'_> {
         Ok(entry)
     }
 
-    /// Writes the records of a held revision, and submits their contents.
+    /// Writes the bucket's records at the held revision, and submits jobs to copy the objects' data.
     fn records(
         &self,
         bucket: &str,

@@ -39,7 +39,7 @@ pub struct Session {
 struct Work {
     progress: Progress,
     subject: String,
-    /// The bytes that are done of the subject, and their total if that is known.
+    /// The bytes of `subject` that have been processed. `total` is its size, if that is known.
     done: u64,
     total: Option<u64>,
 }
@@ -112,7 +112,8 @@ impl Session {
         result.unwrap_or_else(|_| Err(late())).map_err(|status| connection.refused(&status))
     }
 
-    /// Reads the cluster's plan, which also shows that the cluster and the caller can make backups.
+    /// Fetches the backup plan: the cluster's settings and groups. Success also shows that the cluster
+    /// supports backups, and that the caller may make them.
     pub fn plan(&self) -> Result<quorate_api::proto::quorate::BackupPlanResponse> {
         let planned = self.retry(|connection| {
             if connection

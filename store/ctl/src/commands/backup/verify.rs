@@ -33,7 +33,7 @@ struct Check<'a> {
 pub fn run(session: &Session, path: &Path, only: Option<&str>) -> Result<()> {
     let folder = &Folder::open(path)?;
     let chosen = folder.find(only.unwrap_or("latest"))?;
-    // The runs are listed before the pool is read, so it has all their files by then.
+    // List the runs before reading the pool, so that the pool already has all files of the listed runs.
     let runs = if only.is_some() { vec![chosen] } else { folder.runs()? };
     let mut check =
         Check { session, folder, pool: Pool::of(folder), damaged: None, faults: 0.into(), read: 0.into() };
@@ -78,8 +78,8 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// Reads the pool, and returns its damaged files. Even one that no run names is a fault: a later run
-    /// would take it for a copy.
+    /// Reads the pool, and returns its damaged files. A damaged file is a fault even if no run refers to it,
+    /// because a later run would reuse it as if it were intact.
     fn whole_pool(&self) -> Result<HashSet<Name>> {
         self.session.begin("reading the objects".into(), None);
         let damaged = Mutex::new(HashSet::new());

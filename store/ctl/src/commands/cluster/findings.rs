@@ -11,10 +11,10 @@ use crate::commands::files::counted;
 use crate::commands::names::Names;
 use crate::commands::output::size;
 
-/// The number of groups that one sentence names.
+/// The maximum number of groups that one sentence lists by name.
 const MAX_NAMED: usize = 20;
 
-/// The percentage of a disk above which the findings mention it.
+/// The findings mention a disk whose usage reaches this percentage.
 const NEARLY_FULL_PERCENT: u64 = 80;
 
 pub(super) fn state_name(group: &pb::GroupHealth) -> String {
@@ -72,7 +72,7 @@ impl<'a> Findings<'a> {
         if self.status.groups.iter().any(is_unavailable) {
             return Some("a part of the cluster is unavailable".into());
         }
-        // During an upgrade it is normal that groups are unknown.
+        // During an upgrade it is normal that the state of some groups is unknown.
         let is_upgrading = !self.members_in(MemberState::OlderRelease).is_empty();
         if !is_upgrading && self.status.groups.iter().any(|group| group.state() == State::Unknown) {
             return Some(

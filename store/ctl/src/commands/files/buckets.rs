@@ -84,7 +84,7 @@ impl Action {
     }
 }
 
-/// Says that a bucket's own number of replicas does not apply to its blocks, if theirs is another.
+/// If `replicas` differs from the cluster's number, warns that it does not apply to the bucket's blocks.
 async fn explain_blocks(context: &Context, replicas: u32) {
     if replicas > 0
         && let Ok(status) = cluster::status(context).await

@@ -34,7 +34,8 @@ pub(in crate::commands) async fn bucket_names(context: &Context) -> Result<Vec<S
 }
 
 impl Losses {
-    /// Examines buckets. Each comes with the member whose replica is read, or with 0 if it has a majority.
+    /// Finds the lost objects of `buckets`. Each name is paired with the id of the member whose replica is to
+    /// be read, or with 0 if the bucket has a majority.
     pub(in crate::commands) async fn find(context: &Context, buckets: Vec<(String, u64)>) -> Losses {
         let client = context.client.with_timeout(context.client.whole_timeout().unwrap_or(PAGE_TIMEOUT));
         let mut losses = Losses::default();

@@ -51,7 +51,7 @@ fn the_level_rises_with_the_last_member_and_never_falls() {
     reaches(&nodes, 4);
 
     // Restart the third member. With `max_level` 3, it must refuse to start. With `max_level` 4, the others
-    // must accept it again. This exercises the levels that members now send in the handshake.
+    // must accept it again. This exercises the levels that members send in the handshake.
     nodes.pop().expect("three nodes").shutdown();
     let old = Node::start(Config { max_level: 3, ..config(2, &ports, directory.path()) });
     let refused = old.err().expect("it is refused");

@@ -1,4 +1,5 @@
-//! Runs that share a folder, fail or are killed; damage; and what a restore leaves alone.
+//! Tests backup runs that share a folder, fail or are killed. Also tests damaged backup files, and which
+//! existing data a restore leaves untouched.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -33,7 +34,7 @@ fn flip_a_bit(file: &Path) {
 #[test]
 fn a_second_run_copies_only_what_is_new_and_a_prune_keeps_what_is_needed() {
     let store = single();
-    // More than one page of records, with objects in blocks and in their records.
+    // Write more than one page of records. Some objects are stored in blocks, the others inline.
     let size = |number| if number % 10 == 0 { 200_000 } else { 6000 };
     let mut objects: Objects = (0..1200).map(|number| (format!("{number:04}"), size(number))).collect();
     store.fill(BUCKET, &objects);
@@ -57,7 +58,7 @@ fn a_second_run_copies_only_what_is_new_and_a_prune_keeps_what_is_needed() {
     assert_eq!(files_in(&pool).len(), 1200);
     ok(&["backup", "verify", text(&folder)]);
 
-    // A restore that is killed goes on.
+    // A restore that was killed resumes when the command is repeated.
     let target = blank(1);
     let mut restore = begin(&target.cluster, &["restore", text(&folder)]);
     wait_until!(
@@ -137,7 +138,7 @@ fn runs_that_fail_are_killed_or_overlap_harm_no_other() {
 
     cluster.kill(2);
     cluster.await_write(&[0]);
-    // This run cannot end, because nobody reads its progress.
+    // This run cannot finish: it blocks when it writes its progress to the full pipe.
     let (_unread, stderr) = full_pipe();
     let mut command = quorate();
     command.args(["backup", dir, "--endpoints", &cluster.endpoint(0)]);

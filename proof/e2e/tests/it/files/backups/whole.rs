@@ -1,4 +1,4 @@
-//! Everything that a cluster has comes back, with TLS and users on, and while clients write.
+//! Backs up a whole cluster while clients write, with TLS and authentication on, and restores all its data.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Output;
@@ -72,7 +72,7 @@ fn fill_keyspaces(cluster: &Secure, port: u16) {
         "--replicas=2",
     ]);
     cluster.ok(&["keyspace", "create", "empty", "--writes-per-second=7"]);
-    // With one replica, most members have to relay the calls for it.
+    // This keyspace has one replica, so the other members have to relay its calls.
     cluster.ok(&["keyspace", "create", "own-users", "--replicas=1"]);
     for keyspace in ["default", "plain", "own-users"] {
         let ok = |words: &[&str]| cluster.ok(&[words, &["--keyspace", keyspace]].concat());
@@ -166,7 +166,8 @@ fn describe(cluster: &Secure) -> Vec<String> {
     lines
 }
 
-/// Writes round after round: each to the object `z`, and then to `a`.
+/// Writes in rounds until `is_enough` is set. Each round puts the object `z` and then `a`, with a size that
+/// encodes the round's number.
 fn write_rounds(mut s3: Client, acknowledged: &AtomicUsize, is_enough: &AtomicBool) {
     for round in (1..).take_while(|_| !is_enough.load(Ordering::SeqCst)) {
         for key in ["z", "a"] {
@@ -186,7 +187,7 @@ fn check_one_moment(mut s3: Client, least: usize) {
     assert!(a >= least && (z == a || z == a + 1), "rounds {z} and {a}, after round {least}");
 }
 
-/// The restored versions are older than those that follow, and the policy holds.
+/// Checks that new versions are listed before the restored ones, and that the bucket's policy is enforced.
 fn check_that_it_goes_on(cluster: &Secure, bucket: &str) {
     let s3 = &mut cluster.s3();
     for body in ["new", "newer"] {

@@ -28,7 +28,7 @@ fn explain(error: ClientError, key: &str) -> ClientError {
 impl Task<'_> {
     pub(super) fn bucket(&self) -> Result<()> {
         let begun = self.step(Step::Begin, 0, None)?;
-        // Its objects may have been deleted since, and then be the reason why it is asked for by name.
+        // Fail if `--only` names the bucket: the user may want objects back that were deleted since.
         if begun.finished && !self.options.only.is_empty() {
             return Err(ClientError::Input(format!(
                 "bucket {} was restored from this run before, and is left as it is, with all changes since: \
@@ -42,7 +42,7 @@ impl Task<'_> {
         }
         let upload = |(key, content): (String, pb::SavedContent)| {
             match self.session.retry(|connection| self.upload(connection, &content)) {
-                // The second pass finds that the blob is missing.
+                // Skip the blob. The second pass finds it missing, and leaves its version out.
                 Err(error) if is_local(&error) && self.options.skip_damaged => Ok(()),
                 Err(error) if is_local(&error) => Err(explain(error, &key)),
                 result => result,
@@ -120,7 +120,7 @@ impl Task<'_> {
         session.advance(first.data.len() as u64);
         while let Some(data) = file.read_part()? {
             let part = pb::BlobRestoreRequest { data, ..Default::default() };
-            // If the member takes no more, its answer says why.
+            // If the member has ended the call, stop sending: the response below has the reason.
             if !session.wait(connection, async { Ok(call.send(&part).await) })? {
                 break;
             }
@@ -128,11 +128,12 @@ impl Task<'_> {
         }
         call.end_requests();
         session.wait(connection, call.next())?.ok_or_else(|| incomplete("confirmation"))?;
-        // Read the end of the call. Members limit how many streams a client may reset.
+        // Read to the end. Dropping the call would reset its stream, and members limit such resets.
         session.wait(connection, call.next()).map(drop)
     }
 
-    /// Returns a page as it is sent: with the bytes of small objects, and without what only the folder needs.
+    /// Converts a saved page for sending: reads the bytes of small objects from the pool, and drops the
+    /// fields that only the backup folder needs.
     fn prepare(&self, page: pb::SavedPage) -> Result<pb::SavedPage> {
         let missing = if self.options.skip_damaged { self.missing(&page)? } else { HashSet::new() };
         let mut items = Vec::new();

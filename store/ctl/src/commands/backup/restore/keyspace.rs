@@ -14,7 +14,7 @@ use crate::commands::incomplete;
 
 const PART_BYTES: usize = 256 << 10;
 
-/// The quota during a load is this much, and four times the size of the snapshot.
+/// The quota during a load is this much plus four times the size of the snapshot.
 const BASE_QUOTA_BYTES: u64 = 256 << 20;
 
 impl Task<'_> {
@@ -25,7 +25,7 @@ impl Task<'_> {
         }
         let wanted =
             pb::KeyspaceSettings { port: if self.name == self.group.name { saved.port } else { 0 }, ..saved };
-        // Without a port, its clients do not write to it too early. The quota lets a full keyspace be loaded.
+        // Load with no port, so that clients cannot write early, and with enough quota for a full keyspace.
         let quota_bytes = self.entry.bytes.saturating_mul(4).saturating_add(BASE_QUOTA_BYTES);
         let loading = pb::KeyspaceSettings { port: 0, quota_bytes, ..saved };
         let found = existing.iter().find_map(|group| match group.kind {
@@ -61,7 +61,7 @@ impl Task<'_> {
         let mut buffer = vec![0; PART_BYTES];
         while let read @ 1.. = file.read(&mut buffer).map_err(failed(&self.file))? {
             let part = pb::KeyspaceRestoreRequest { blob: Bytes::copy_from_slice(&buffer[..read]) };
-            // If the member takes no more, its answer says why.
+            // If the member has ended the call, stop sending: the response below has the reason.
             if !session.wait(connection, async { Ok(call.send(&part).await) })? {
                 break;
             }
