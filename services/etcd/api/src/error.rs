@@ -164,7 +164,7 @@ errors! {
         "quorate: a snapshot is loaded into a keyspace that has never been written, and this one has been";
     /// Records are missing, or two loads ran at the same time.
     LoadInterrupted: Aborted, "quorate: another load has begun, or the snapshot is damaged: load it again";
-    /// The request concerns the whole cluster.
+    /// The request concerns the whole cluster, but was sent to a keyspace other than the default one.
     OnlyDefaultKeyspace: FailedPrecondition, "quorate: only the default keyspace serves this";
 
     // The member and the cluster as a whole.

@@ -1,7 +1,7 @@
-//! The names of gRPC metadata with which clients and members negotiate a guarded command.
+//! The gRPC metadata keys for guards, the checks that refuse an operator's command if it is unsafe.
 
 /// In a request, `true` overrides the guards that keep a command from making data unavailable.
 pub const FORCE: &str = "quorate-force";
 
-/// In an error that has one of etcd's fixed texts, the detailed reason, in UTF-8.
+/// Carries the detailed reason, in UTF-8, for an error whose text must be one of etcd's fixed ones.
 pub const REASON: &str = "quorate-reason-bin";

@@ -59,7 +59,7 @@ type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 pub type ResponseFuture = BoxFuture<http::Response<Body>>;
 
-/// The messages that a service accepts.
+/// The maximum size and the compression of the messages that a service accepts.
 #[derive(Clone, Copy, Debug)]
 pub struct Accept {
     pub max_bytes: usize,

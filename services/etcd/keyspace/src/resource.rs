@@ -59,8 +59,8 @@ impl<S: Storage> Resource for Data<S> {
 
     fn commit(&mut self, _: TxnId, _: Timestamp, payload: &Bytes, first: bool) -> Bytes {
         let Some(txn) = decode_txn(payload) else { return Bytes::new() };
-        // `first` is the coordinator's decision. All keyspaces take that branch, even if the comparisons in
-        // this keyspace alone would select the other.
+        // `first` is true if the coordinator has chosen the `success` branch. All keyspaces take the chosen
+        // branch, even if the comparisons in this keyspace alone would select the other.
         let branch = Txn { success: if first { txn.success } else { txn.failure }, ..Txn::default() };
         // Permissions were checked before the transaction began.
         let applied = self.store.execute_by(&Principal::Node, 0, &Command::Txn(Box::new(branch)));

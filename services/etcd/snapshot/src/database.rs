@@ -53,7 +53,7 @@ pub fn open(path: &Path, skip_hash_check: bool) -> Result<Database, SnapshotErro
 pub fn open_file(mut file: File, path: &Path, skip_hash_check: bool) -> Result<Database, SnapshotError> {
     file.seek(SeekFrom::Start(0))?;
     let bytes = file.metadata()?.len();
-    // The database consists of whole pages, so a remainder of the hash's size means that a hash follows it.
+    // The database is a whole number of pages, so if `HASH_BYTES` bytes are left over, they are the hash.
     let has_hash = bytes % 512 == HASH_BYTES;
     if !skip_hash_check {
         if !has_hash {

@@ -46,11 +46,12 @@ pub enum Import {
     /// Begins or resumes a restore. Fails with [`BucketExists`](crate::Error::BucketExists) if the bucket has
     /// other objects or settings.
     Begin,
-    /// Records that `blob` has the bytes of a blob of the backup.
+    /// Records that the newly uploaded `blob` has the bytes of the backup's blob `saved`.
     Blob { saved: BlobId, blob: Blob },
     /// Adds a page of items, whose blobs must all have been recorded. Pages are numbered from 0.
     Page { number: u64, items: Vec<Saved> },
-    /// Opens the bucket to clients once it has this many pages. It may have to be repeated.
+    /// Opens the bucket to clients once it has this many pages. Repeat this step until the restore reports
+    /// that it is finished.
     Finish { pages: u64 },
 }
 

@@ -136,7 +136,7 @@ impl Change<'_> {
             Command::SetDocument { name, text: None } => self.remove(keys::document(&name)),
             Command::Open if self.settings.created_ms == 0 => self.settings.created_ms = self.time_ms,
             Command::Open => {}
-            // An unfinished restore has only copies of what the backup has.
+            // During a restore the bucket need not be empty: all its content is also in the backup.
             Command::Close if is_restoring => self.settings.is_closed = true,
             Command::Close if self.has_any(&[keys::LATEST]) || self.has_any(&[keys::NONCURRENT]) => {
                 return Err(Error::BucketNotEmpty);

@@ -80,7 +80,7 @@ pub enum Operation {
         sequence: u64,
         tags: Vec<(String, String)>,
     },
-    /// [`Command::SetTags`], for a command that also has checks. Needs level 6.
+    /// Like [`Command::SetTags`], but as an operation, so that it can be combined with checks. Needs level 6.
     SetTags {
         key: String,
         version: Option<VersionId>,
@@ -177,7 +177,7 @@ pub enum Command {
     Hold,
     RenewHold(i64),
     ReleaseHold(i64),
-    /// A step of the restore of the saved content that `origin` identifies.
+    /// A step of a restore. `origin` identifies the backup that is being restored.
     Import {
         origin: Bytes,
         step: Import,

@@ -35,7 +35,7 @@ use crate::panics::unguarded;
 use crate::policy::{Effect, Policy};
 use crate::text::from_xml;
 
-/// Names of a bucket's documents.
+/// The names of a bucket's documents, which are settings that the bucket stores as opaque bytes.
 pub const POLICY: &str = "policy";
 pub const CORS: &str = "cors";
 pub const TAGS: &str = "tags";

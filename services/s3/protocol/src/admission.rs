@@ -71,7 +71,7 @@ pub struct Demand {
     pub has_signed_chunks: bool,
 }
 
-/// Bytes that keep something else alive until the connection has written them.
+/// Bytes with a guard, such as a lease, that is dropped only once the connection has written them.
 struct Guarded<T> {
     bytes: Bytes,
     _guard: T,

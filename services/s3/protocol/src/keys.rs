@@ -189,7 +189,7 @@ impl Keys {
         self.root.as_ref().is_some_and(|root| root.id == id)
     }
 
-    /// Returns a key as it was at most a second ago.
+    /// Returns an access key. It may come from the cache, and so be up to a second old.
     pub async fn find(&self, id: &str) -> Result<Arc<AccessKey>, KeyError> {
         match &self.root {
             Some(root) if root.id == id => Ok(root.clone()),

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use crate::access::POLICY;
 use crate::policy::Policy;
 
-/// Returns the document with this name of the bucket `old`, as it must be for the bucket `new`. A policy
-/// names its bucket, and would otherwise allow and deny nothing.
+/// Adapts the document `name` of the bucket `old` to the bucket `new`. Only a policy changes: it names its
+/// bucket, so without the change it would allow and deny nothing.
 ///
 /// # Errors
 /// The policy does not apply to `new`, because it names `old` by a pattern, for example.
@@ -15,7 +15,7 @@ pub fn document_for(name: &str, text: Bytes, old: &str, new: &str) -> Result<Byt
         return Ok(text);
     }
     let mut text = String::from_utf8_lossy(&text).into_owned();
-    // The name ends with the string, a wildcard or a slash, which JSON may escape.
+    // After the bucket's name comes the closing quote, a wildcard, or a slash, which JSON may write as `\/`.
     for end in ['"', '*', '/', '\\'] {
         text = text.replace(&format!("\"arn:aws:s3:::{old}{end}"), &format!("\"arn:aws:s3:::{new}{end}"));
     }

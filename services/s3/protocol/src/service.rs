@@ -205,7 +205,7 @@ impl Inner {
         {
             *response.body_mut() = escaped.into();
         }
-        // A download has already leased the memory for its answer, so only other answers are covered here.
+        // A download has already leased the memory for its answer, so only other answers need a lease here.
         if kind != Kind::Read {
             ticket.cover_answer(&mut response, is_read)?;
         }

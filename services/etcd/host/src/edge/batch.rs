@@ -117,7 +117,7 @@ pub struct Batch<R: Reply> {
     ready: Vec<(Call<R>, Read)>,
     /// Writes in progress, by proposal number.
     writing: HashMap<u64, Call<R>>,
-    /// Reads that wait for a confirmation, by its number.
+    /// Reads that wait for a confirmation, keyed by the confirmation's number.
     confirming: HashMap<u64, Vec<(Call<R>, Read)>>,
     /// The total number of reads in the batch.
     reads: usize,

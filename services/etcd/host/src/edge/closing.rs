@@ -1,5 +1,5 @@
-//! Keeps a member that does not know yet that keyspaces are [closed](crate::keyspace::users) from serving
-//! relayed calls as if they were open.
+//! A member may not know yet that keyspaces are [closed](crate::keyspace::users). This module keeps it from
+//! serving relayed calls as if they were open.
 //!
 //! A member opens its client ports only once it has caught up with the default keyspace, but it takes relayed
 //! calls earlier. So the member that relays a call marks it if keyspaces are closed. The mark can only delay
@@ -30,8 +30,8 @@ pub fn is_in_doubt(group: &KeyspaceReplica, headers: &HeaderMap) -> bool {
     group.default_keyspace().is_some() && !group.is_cluster_closed() && headers.contains_key(CLOSED)
 }
 
-/// Delays such a call until this member has caught up with the default keyspace. This is a middleware for all
-/// routes of a keyspace.
+/// Delays a call for which `is_in_doubt` holds until this member has caught up with the default keyspace.
+/// This is a middleware for all routes of a keyspace.
 pub async fn resolve(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
     if let Some(default) = group.default_keyspace()
         && is_in_doubt(&group, request.headers())

@@ -36,8 +36,8 @@ enum Check {
     NonLearner,
 }
 
-/// The age up to which probes and scrapes share a survey of the cluster. They need no user, so each must not
-/// cost a survey.
+/// How long health probes and metrics scrapes reuse a survey of the cluster. They need no authentication, so
+/// they must not be able to trigger a new survey with every request.
 pub const SURVEY_AGE: Duration = Duration::from_secs(1);
 
 const LIVEZ: &[Check] = &[Check::SerializableRead];

@@ -84,7 +84,7 @@ impl KeyspaceRouter {
     /// another member has relayed the request, but this member has no replica of the keyspace.
     pub fn choose<B>(&self, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
         if let Some((name, id)) = &self.own {
-            // These calls bypass the keyspace's users, which its own port never allows.
+            // Backup calls bypass the keyspace's users, so they are refused on the keyspace's own port.
             if backup::is_call(request.uri().path()) {
                 return Err(ApiError::OnlyDefaultKeyspace);
             }

@@ -96,9 +96,9 @@ impl Caller<'_> {
 
     /// Like [`authenticate`](Self::authenticate), but a closed keyspace asks the default one.
     ///
-    /// That also works while the closed keyspace has no majority, so that an operator can read and save a
-    /// replica that is left. The token grants nothing by itself: each call checks it against the users that
-    /// the keyspace requires at that moment.
+    /// That also works while the closed keyspace has no majority, so that an operator can read and back up a
+    /// surviving replica. The token grants nothing by itself: each call checks it against the users that the
+    /// keyspace requires at that moment.
     async fn log_in(&mut self, name: &str, password: &str) -> Result<(Header, String), ApiError> {
         let group = self.as_node();
         let deadline = group.replica.deadline(Some(CONFIRM_TIMEOUT));

@@ -29,7 +29,8 @@ pub fn is_call(path: &str) -> bool {
     path.trim_start_matches('/').starts_with(pb::backups_server::NAME)
 }
 
-/// Checks that the caller is the cluster's `root`. Admission leaves that open for a stream of requests.
+/// Checks that the caller is the cluster's `root`. Admission does not check this for a call with a stream of
+/// requests.
 ///
 /// # Errors
 /// The caller is somebody else.
@@ -61,8 +62,8 @@ pub fn restore(
     Ok(load::spawn(keyspace, Principal::Node, parts.map_ok(|part| part.blob).boxed(), IfWritten::Compare))
 }
 
-/// Returns the keyspace's revision if it has the content of a snapshot, and nothing has happened to it since
-/// but the end of leases.
+/// Returns the keyspace's revision if the keyspace has the content of `snapshot`, and has not changed since
+/// except that leases have ended.
 pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64, Status> {
     let mut is_any_absent = false;
     let compared = quorate_snapshot::commands(snapshot, Path::new("what was sent"), &mut |load| {
@@ -74,7 +75,7 @@ pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64,
                 own.map_or(revision.main <= state.compact_revision(), |own| own == *record)
             }),
             Load::Finish(loaded) => {
-                // Records can only have gone if the snapshot was taken during a compaction.
+                // The keyspace may lack records only if the snapshot was taken during a compaction.
                 let was_compacting = loaded.finished_compaction < loaded.compact_revision;
                 (was_compacting || !is_any_absent) && is_unchanged_since(&state, &loaded)
             }

@@ -197,7 +197,7 @@ impl pb::cluster_server::Cluster for Service {
         caller.as_node().check_remove(id)?;
         let group = Arc::clone(caller.as_node());
         caller.renew_deadline();
-        // The directory itself refuses to lose a group's only replica, with an error that says so.
+        // Skip the guard if the member has a group's only replica: the directory refuses that itself.
         let is_checked = is_forced || group.cluster.directory().depends_on(id);
         caller.guard(Guard::Removal, is_checked, |survey| survey.against_removal(id)).await?;
         let access = group.cluster.volumes().ok_or(ApiError::Stopped)?;

@@ -10,7 +10,7 @@
 //! | `any` | everything up to some moment | answers |
 //!
 //! Without `--read-lease-drift-percent`, the level `lease` is served as `linearizable`. With `session`, a
-//! client names the revision of what it has written or seen.
+//! client names the latest revision that it has written or seen.
 //!
 //! `quorate-lag-ms` says how long ago the member last knew that its state was current.
 

@@ -28,7 +28,8 @@ pub fn is_forced<T>(request: &Request<T>) -> bool {
 }
 
 impl Caller<'_> {
-    /// Surveys the cluster, unless the command is forced. `against` returns the groups in the command's way.
+    /// Checks a command against a survey of the cluster, unless the command is forced. `against` returns the
+    /// groups for which the command is unsafe.
     ///
     /// # Errors
     /// There are such groups, or the directory cannot be read linearizably.
@@ -71,8 +72,8 @@ impl Guard {
 
     fn reason(self, survey: &Survey, groups: &[Health]) -> String {
         let names = names(groups.iter().map(|group| (group.kind, &*group.name)));
-        // A volume also counts members as absent that merely have not counted their blocks, and hold up
-        // nothing.
+        // For a volume, `absent` also lists members that answer but have not counted their blocks yet. They
+        // are not the cause of the refusal, so do not name them.
         let is_cause =
             |group: &Health, id: &u64| group.kind.has_consensus() || !survey.answers.contains_key(id);
         let causes =

@@ -317,7 +317,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         caller.check_cluster()?;
         let pb::NodeSettings { zone, drained: is_drained } = settings.unwrap_or_default();
         caller.confirm_read().await?;
-        // The directory itself refuses to drain the last member, with an error that says so.
+        // Skip the guard for the last undrained member: the directory itself refuses to drain that one.
         let directory = caller.directory();
         let has_other = caller.members().voters().any(|id| id != member && !directory.is_drained(id));
         if is_drained && !directory.is_drained(member) && has_other {

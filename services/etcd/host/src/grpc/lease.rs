@@ -107,7 +107,7 @@ impl pb::lease_server::Lease for Service {
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
         let (caller, pb::LeaseRevokeRequest { id }) = self.admit(request)?;
         if caller.as_node().closed_by().is_some() {
-            // The rights to the lease's keys are checked here only, so this replica must know all of them.
+            // Only this member checks the rights to the lease's keys, so its replica must have all the keys.
             caller.confirm_read().await?;
         }
         let Applied { revision, outcome, .. } = caller.propose(&Command::LeaseRevoke { id }).await?;

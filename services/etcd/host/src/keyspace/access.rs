@@ -1,7 +1,8 @@
-//! Asks the members which keyspaces have users of their own, and whether they know that the others are
-//! closed.
+//! Asks the members which keyspaces have users of their own, and whether they know that the other keyspaces
+//! are closed.
 //!
-//! One call to each member covers all keyspaces. It reads published values only, so it wakes no idle group.
+//! One call to each member covers all keyspaces. It reads only atomic variables of the replicas, so it wakes
+//! no quiescent group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +42,7 @@ struct ReplicaUsers {
 
 type Replicas = BTreeMap<GroupId, ReplicaUsers>;
 
-/// The member has not reached a majority.
+/// The error of a member that could not confirm with a majority that its state is current.
 struct NotCurrent {}
 
 layout!(enum Request "access: unknown request" { 1 => Replicas, 2 => CatchUp });
@@ -81,7 +82,7 @@ pub fn without_users(is_cluster_closed: bool) -> Access {
     if is_cluster_closed { Access::Closed } else { Access::Open }
 }
 
-/// These are called on the default keyspace.
+/// These methods must be called on the default keyspace.
 impl KeyspaceReplica {
     pub fn serve_access_calls(self: &Arc<Self>) {
         let default = Arc::clone(self);
@@ -99,7 +100,7 @@ impl KeyspaceReplica {
     }
 
     /// Waits until all members have applied what the default keyspace has committed, such as the closing of
-    /// keyspaces. Returns those that have not confirmed it in time.
+    /// keyspaces. Returns the members that have not confirmed it in time.
     pub async fn await_members(self: &Arc<Self>) -> Vec<u64> {
         let confirmed = self.ask_all(Request::CatchUp).await;
         let members = self.cluster.members();
@@ -122,7 +123,7 @@ impl KeyspaceReplica {
 
     async fn ask_all(self: &Arc<Self>, request: Request) -> BTreeMap<u64, Replicas> {
         let ask = |member: u64| {
-            // A call between members must not be dropped early, so it outlives the timeout in a task.
+            // A call between members must not be dropped early, so its task outlives the timeout.
             let answer = self.node.runtime.spawn(Arc::clone(self).ask_member(member, request));
             async move { Some((member, timeout(ASK_TIMEOUT, answer).await.ok()?.ok()??)) }
         };

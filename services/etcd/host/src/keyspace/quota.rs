@@ -40,8 +40,8 @@ impl KeyspaceReplica {
     }
 }
 
-/// Keeps the alarm up to date for as long as the replica runs. Space becomes free without a command, when a
-/// compaction's removals reach the file.
+/// Keeps the alarm up to date for as long as the replica runs. It polls while there is an alarm, because
+/// space becomes free without a command, when a compaction's removals reach the file.
 pub async fn run(group: Arc<KeyspaceReplica>) {
     loop {
         let quota = group.capacity.get();

@@ -26,8 +26,8 @@ use quorate_node::replica::ticks::wall_us;
 const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
 impl KeyspaceReplica {
-    /// Carries out a transaction that a keyspace coordinates. Returns `None` if the outcome is still unknown
-    /// at the deadline. Called on the default keyspace.
+    /// Sends a transaction to the keyspace that coordinates it, and awaits the outcome. Returns `None` if the
+    /// outcome is still unknown at the deadline. Called on the default keyspace.
     pub async fn transact(
         &self,
         coordinator: SiteId,

@@ -1,15 +1,15 @@
 //! Decides whose users and roles a keyspace checks its callers against.
 //!
-//! | its own authentication | the cluster's, and its setting | the keyspace | callers are checked |
+//! | keyspace's authentication | cluster's authentication | the keyspace | callers are checked |
 //! |---|---|---|---|
 //! | on | | has its own users | by its state, when a command is applied |
 //! | off | on, and keyspaces are closed | is *closed* | by this member, against the default keyspace's state |
 //! | off | otherwise | is *open* | not at all |
 //!
-//! The two groups have separate logs, so the replicas of a closed keyspace could not agree on the cluster's
-//! users at the moment that they apply a command. The member that takes a request therefore checks it, with
-//! the users that it has applied. It does not confirm that they are current, because a keyspace must keep
-//! serving while the default keyspace has no majority.
+//! A keyspace and the default keyspace have separate logs, so the replicas of a closed keyspace could not
+//! agree on the cluster's users at the moment that they apply a command. The member that takes a request
+//! therefore checks it, with the users that it has applied. It does not confirm that they are current,
+//! because a keyspace must keep serving while the default keyspace has no majority.
 //!
 //! Rights are checked whenever they are used, since a call can outlast the closing of its keyspace.
 
@@ -47,7 +47,7 @@ impl Users {
     }
 }
 
-/// Returns the principal that a caller of a closed keyspace is in the default keyspace.
+/// Converts the principal of a closed keyspace's caller to the same user's principal in the default keyspace.
 ///
 /// # Errors
 /// The caller was identified by the keyspace's own users, whose authentication is off now.

@@ -40,7 +40,8 @@ impl KeyspacePorts {
         self.ports.values().map(|port| port.listeners.len()).sum()
     }
 
-    /// Closes the ports of the keyspaces that are gone, and returns the names of all these keyspaces.
+    /// Closes the ports of deleted keyspaces. Returns the names of all deleted keyspaces, with or without a
+    /// port.
     pub fn close_deleted(&mut self, directory: &Directory) -> Vec<String> {
         let is_deleted =
             |name: &String, port: &mut Port| directory.get(name).is_none_or(|entry| entry.id != port.id);

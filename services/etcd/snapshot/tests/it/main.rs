@@ -146,7 +146,7 @@ proptest! {
         check(&records(&lengths), &leases, compact);
     }
 
-    /// Damage is either refused or harmless. It never ends the process, and the hash always detects it.
+    /// Reading a damaged file never crashes the process, and the hash check always detects the damage.
     #[test]
     fn a_damaged_file_is_harmless(
         damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8),

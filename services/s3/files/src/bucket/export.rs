@@ -3,7 +3,7 @@
 //! A backup can take longer than history and deleted blobs are kept. So it first takes a *hold* on the
 //! current revision. While the hold lasts, no sweep compacts that revision, and the bucket lists the blobs
 //! that it had then, so that no member removes their blocks. A hold ends when it is released, or after
-//! [`HOLD_EPOCHS`] sweeps without a renewal. It never comes back: the blobs may be gone.
+//! [`HOLD_EPOCHS`] sweeps without a renewal. An ended hold cannot be renewed, because its blobs may be gone.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -91,7 +91,7 @@ impl View<'_> {
         Ok(Answer::Export { items, next })
     }
 
-    /// Returns the versions that have blobs, of the page that begins at the store key `from`.
+    /// Reads the page that begins at the store key `from`, and returns only the versions that have blobs.
     pub fn with_blobs(&self, from: &[u8]) -> Result<Answer, Error> {
         let mut items = Vec::new();
         let next = self.fill_page(&[keys::LATEST, keys::NONCURRENT], from, &mut items)?;

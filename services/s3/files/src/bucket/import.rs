@@ -5,9 +5,10 @@
 //! other content. Until it is finished, clients can neither read nor write objects; they can delete the
 //! bucket.
 //!
-//! Blobs get new ids when they are uploaded. Each is committed at once, to a table from saved to new blobs,
-//! because an object of many parts can take longer than an upload may stay uncommitted. The table also keeps
-//! copies of an object sharing their blobs. It is removed at the end.
+//! Blobs get new ids when they are uploaded. Each is committed immediately, to a table that maps the backup's
+//! blob ids to the new blobs, because an object of many parts can take longer than an upload may stay
+//! uncommitted. Through this table, copies of an object still share their blobs after the restore. The table
+//! is removed at the end.
 
 use alloc::vec::Vec;
 
@@ -23,7 +24,7 @@ use crate::command::Command;
 use crate::error::Error;
 use crate::object::{Attributes, Content, Object, Summary, Versioning};
 
-/// The number of entries of the table of blobs that one command removes.
+/// How many entries one command removes from the table of blobs when a restore finishes.
 const SECTION: usize = 1000;
 
 struct Restore {
@@ -55,7 +56,7 @@ impl View<'_> {
         self.store.value(keys::RESTORING, self.revision).is_some()
     }
 
-    /// Returns the number that is added to revisions in sequences; 0 unless the bucket was restored.
+    /// Returns the offset added to a revision to form a sequence number; 0 unless the bucket was restored.
     pub fn base_revision(&self) -> Result<u64, Error> {
         Ok(self.get(keys::RESTORED)?.unwrap_or(0))
     }

@@ -1,4 +1,5 @@
-//! The key layout of a bucket's store. Numbers are big-endian, so that keys sort in numeric order.
+//! The key layout of a bucket's store. The keys with the same first byte form a *table*. Numbers are
+//! big-endian, so that keys sort in numeric order.
 //!
 //! | key | value |
 //! |---|---|
@@ -13,7 +14,7 @@
 //! | `b`, blob's id, number of blocks | how many records name the blob |
 //! | `r`, blob's id | the epoch in which a slow upload last renewed its reservation |
 //! | `l` | the lifecycle rules |
-//! | `d`, name | a document |
+//! | `d`, name | a document: a setting that is opaque to this crate, such as a policy |
 //! | `h`, revision | the epoch in which a backup last renewed its hold on that revision |
 //! | `e` | how many holds have expired |
 //! | `f`, `q` | the restore that is in progress, and the one that has finished |

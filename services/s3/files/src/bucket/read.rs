@@ -46,7 +46,8 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
         Query::Unrestored(blobs) => Answer::Unrestored(view.unrestored(blobs)),
         Query::Bytes => Answer::Bytes(view.bytes()?),
         // Every change adds one revision, and a sweep also adds one epoch. So the revision minus the epoch
-        // counts the changes other than sweeps. A hold expires in a sweep, and that can leave garbage.
+        // counts the changes other than sweeps. Expired holds are added: they expire during a sweep, but can
+        // leave garbage like any other change.
         Query::Changes => Answer::Changes {
             changes: view.revision.unsigned_abs().saturating_sub(settings.epoch.into())
                 + view.get::<u64>(keys::EXPIRED_HOLDS)?.unwrap_or(0),

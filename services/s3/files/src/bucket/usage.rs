@@ -5,8 +5,9 @@
 //!
 //! Like the [index of null versions](super::nulls), the count starts at the bucket's first
 //! [`Command::BuildIndexes`](crate::Command::BuildIndexes), since release 0.3 does not keep it. Each of these
-//! commands adds a section of the records. Every other command adds the difference that it makes to the
-//! records counted so far. That is derived from its writes, so no command has to remember it.
+//! commands adds the next batch (*section*) of records. Every other command adjusts the count for its changes
+//! to the records counted so far. The adjustment is derived from the command's writes, so no command needs
+//! its own code for it.
 
 use alloc::vec::Vec;
 

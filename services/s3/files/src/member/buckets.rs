@@ -87,15 +87,15 @@ impl ObjectStore {
         }
         self.volumes.create_volumes().await?;
         self.volumes.create_group(GroupKind::Bucket, name.into(), replicas).await?;
-        // The bucket exists at this point. This waits for its first leader, so that the client's next request
-        // need not.
+        // The bucket exists at this point. `Open` waits for its first leader, so that the client's next
+        // request does not have to wait.
         _ = async { self.bucket(name).await?.execute(Command::Open).await }.await;
         Ok(())
     }
 
     /// Returns true if the group has disk space for more records: either all replicas have space, or a
     /// majority is running and has space. In the second case, a replica with a nearly full disk keeps writing
-    /// into its reserve, and at worst its member stops.
+    /// into the disk's reserved space, and at worst its member stops.
     fn has_space_in(&self, group: &DirectoryEntry) -> bool {
         let has_space = |member: &&u64| self.volumes.free_space_of(**member).for_records;
         let usable =
@@ -140,7 +140,7 @@ impl Bucket {
         ask!(self, Query::Info, Answer::Info(info) => info)
     }
 
-    /// Returns `None` below level 6, and while the count is being built.
+    /// Returns the bucket's size in bytes, or `None` below level 6 and while the count is being built.
     pub async fn bytes(&mut self) -> Result<Option<u64>, Error> {
         if self.store.host().level() < 6 {
             return Ok(None);
@@ -148,8 +148,8 @@ impl Bucket {
         if let Answer::Bytes(Some(bytes)) = self.query(Query::Bytes).await? {
             return Ok(Some(bytes));
         }
-        // The leader builds the count by itself, but only after a moment. One step completes it in a new
-        // bucket.
+        // The leader builds the count in the background, but with a delay. Run one step now, which is enough
+        // to complete the count of a new bucket.
         self.execute(Command::BuildIndexes).await?;
         ask!(self, Query::Bytes, Answer::Bytes(bytes) => bytes)
     }
@@ -283,7 +283,7 @@ impl Bucket {
                     self.id = successor.filter(|_| !self.has_answered).ok_or(Error::NoSuchBucket)?;
                 }
                 Err(Error::Unavailable) if self.is_lost() => {
-                    // Waiting is useless, unless another bucket has taken its name.
+                    // No replica is left, so retrying is useless unless another bucket now has this name.
                     self.store.host().confirm_directory().await?;
                     if self.is_lost() {
                         return Err(Error::Unavailable);
@@ -310,7 +310,7 @@ impl Bucket {
     ) -> Result<Response, Error> {
         let (store, own) = (&self.store, self.store.host().member());
         let mut replicas: Vec<u64> = self.entry().ok_or(Error::NoSuchBucket)?.serving().collect();
-        // Try this member first, and suspected members last. Otherwise the order differs between members.
+        // Try this member first, and suspected members last. Order the rest differently on each member.
         replicas.sort_by_cached_key(|member| {
             (*member != own && store.volumes.is_suspected(*member), member ^ own)
         });

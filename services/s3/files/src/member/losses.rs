@@ -1,4 +1,4 @@
-//! Names the objects whose bytes no running member has. This needs level 6.
+//! Lists the objects that cannot be read because no running member has their bytes. This needs level 6.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -22,8 +22,8 @@ pub struct Losses {
 }
 
 impl Bucket {
-    /// Examines the page of records that begins at `from`, which is empty for the first page. With `replica`,
-    /// the records are those that this member has applied, so the bucket needs no majority.
+    /// Examines the page of records that begins at `from`, which is empty for the first page. If `replica`
+    /// names a member, the records are read as that member has applied them, so the bucket needs no majority.
     ///
     /// # Errors
     /// The records cannot be read.

@@ -12,7 +12,7 @@ use crate::command::Command;
 use crate::query::{Answer, Query};
 
 impl ObjectStore {
-    /// Returns a bucket of the directory, for [`quorate_volumes::Host::owner`].
+    /// Returns the bucket with this name and id as an `Owner`, for [`quorate_volumes::Host::owner`].
     pub fn owner(&self, name: &str, id: u32) -> Box<dyn Owner> {
         Box::new(self.bound_bucket(name, id))
     }

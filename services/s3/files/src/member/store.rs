@@ -104,7 +104,7 @@ impl ObjectStore {
         })
     }
 
-    /// Returns the member's clock, directory and log.
+    /// Returns the host of the volumes, which provides the member's clock, directory and logging.
     pub(super) fn host(&self) -> &dyn quorate_volumes::Host {
         self.volumes.host()
     }

@@ -137,7 +137,7 @@ fn an_import_can_be_repeated_at_every_step_and_leaves_exact_references() {
 #[test]
 fn new_versions_follow_restored_ones_and_a_lost_one_becomes_a_marker() {
     let mut bucket = versioned();
-    // A bucket that was restored is saved and restored again.
+    // The second pass saves and restores a bucket that was itself restored.
     for _ in 0..2 {
         let revision = hold(&mut bucket);
         let mut items = pages(&bucket, revision).expect("it is held").concat();

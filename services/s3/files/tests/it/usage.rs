@@ -45,8 +45,8 @@ fn parts_count_until_their_upload_ends() {
     assert_eq!(bytes(&bucket), Some(2 * SIZE));
 }
 
-/// Between the sections, versions move from the part that is counted to the part that is not, and objects
-/// come and go in both.
+/// Between the `BuildIndexes` commands, versions move from the records that are already counted to those that
+/// are not, and versions are added and deleted in both ranges.
 #[test]
 fn a_count_that_is_built_while_objects_change_is_exact() {
     let mut bucket = Bucket::new();

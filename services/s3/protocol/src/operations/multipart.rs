@@ -180,7 +180,7 @@ impl Call<'_> {
         })
     }
 
-    /// Returns the client's claims about the whole object.
+    /// Returns the size and checksums that the client's headers claim for the whole object.
     fn completion_input(&self, target: &Target) -> S3Result<CompleteMultipartUploadInput> {
         let size = self.optional("x-amz-mp-object-size").map(str::parse).transpose();
         let mut input = CompleteMultipartUploadInput {

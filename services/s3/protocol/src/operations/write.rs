@@ -83,7 +83,7 @@ pub fn from_body(error: StdError) -> S3Error {
     }
 }
 
-/// Fails early if the condition does not hold now. The commit decides it again.
+/// Fails early if the condition does not hold now. The command that commits the write checks it again.
 pub async fn check_early(bucket: &mut Bucket, key: &str, condition: &Condition) -> S3Result {
     if *condition == Condition::Always {
         return Ok(());

@@ -59,7 +59,7 @@ struct State {
     failure: Option<S3Error>,
 }
 
-/// The checks of a body that is not an object. An object is checked where it is stored.
+/// Buffers and verifies a body that is not an object. An object is verified by the code that stores it.
 struct Document {
     /// The body so far. It is copied here because `s3s` would keep each piece as it arrived, and each piece
     /// would keep one of the connection's read buffers alive.

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use s3s::{S3Error, S3Result, s3_error};
 
-/// SDKs sign chunks of 64 KiB to 1 MiB.
+/// The maximum size of a signed chunk. SDKs sign chunks of 64 KiB to 1 MiB.
 const MAX_SIGNED_BYTES: u64 = 16 << 20;
 
 /// Pieces of a signed chunk are gathered until they have this size.

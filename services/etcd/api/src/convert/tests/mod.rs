@@ -1,5 +1,5 @@
-//! Tests of the conversions: against tables of rules, against etcd's recorded answers, and
-//! with generated input.
+//! Tests of the conversions: against tables of rules, against etcd's recorded answers (the numbered rows in
+//! `recorded.rs` and `recorded_watch.rs` of `platform/kv/tests/it`), and with generated input.
 
 mod requests;
 mod responses;

@@ -54,7 +54,7 @@ pub struct Requests {
     values: Values,
     max_value_bytes: usize,
     first: Option<Bytes>,
-    /// The rest of the body is not JSON, but the content of field 1 of further requests.
+    /// True if the rest of the body is raw bytes, not JSON. They are sent as field 1 of further requests.
     is_raw: bool,
     has_ended: bool,
 }
