@@ -215,8 +215,8 @@ impl<D: Disk> Blocks<D> {
         synced
     }
 
-    /// Completes a sync that covers the slots before `durable`: lists their blocks and reports success to
-    /// their writers. After a `failure`, abandons the pack instead.
+    /// Completes a sync that covers the slots before `durable`: adds their blocks to the index and reports
+    /// success to their writers. After a `failure`, abandons the pack instead.
     fn complete(&self, _: &Turn<'_>, tail: &mut Tail<D>, durable: u32, failure: Option<&io::Error>) {
         if let Some(error) = failure {
             return self.abandon(tail, error);

@@ -89,7 +89,7 @@ impl<D: Disk> Blocks<D> {
         &self.disk
     }
 
-    /// Returns what loading has found and done since the last call, for the log.
+    /// Returns what loading has found and done since the last call, for the caller to log.
     pub fn take_notices(&self) -> Vec<Notice> {
         std::mem::take(&mut lock(&self.notices))
     }

@@ -109,7 +109,7 @@ impl Directory {
         if is_locked { self.in_place().map(drop).map_err(|error| self.error(error)) } else { Ok(()) }
     }
 
-    /// Asks the system whether files may be created in the folder, without creating one.
+    /// Asks the operating system whether files may be created in the folder, without creating one.
     pub fn check_writable(&self) -> Result<(), BlockError> {
         match rustix::fs::access(&self.path, rustix::fs::Access::WRITE_OK) {
             Ok(()) | Err(rustix::io::Errno::NOENT) => Ok(()),
@@ -159,7 +159,8 @@ impl Directory {
         if known.is_none() {
             let disk = open_locked(&self.path)?;
             if disk.list()?.iter().any(|file| file.starts_with(PREFIX) || file == LABEL) {
-                // Another process has written here, or a disk was mounted, since this one found no folder.
+                // Another process has written here, or a disk was mounted, since this process found no
+                // folder.
                 return Err(io::ErrorKind::ResourceBusy.into());
             }
             *known = Some(disk);

@@ -1,4 +1,4 @@
-//! The errors of the block store, with the path and the remedy.
+//! The errors of the block store. Their messages give the path and the remedy.
 
 use std::io;
 use std::sync::Arc;

@@ -37,8 +37,8 @@ const REWRITE_BLOCKS: usize = 64;
 type Found = (Key, Location, Option<Doubt>);
 
 impl<D: Disk> Blocks<D> {
-    /// Loads the packs that are not loaded yet, and returns how many are still left out. Fails if the disk
-    /// cannot be listed, or has packs of another cluster or format; nothing has changed then.
+    /// Loads the packs that are not loaded yet, and returns how many still could not be loaded. Fails if the
+    /// disk cannot be listed, or has packs of another cluster or format; nothing has changed then.
     pub fn load(&self) -> Result<usize, BlockError> {
         let mut unloaded = lock(&self.unloaded);
         let (names, is_retry) = match unloaded.take() {
@@ -161,7 +161,7 @@ impl<D: Disk> Blocks<D> {
         is_better
     }
 
-    /// Returns true if the listed copy is durable and passes its check now.
+    /// Returns true if the copy in the index is durable and passes its check now.
     fn has_sound_copy(&self, key: &Key) -> bool {
         let index = self.index();
         let Some((name, location)) = index.get(key).filter(|_| index.is_sound(key)) else { return false };

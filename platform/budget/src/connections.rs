@@ -22,8 +22,8 @@ use crate::client::{Client, Timeouts};
 /// How often a waiting connection looks for another to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Connections of authenticated clients may be evicted, too, while the number of unauthenticated connections
-/// is below the port's limit divided by this number.
+/// An authenticated client's connection may be evicted only while there are fewer unauthenticated connections
+/// than the port's limit divided by this number.
 const NEWCOMERS_DIVISOR: usize = 8;
 
 /// The open connections of a port, and their limit. See the [module](self).

@@ -151,7 +151,7 @@ pub struct Config {
     pub election_timeout_ms: u64,
     /// The maximum number of applied entries kept for followers that fall behind; never more than 16 MiB.
     pub snapshot_count: u64,
-    /// The quota. 0 means [`DEFAULT_QUOTA_BYTES`] and a negative value means none; see
+    /// The storage quota in bytes. 0 means [`DEFAULT_QUOTA_BYTES`] and a negative value means none; see
     /// [`Config::quota_bytes`].
     pub quota_backend_bytes: i64,
     pub auto_compaction: AutoCompaction,
@@ -193,8 +193,8 @@ pub struct Config {
     pub force_new_cluster: bool,
     /// With `force_new_cluster`: the names or ids of the members that are not lost, and stay members.
     pub surviving_members: Vec<String>,
-    /// New peer URLs, by member id, that replace the stored ones. For a cluster whose addresses change while
-    /// all its members are stopped.
+    /// New peer URLs, by member id, that replace the stored ones. They are for a cluster whose addresses
+    /// change while all its members are stopped.
     pub moved_members: BTreeMap<u64, Vec<Url>>,
     pub client_tls: Tls,
     pub peer_tls: Tls,

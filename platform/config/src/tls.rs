@@ -92,7 +92,8 @@ impl Tls {
         *self != Tls::default()
     }
 
-    /// Returns the settings of a listener. `made` is the certificate to use when none is given.
+    /// Returns the settings of a listener. `made` is the self-signed certificate to use when none is
+    /// configured.
     pub fn server(
         &self,
         made: Option<KeyPair>,

@@ -1,4 +1,5 @@
-//! The checks of a [`Config`], in etcd's order. The parent module lists the invariants that they establish.
+//! The checks of a [`Config`], in etcd's order. The crate's documentation lists the invariants that they
+//! establish.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

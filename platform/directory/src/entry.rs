@@ -9,7 +9,7 @@ pub(crate) const DEFAULT_REPLICAS: u32 = 3;
 /// The settings of a group, which an operator chooses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupSettings {
-    /// How many members should have a replica. 0 means the cluster's number.
+    /// How many members should have a replica. 0 means the cluster's default.
     pub replicas: u32,
     /// The port on which every member serves this group and no other. 0 for none.
     pub port: u16,

@@ -97,11 +97,12 @@ pub enum DirectoryChange {
     IdentifyStore {
         id: u64,
     },
-    /// Sets the number of replicas of the entries whose settings have none. Requires level 6.
+    /// Sets the default number of replicas, for entries that do not set their own. Requires level 6.
     DefaultReplicas(u32),
     /// See [`Directory::recover`]. The lost members also leave the members table. Requires level 6.
     Recover(Recovery),
-    /// Sets whether keyspaces without users of their own require the cluster's. Requires level 6.
+    /// Sets whether keyspaces without users of their own require clients to log in as users of the cluster.
+    /// Requires level 6.
     CloseKeyspaces(bool),
     /// Like [`Create`](Self::Create), for an entry of any kind. Requires level 6.
     CreateGroup {
@@ -111,7 +112,7 @@ pub enum DirectoryChange {
         write_quorum: u32,
         replicas: Vec<u64>,
     },
-    /// Sets the number of replicas of an entry of any kind; 0 for the cluster's. Requires level 6.
+    /// Sets the number of replicas of an entry of any kind; 0 for the cluster's default. Requires level 6.
     SetReplicas {
         id: u32,
         replicas: u32,
@@ -122,10 +123,10 @@ pub enum DirectoryChange {
 pub struct Directory {
     last_id: u32,
     keyspaces: BTreeMap<String, DirectoryEntry>,
-    /// The settings of the members that have any.
+    /// Placement settings by member id. Members without settings are absent.
     nodes: BTreeMap<u64, NodeSettings>,
     store_id: Option<u64>,
-    /// The cluster's number of replicas, if it has been set.
+    /// The cluster's default number of replicas, if it has been set.
     replicas: Option<u32>,
     has_closed_keyspaces: bool,
     recovery: Recovery,
@@ -199,17 +200,17 @@ impl Directory {
         self.store_id.get_or_insert(id);
     }
 
-    /// Returns the number of replicas of the entries whose settings have none.
+    /// Returns the default number of replicas, for entries that do not set their own.
     pub fn default_replicas(&self) -> u32 {
         self.replicas.unwrap_or(entry::DEFAULT_REPLICAS)
     }
 
-    /// Returns the cluster's number of replicas, if it has been set.
+    /// Returns the cluster's default number of replicas, if it has been set.
     pub fn chosen_replicas(&self) -> Option<u32> {
         self.replicas
     }
 
-    /// Sets the cluster's number of replicas; 0 restores the initial one.
+    /// Sets the cluster's default number of replicas; 0 restores the built-in default.
     pub fn set_default_replicas(&mut self, replicas: u32) {
         self.replicas = (replicas > 0).then_some(replicas);
     }
@@ -225,8 +226,8 @@ impl Directory {
         (if settings.replicas == 0 { self.default_replicas() } else { settings.replicas }) as usize
     }
 
-    /// Returns true if keyspaces without users of their own require the cluster's, while the cluster's
-    /// authentication is on.
+    /// Returns true if keyspaces without users of their own require clients to log in as users of the
+    /// cluster. That applies only while the cluster's authentication is on.
     pub fn has_closed_keyspaces(&self) -> bool {
         self.has_closed_keyspaces
     }
@@ -260,7 +261,7 @@ impl Directory {
         self.keyspaces.get(name)
     }
 
-    /// Returns the settings of members that have any.
+    /// Returns the placement settings by member id. Members without settings are absent.
     pub fn nodes(&self) -> &BTreeMap<u64, NodeSettings> {
         &self.nodes
     }
@@ -402,7 +403,7 @@ impl Directory {
         }
     }
 
-    /// Returns true if a member has the only complete replica of a keyspace.
+    /// Returns true if a member has the only complete replica of some group or volume.
     pub fn depends_on(&self, member: u64) -> bool {
         self.keyspaces.values().any(|keyspace| keyspace.serving().eq([member]))
     }

@@ -7,10 +7,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::{Directory, DirectoryEntry};
 
-/// A rebuilt log continues at the next multiple of this number, far above any index that a replica holds.
+/// A rebuilt log continues at a multiple of this number, far above any index that a replica holds.
 const INDEX_STEP: u64 = 1 << 40;
 
-/// The order to rebuild a group from the replica on one member.
+/// An *order*: the instruction to rebuild a group from the replica on one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rebuild {
     pub member: u64,
@@ -27,7 +27,8 @@ impl Rebuild {
     }
 }
 
-/// One recovery as a command, or all recoveries so far in the directory.
+/// Lost members and orders to rebuild. In a command, this describes one recovery; in the directory, it
+/// accumulates all recoveries so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
     /// The members that are declared lost. Unlike other former members, they may not even vote on their own

@@ -57,7 +57,7 @@ pub struct Context<O> {
     pub now: Now,
     /// The replica believes that it leads.
     pub is_leader: bool,
-    /// The replica leads and has applied an entry of its own round.
+    /// The replica leads and has applied an entry of its own round (Raft's term).
     pub is_established: bool,
     /// Commands that the leader itself proposes. They are dropped if this replica no longer leads.
     pub proposals: Vec<Bytes>,

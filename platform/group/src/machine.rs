@@ -29,7 +29,7 @@ pub struct Decoded<C> {
 pub enum Content<C> {
     /// A new leader's first entry.
     Noop,
-    /// A membership of the core, kept with the state.
+    /// An encoded membership of the consensus core. It is stored with the state.
     Config(Bytes),
     Command(C),
 }
@@ -117,7 +117,7 @@ type Outputs<K> = Vec<Output<<K as Kind>::Output>>;
 #[derive(Debug)]
 pub struct Machine<K: Kind> {
     pub kind: K,
-    /// The round in which this replica leads; `None` if it does not lead.
+    /// The round (Raft's term) in which this replica leads; `None` if it does not lead.
     round: Option<u64>,
     is_established: bool,
     /// Confirmed reads, each batch with the index that must be applied before it can be served.

@@ -60,8 +60,8 @@ impl Target {
     }
 
     /// Returns the membership for a leader's next step. New voters stay learners until all of them have
-    /// caught up, so a group never waits for a voter without data. Nor does it change to voters of which
-    /// too few answer.
+    /// caught up, so a group never waits for a voter without data. The membership also stays as it is while
+    /// too few of the target's voters answer to form a quorum.
     pub(crate) fn next_membership(&self, status: &Status) -> Membership {
         let present = &status.membership;
         let is_new = |node: &NodeId| self.learners_first && !present.is_voter(*node);

@@ -1,5 +1,5 @@
-//! The assessment of a cluster, the guards and the plan of recovery, compared with what a few members really
-//! can serve.
+//! Tests the assessment of a cluster, the guards and the recovery plan against what small clusters can really
+//! serve.
 
 use std::sync::Arc;
 
@@ -53,7 +53,8 @@ impl Cluster {
         self.report(member).replicas.entry(group).or_default()
     }
 
-    /// Starts the replicas of a group. Each claims to lead, so that the loss of any leaves a leader.
+    /// Starts the replicas of a group. Each replica claims to lead, so that the group has a leader whichever
+    /// member a test stops.
     fn run(&mut self, group: u32, voters: &[u64]) {
         let replica = ReplicaReport { membership: membership(voters), is_leader: true, ..Default::default() };
         voters.iter().for_each(|member| *self.replica(*member, group) = replica.clone());
@@ -127,7 +128,8 @@ fn a_member_without_a_report_never_improves_a_state() {
     }
 }
 
-/// The directory forgets a removed member at once, and would then show a group of one.
+/// The directory forgets a removed member at once. Judged by the directory, this group would seem to have
+/// only one member, and so a quorum.
 #[test]
 fn a_group_is_judged_by_its_own_membership() {
     let mut cluster = Cluster::of(5);

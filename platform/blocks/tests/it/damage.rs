@@ -1,4 +1,4 @@
-//! Damaged bytes and unreadable sectors cost the blocks that they touch, and nothing else.
+//! Damaged bytes and unreadable sectors make only the blocks that they touch unreadable.
 
 use quorate_blocks::{BlockError, Blocks, Disk, MemoryDisk, Options};
 

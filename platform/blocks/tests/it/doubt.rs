@@ -1,4 +1,4 @@
-//! Transient errors lose nothing, and a disk that cannot be written still serves.
+//! Transient errors lose nothing, and a disk that cannot be written can still be read.
 
 use std::io;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ fn contents(disk: &MemoryDisk) -> Vec<Option<Vec<u8>>> {
     disk.sizes().iter().map(|(file, _)| disk.content(file)).collect()
 }
 
-/// Fails `count` opens and reads from the `first` on.
+/// Makes `count` consecutive opens or reads fail, beginning with number `first`.
 fn fail_reads(disk: &MemoryDisk, first: u64, count: u64) {
     let mut seen = 0..;
     disk.set_hook(move |operation, _, _| match operation {

@@ -3,11 +3,12 @@
 //! Status, health checks, metrics and the [guards](super::guards) of operators' commands all use this one
 //! function. They differ only in the members that they assume to be gone.
 //!
-//! A group is judged by the membership that its replicas report, not by the directory. The directory lists a
-//! removed member no more, although the group needs that member's vote until it has committed the removal.
+//! A group is judged by the membership that its replicas report, not by the directory. The directory no
+//! longer lists a removed member, although the group needs that member's vote until it has committed the
+//! removal.
 //!
-//! Invariant: the result is never better than the reports justify. A member that is up but cannot report
-//! counts for no quorum, and makes its groups [`State::Unknown`] unless the others are enough.
+//! Invariant: the result is never better than the reports justify. A member that is up but cannot report does
+//! not count towards any quorum. Its groups are [`State::Unknown`] unless the other members form a quorum.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -24,14 +25,14 @@ use crate::{FIRST_GROUP, GroupId};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     Healthy,
-    /// It serves, with fewer current replicas than it should have.
+    /// The group or volume serves, but has fewer up-to-date replicas than it should.
     UnderReplicated,
     /// The reports do not show whether it serves.
     Unknown,
     /// A quorum of its replicas runs, but none of them leads. An election normally ends this in a moment.
     NoLeader,
     NoQuorum,
-    /// No member that is left has its data.
+    /// No remaining member has the data.
     NoCopy,
 }
 
@@ -70,9 +71,9 @@ pub struct Health {
     /// The name without the prefix of its kind.
     pub name: String,
     pub state: State,
-    /// The number of replicas that it should have in this cluster.
+    /// The number of replicas that the group or volume should have in this cluster.
     pub wanted: usize,
-    /// The voters that are left and have a current replica.
+    /// The voters that are not gone and have a *current* (up-to-date) replica.
     pub current: Vec<u64>,
     /// All other voters: those that are gone or unknown, lag far behind, or have lost data.
     pub absent: Vec<u64>,
@@ -86,7 +87,8 @@ pub struct Health {
 pub struct Survey {
     pub members: Arc<Members>,
     pub directory: Arc<Directory>,
-    /// The members that are up, each with its report. That is `None` for a member of an earlier release.
+    /// The members that are up, each with its report. The report is `None` if the member's release is too old
+    /// to send one.
     pub answers: BTreeMap<u64, Option<MemberReport>>,
 }
 
@@ -108,8 +110,9 @@ impl Survey {
         all
     }
 
-    /// Returns the number of replicas that an entry should have. A drained member is not subtracted, since
-    /// that would hide the replica which the drain has cost. The exception is a group on every member.
+    /// Returns the number of replicas that an entry should have. It is capped at the number of voters,
+    /// including drained ones: leaving those out would hide that a drain has cost a replica. Only a group
+    /// that is meant to be on every voter does not count drained voters.
     fn wanted(&self, name: &str, entry: &DirectoryEntry) -> usize {
         match self.directory.wanted_replicas(name, &entry.settings) {
             Some(wanted) => wanted.min(self.members.voters().count()),
@@ -122,8 +125,8 @@ impl Survey {
     }
 }
 
-/// Returns how many members the cluster can lose while all of these keep serving. `None` if one of them has
-/// no quorum of current replicas.
+/// Returns how many members the cluster can lose while all of `groups` keep serving. `None` if one of them
+/// has no quorum of current replicas.
 pub fn tolerance<'a>(groups: impl IntoIterator<Item = &'a Health>) -> Option<usize> {
     groups.into_iter().map(|group| group.tolerance).min().flatten()
 }
@@ -131,13 +134,14 @@ pub fn tolerance<'a>(groups: impl IntoIterator<Item = &'a Health>) -> Option<usi
 struct Assessor<'a> {
     survey: &'a Survey,
     gone: &'a [u64],
-    /// The members that uploads have skipped, so that their counts of missing blocks are too low.
+    /// The members that uploads have skipped, and that do not know it yet. Their counts of missing blocks are
+    /// too low.
     left_out: Vec<u64>,
 }
 
 /// The part of a [`Health`] that groups and volumes determine differently.
 struct Finding {
-    /// Why it does not serve; `None` if it does.
+    /// Why the group or volume does not serve; `None` if it does.
     failure: Option<State>,
     voters: Vec<u64>,
     current: Vec<u64>,
@@ -184,7 +188,7 @@ impl Assessor<'_> {
             |node: NodeId| can_vote(node) && !all.values().any(|replica| replica.lagging.contains(&node));
         let failure = match tolerance_of(&can_vote) {
             None => Some(State::NoQuorum),
-            // A leader that is only assumed to be gone would be replaced, so it counts.
+            // A leader that is only assumed to be gone still counts: the quorum would elect another.
             Some(_) => (!all.values().any(|replica| replica.is_leader)).then_some(State::NoLeader),
         };
         let mut voters = next.membership.nodes();
@@ -198,8 +202,9 @@ impl Assessor<'_> {
         }
     }
 
-    /// A block is acknowledged once a majority of its volume's replicas has it, so every majority has each
-    /// block. That fails if replicas have lost blocks, so the volume is unknown if each of them lacks some.
+    /// A block is acknowledged once a majority of its volume's replicas has it, so in every majority some
+    /// replica has the block. That no longer holds if replicas have lost blocks, so the volume's state is
+    /// unknown if every replica lacks some.
     fn volume(&self, entry: &DirectoryEntry) -> Finding {
         let blocks = |member: u64| {
             let report = self.survey.report(member).filter(|_| !self.gone.contains(&member))?;

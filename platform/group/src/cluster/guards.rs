@@ -1,7 +1,7 @@
 //! Decides whether an operator's command that takes replicas away is safe.
 //!
-//! Each function returns the groups that stand in the command's way. If there are none, the command leaves
-//! every group that serves with a quorum, and makes no outage permanent.
+//! Each function returns the groups that stand in the command's way. If there are none, every group that
+//! serves now keeps its quorum, and the command makes no outage permanent.
 
 use alloc::format;
 use alloc::string::String;
@@ -32,8 +32,8 @@ pub fn names<'a>(groups: impl Iterator<Item = (GroupKind, &'a str)>) -> String {
 }
 
 impl Survey {
-    /// Returns the groups and volumes that need one of these members, and so keep them from being stopped
-    /// together. That includes those which do not serve even now.
+    /// Returns the groups and volumes that would have no quorum if these members were stopped together. That
+    /// includes groups of these members which have no quorum even now.
     pub fn against_stop(&self, members: &[u64]) -> Vec<Health> {
         let mut groups = self.assess(members);
         groups
@@ -44,7 +44,7 @@ impl Survey {
     /// Returns the groups that could not commit the removal of a member, and the volumes whose blocks might
     /// be lost with it. The first group is left to etcd's own check.
     ///
-    /// A member that runs hands its blocks over, and votes for some seconds after its removal. That is enough
+    /// A running member hands its blocks over, and votes for some seconds after its removal. That is enough
     /// for a cluster of two to shrink. In a larger cluster it is not: a group keeps its voters until the
     /// replica that replaces the member has been copied.
     pub fn against_removal(&self, member: u64) -> Vec<Health> {
@@ -75,8 +75,9 @@ impl Survey {
         groups
     }
 
-    /// Returns the groups and volumes that would lose a replica if a member were drained, because no member
-    /// that runs could take it. A group on every voter always loses one, so it need only keep a majority.
+    /// Returns the groups and volumes that would lose a replica if a member were drained, because no running
+    /// member could take the replica over. A group with a replica on every voter always loses one, so it need
+    /// only keep a majority.
     pub fn against_drain(&self, member: u64) -> Vec<Health> {
         let others = |members: &[u64]| members.iter().filter(|id| **id != member).count();
         let is_place = |id: &u64| !self.directory.is_drained(*id) && self.answers.contains_key(id);
@@ -84,7 +85,7 @@ impl Survey {
         let mut groups = self.assessed(|_, _| true);
         groups.retain(|group| {
             let Some(entry) = self.directory.get(&group.kind.name(&group.name)) else { return false };
-            // A replica that is down keeps its place.
+            // A replica on a member that is down stays there, so it still counts.
             let is_kept = |id: &&u64| !places.contains(id) && !self.directory.is_drained(**id);
             let kept: Vec<u64> = entry.replicas.iter().filter(is_kept).copied().collect();
             entry.replicas.contains(&member)
@@ -96,8 +97,8 @@ impl Survey {
         groups
     }
 
-    /// Returns the keyspace, if half of the members to which it is to move are voters that are absent. New
-    /// members that are down do no harm: they become voters only once they have caught up.
+    /// Returns the keyspace if at least half of the members in `to` are voters of it without a current
+    /// replica. New members that are down do no harm: they become voters only once they have caught up.
     pub fn against_move(&self, keyspace: &str, to: &[u64]) -> Vec<Health> {
         let mut groups = self.assessed(|kind, name| kind == GroupKind::Keyspace && name == keyspace);
         groups

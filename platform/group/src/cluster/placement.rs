@@ -35,7 +35,7 @@ fn balance(ring: &Ring, kind: GroupKind, groups: &mut [ring::Group]) {
     }
 }
 
-/// Returns the entries of a kind as the ring takes them.
+/// Converts the directory entries of a kind into input for the ring.
 fn groups_of(members: &Members, directory: &Directory, kind: GroupKind) -> Vec<ring::Group> {
     let group = |(name, entry): (&str, &DirectoryEntry)| ring::Group {
         key: key(entry.id),

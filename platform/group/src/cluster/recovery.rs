@@ -1,10 +1,10 @@
 //! Plans the recovery from members that are lost for good: which groups must be rebuilt, from which replica,
 //! and what cannot be brought back.
 //!
-//! A rebuild gives up the writes that only lost members had, so it needs positive knowledge that the group
-//! cannot elect a leader. Hence all other members must report, and only a member that is gone or has no
-//! replica counts against a quorum. CockroachDB's loss-of-quorum recovery and TiKV's online unsafe recovery
-//! make the same choice of replica.
+//! A rebuild gives up the writes that only lost members had, so it must be certain that the group cannot
+//! elect a leader. Hence all other members must report, and only a member that is gone or has no replica
+//! counts against a quorum. CockroachDB's loss-of-quorum recovery and TiKV's online unsafe recovery make the
+//! same choice of replica.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -25,7 +25,7 @@ pub enum Obstacle {
     /// This member is not declared lost, and has not reported.
     Silent(u64),
     /// This member should have a replica of a group without a majority, but does not run it. That replica may
-    /// be the most advanced, or the last.
+    /// be the most advanced, or the only one left.
     Idle(u64),
 }
 
@@ -51,7 +51,8 @@ pub struct Affected {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// The members that were declared lost, and former members whose votes a group to be rebuilt needed.
+    /// The members that were declared lost, and removed members that still belong to the membership of a
+    /// group to be rebuilt.
     pub lost: BTreeSet<u64>,
     pub affected: Vec<Affected>,
 }
@@ -69,7 +70,7 @@ impl Plan {
 
 impl Survey {
     /// Plans the recovery from the loss of these members, and of those that have been removed already. The
-    /// first group is not planned for: it must have a quorum.
+    /// plan does not cover the first group, which must have a quorum.
     pub fn plan_recovery(&self, declared: &[u64]) -> Result<Plan, Obstacle> {
         if let Some(member) = declared.iter().find(|member| self.answers.contains_key(member)) {
             return Err(Obstacle::Running(*member));
@@ -115,7 +116,8 @@ impl Survey {
         entry.replicas.iter().chain(&entry.leaving).all(has_nothing)
     }
 
-    /// Returns `None` if the group can elect a leader. Otherwise adds its former members to `lost`.
+    /// Returns `None` if the group can elect a leader. If the group must be rebuilt, also adds to `lost`
+    /// those of its members that have been removed from the cluster.
     fn fate_of_group(&self, entry: &DirectoryEntry, lost: &mut BTreeSet<u64>) -> Option<Fate> {
         let holders = entry.replicas.iter().chain(&entry.leaving);
         let reported = |member: &u64| Some((*member, self.report(*member)?.replicas.get(&entry.id)?));
@@ -126,7 +128,7 @@ impl Survey {
         let can_be_elected = |candidate: &&ReplicaReport| {
             let grants = |NodeId(voter)| match left.get(&voter) {
                 Some(replica) => replica.progress() <= candidate.progress(),
-                // A replica that waits for its member's resources does not report, but will vote.
+                // A replica that lacks descriptors or threads to start has no report, but will vote.
                 None => {
                     self.report(voter).is_some() && entry.is_held_by(voter) && !entry.joining.contains(&voter)
                 }
@@ -141,8 +143,8 @@ impl Survey {
         Some(Fate::Rebuilt(Rebuild::after(member, best.last.index.0)))
     }
 
-    /// Every acknowledged block is on a majority of a volume's replicas. A minority can lack the blocks of
-    /// uploads that it has missed.
+    /// Returns `None` if a majority of the volume's replicas is left, since every acknowledged block is on a
+    /// majority. A minority can lack the blocks of uploads that it has missed.
     fn fate_of_volume(&self, entry: &DirectoryEntry) -> Option<Fate> {
         let holders = entry.replicas.iter().chain(&entry.leaving).filter(|id| !entry.joining.contains(id));
         let left: Vec<_> = holders.clone().filter_map(|member| self.report(*member)).collect();

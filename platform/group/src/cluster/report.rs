@@ -41,8 +41,8 @@ pub struct ReplicaReport {
 /// How advanced a replica is. Of several replicas, the most advanced has every entry that any of them knows
 /// to be committed.
 ///
-/// In a log without holes the last entry decides, as in an election. With holes it says nothing about the
-/// entries before it, so the commit index comes first.
+/// In a log without holes the last entry decides, as in an election. In a log with holes, the last entry says
+/// nothing about earlier ones, so the commit index is compared first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Progress {
     pub chosen: u64,

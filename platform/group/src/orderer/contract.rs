@@ -65,7 +65,7 @@ pub enum Input<M> {
     Core(Event<M>),
     /// Linearizable reads that arrive together. Id 0 is reserved for the orderer.
     Reads(Vec<ReadId>),
-    /// Commands that are proposed only while this replica is the leader of this round.
+    /// Commands that are proposed only while this replica is the leader of this round (Raft's term).
     LeaderCommands { round: u64, commands: Vec<Bytes> },
     /// The members that the group ought to have. `at` is the index that this replica had applied when the
     /// target was determined.

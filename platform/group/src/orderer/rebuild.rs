@@ -14,13 +14,13 @@ impl<C: Consensus> Orderer<C> {
         !status.membership.is_empty() && self.applied > Index(0) && status.last.index < index
     }
 
-    /// Treats the log as committed up to its first hole, and begins anew after an entry at `index` that makes
-    /// this replica the only voter. Requests in progress are forgotten. No write may be in progress, because
-    /// the new core numbers its writes from the start.
+    /// Treats the log as committed up to its first hole, and adds an entry at `index` that makes this replica
+    /// the only voter. A new consensus core starts after that entry. Requests in progress are forgotten. No
+    /// write may be in progress, because the new core numbers its writes from the start.
     ///
-    /// Returns the entries to apply, ending with that one. Before the next input, the host must apply them,
-    /// make the state durable, and then reset the log to the last of them. After a crash before the state is
-    /// durable, the replica needs the rebuild again.
+    /// Returns the entries to apply, ending with the entry at `index`. Before the next input, the host must
+    /// apply them, make the state durable, and then reset the log to the last of them. After a crash before
+    /// the state is durable, the replica needs the rebuild again.
     pub fn rebuild(&mut self, index: Index, random: Random) -> Vec<Entry> {
         debug_assert!(self.needs_rebuild(index) && !self.is_writing());
         let status = self.core.status();

@@ -31,7 +31,7 @@ pub struct Reconciler {
     /// The index that this replica had applied when the target was determined.
     at: Index,
     leadership: Option<Leadership>,
-    /// While a read is confirming the leadership: the round and the target's version at the
+    /// While a read is confirming the leadership: the round (Raft's term) and the target's version at the
     /// start of that read.
     confirming: Option<(u64, u64)>,
 }
