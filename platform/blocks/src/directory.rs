@@ -159,8 +159,7 @@ impl Directory {
         if known.is_none() {
             let disk = open_locked(&self.path)?;
             if disk.list()?.iter().any(|file| file.starts_with(PREFIX) || file == LABEL) {
-                // Another process has written here, or a disk was mounted, since this process found no
-                // folder.
+                // Another process has written here, or a disk was mounted, after the folder was found absent.
                 return Err(io::ErrorKind::ResourceBusy.into());
             }
             *known = Some(disk);

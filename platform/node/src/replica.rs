@@ -57,7 +57,7 @@ use leadership::Leadership;
 use unsaved::Unsaved;
 use waiters::Waiters;
 
-/// The maximum number of writes in progress, and separately of reads.
+/// The maximum number of writes in progress. Reads have a separate limit of the same size.
 pub const MAX_REQUESTS: usize = 20_000;
 
 /// The maximum number of entries by which a healthy member is assumed to lag.

@@ -70,8 +70,8 @@ impl fmt::Display for Error {
 
 impl core::error::Error for Error {}
 
-// The error type of the S3 service uses the same tags for the same errors. Its own errors
-// fill the gaps below 12.
+// The error type of the S3 service uses the same tags for the same errors. The tags below 12 that are unused
+// here belong to its own errors.
 layout!(enum Error "error: unknown kind" {
     1 => NoSuchOwner,
     2 => NameTaken,

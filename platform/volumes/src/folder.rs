@@ -59,7 +59,7 @@ impl Label {
 /// The state of the data directory when the member started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// The data directory is new, or restored from a snapshot, and has not run.
+    /// The data directory is new, or restored from a snapshot, and no member has run with it yet.
     Founded,
     /// The data directory was empty: the member joins a cluster.
     Joined,

@@ -27,13 +27,13 @@ pub enum Request {
     /// Asks which of these blocks, all of one volume, the member lacks. The answer confirms that it
     /// keeps all the others.
     Lacks(Vec<BlockId>),
-    /// Asks which of these volumes the member has finished moving. It has finished `joining` a volume once it
-    /// has fetched all its blocks, and `leaving` one once it has none of its blocks left.
+    /// Asks which of these volumes the member has finished moving. A volume in `joining` is finished once the
+    /// member has fetched all its blocks; a volume in `leaving`, once the member holds none of them.
     Moved {
         joining: Vec<u32>,
         leaving: Vec<u32>,
     },
-    /// Says that a disk of the sender is nearly full. It is repeated while that lasts.
+    /// Says that a disk of the sender is nearly full. The message is repeated while that lasts.
     Full {
         member: u64,
         for_records: bool,

@@ -25,8 +25,8 @@ pub trait Owner: Send + Sync {
     /// epochs. Fails with [`Error::UploadExpired`] if it is too late for that.
     fn reserve(&mut self, blob: BlobId) -> Task<'_, Result<(), Error>>;
 
-    /// Returns the group's count of changes, and its epoch. Raising the epoch does not count as a change. It
-    /// is called only from level 6 on.
+    /// Returns the group's count of changes, and its epoch. Raising the epoch does not count as a change.
+    /// This method is called only from level 6 on.
     fn changes(&mut self) -> Task<'_, Result<(u64, u32), Error>>;
 
     /// Returns the counter of changes from this member's replica, which can be stale, or `None` without a

@@ -83,8 +83,8 @@ pub(crate) struct Peer {
     /// When the unanswered heartbeat was sent, if the member is suspected.
     pub silent_since_ms: Option<u64>,
     pub is_slow: bool,
-    /// The owners of blocks that this peer has missed. `hints` have yet to be sent, and `hints_sent`
-    /// to be acknowledged.
+    /// The owners of blocks that this peer has missed. Those in `hints` have not been sent to the peer yet;
+    /// those in `hints_sent` have been sent, but not acknowledged.
     pub hints: BTreeSet<u32>,
     pub hints_sent: BTreeSet<u32>,
 }

@@ -1,10 +1,10 @@
 //! Plans the recovery from members that are lost for good: which groups must be rebuilt, from which replica,
 //! and what cannot be brought back.
 //!
-//! A rebuild gives up the writes that only lost members had, so it must be certain that the group cannot
-//! elect a leader. Hence all other members must report, and only a member that is gone or has no replica
-//! counts against a quorum. CockroachDB's loss-of-quorum recovery and TiKV's online unsafe recovery make the
-//! same choice of replica.
+//! A rebuild gives up the writes that only lost members had, so it is ordered only if the group certainly
+//! cannot elect a leader. Hence all other members must report, and only a member that is gone or has no
+//! replica counts against a quorum. CockroachDB's loss-of-quorum recovery and TiKV's online unsafe recovery
+//! make the same choice of replica.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

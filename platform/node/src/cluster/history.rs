@@ -1,4 +1,4 @@
-//! The last minutes of a few of each member's metrics, so that the console's charts do not begin empty.
+//! Keeps the last minutes of a few metrics of each member, so that the console's charts do not begin empty.
 //!
 //! A member samples itself, keeps the samples in memory only, and sends them when another member asks.
 //! Samples have ages instead of times, so the members' clocks need not agree.
@@ -21,7 +21,7 @@ const LEVEL: u32 = 6;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Five minutes.
+/// The number of samples that are kept, which covers five minutes.
 const MAX_SAMPLES: usize = 150;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,7 +29,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A name and a value. The name of a counter ends in `_total`.
 pub type Reading = (&'static str, u64);
 
-/// What a member says of itself. Of a member below level 6, only `max_level` is known.
+/// A member's release and its recent samples. For a member that does not support level 6, only `max_level` is
+/// set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     pub release: String,
@@ -112,7 +113,7 @@ impl Cluster {
     /// Returns the histories of the members that answer in time, by id.
     pub async fn histories(self: &Arc<Self>) -> BTreeMap<u64, History> {
         let ask = |member: u64| {
-            // A call between members must not be dropped early, so it outlives the timeout in a task.
+            // An RPC must not be dropped early, so it runs in a task that continues after the timeout.
             let answer = self.node.runtime.spawn(Arc::clone(self).ask_history(member));
             async move { Some((member, timeout(ANSWER_TIMEOUT, answer).await.ok()?.ok()??)) }
         };

@@ -1,4 +1,4 @@
-//! Changes of the members that the cluster makes by itself.
+//! Membership changes that the cluster makes without an operator.
 //!
 //! A member that has lost its disk gets a new identity, as a learner. It is promoted to a voter as soon as it
 //! has caught up.

@@ -17,8 +17,8 @@ use crate::node::identity::Identity;
 /// The cluster level that introduced recoveries.
 pub(super) const LEVEL: u32 = 6;
 
-/// How long a plan waits for a majority of the first group. It is less than clients wait, so that they learn
-/// the reason.
+/// How long a plan waits for a majority of the first group. It is shorter than the clients' timeout, so that
+/// they learn why the request has failed.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Debug, thiserror::Error)]
@@ -73,8 +73,8 @@ impl Cluster {
     /// Declares members lost, and orders the rebuild of the groups that have no majority without them.
     /// Returns the plan that it has followed.
     ///
-    /// The replicas are chosen only after the members have been shut out. Otherwise one of them could return
-    /// meanwhile, and commit entries with a replica that is not the chosen one.
+    /// The replicas to rebuild from are chosen only after the lost members have been fenced off. Otherwise a
+    /// lost member could return meanwhile, and commit entries with a replica that is not the chosen one.
     ///
     /// # Errors
     /// No plan can be made, or the first group does not commit it.
@@ -89,7 +89,7 @@ impl Cluster {
         if !last.recovery().is_empty() {
             self.commit(last.recovery()).await?;
         }
-        // Only the first plan knows which volumes the lost members had.
+        // Take the volumes from the first plan: by the second, the lost members had left the directory.
         plan.affected.retain(|group| !group.kind.has_consensus());
         plan.affected.splice(..0, last.affected.into_iter().filter(|group| group.kind.has_consensus()));
         Ok(plan)

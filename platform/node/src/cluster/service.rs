@@ -86,7 +86,7 @@ pub trait Service: Any + Send + Sync {
         Vec::new()
     }
 
-    /// Returns the few values of which the member keeps a [history](super::History). It is called every two
+    /// Returns the few metrics of which the member keeps a [history](super::History). Called every two
     /// seconds, so it must be cheap.
     fn readings(&self) -> Vec<super::Reading> {
         Vec::new()

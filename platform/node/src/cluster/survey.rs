@@ -23,7 +23,7 @@ const LEVEL: u32 = 6;
 /// How long a member may take to report. After that it counts as down.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a report waits for the space of the disks. After that it has the figures that are known.
+/// How long a report waits for the disk space to be measured. After that it uses the last known figures.
 const SPACE_TIMEOUT: Duration = Duration::from_millis(500);
 
 struct ReportCalls;
@@ -90,7 +90,7 @@ impl Cluster {
         }
         let asked = Instant::now();
         let cluster = Arc::clone(self);
-        // In a task of its own, the survey is completed for the next caller even if this one gives up.
+        // The survey runs in its own task, so it completes for the next caller even if this one gives up.
         let task = self.node.runtime.spawn(async move {
             let _running = cluster.surveys.running.lock().await;
             if let Some(recent) = cluster.last_survey(asked.elapsed() + max_age) {
@@ -118,7 +118,7 @@ impl Cluster {
     async fn ask_all(self: &Arc<Self>) -> Survey {
         let mut survey = self.without_answers();
         let ask = |member: u64| {
-            // A call between members must not be dropped early, so it outlives the timeout in a task.
+            // An RPC must not be dropped early, so it runs in a task that continues after the timeout.
             let answer = self.node.runtime.spawn(Arc::clone(self).ask(member));
             async move { Some((member, timeout(REPORT_TIMEOUT, answer).await.ok()?.ok()??)) }
         };
@@ -127,7 +127,7 @@ impl Cluster {
         survey
     }
 
-    /// Returns `None` if the member is down, and `Some(None)` if its release has no reports.
+    /// Returns `None` if the member is down, and `Some(None)` if its release is too old to send reports.
     async fn ask(self: Arc<Self>, member: u64) -> Option<Option<MemberReport>> {
         if member == self.member() {
             return self.own_report().await.map(Some);

@@ -77,9 +77,9 @@ pub trait GroupHandle: Send + Sync {
 #[derive(Default)]
 pub struct Groups {
     by_id: RwLock<BTreeMap<GroupId, Arc<dyn GroupHandle>>>,
-    /// The kind and name of each group but the first, for the log.
+    /// The kind and name of each group but the first, for log messages.
     names: RwLock<BTreeMap<GroupId, String>>,
-    /// Signals that a connection to a peer has begun.
+    /// Signals that a connection to a peer has been established.
     pub connected: tokio::sync::Notify,
 }
 

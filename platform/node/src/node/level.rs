@@ -24,8 +24,9 @@ impl Level {
         self.0.fetch_max(level, Ordering::Relaxed);
     }
 
-    /// Returns the levels that this member announces in a hello. Returns `None` while the cluster is at level
-    /// 3, because releases of that level refuse a hello with levels.
+    /// Returns the levels that this member announces in a hello, the first frame of a peer connection.
+    /// Returns `None` while the cluster is at level 3, because releases of that level refuse a hello with
+    /// levels.
     pub fn greeting(&self) -> Option<Levels> {
         (self.get() > Levels::UNSAID.max).then_some(Levels::OWN)
     }

@@ -140,7 +140,7 @@ impl LogWriter {
         Ok(false)
     }
 
-    /// Resets a group's log durably, and forgets the numbers of its writes.
+    /// Resets a group's log durably, and forgets the sequence numbers of its writes.
     fn reset(&mut self, group: GroupId, id: LogId) -> Result<(), WalError> {
         self.wal.append(group, &[WriteOp::Reset { id }])?;
         self.wal.commit()?;

@@ -31,7 +31,8 @@ pub enum LogInput {
         group: GroupId,
         kept: crossbeam_channel::Sender<Recovered>,
     },
-    /// The group's replica has been rebuilt. Its log is reset to `id`, and it numbers its writes anew.
+    /// The group's replica has been rebuilt. Its log is reset to `id`, and the sequence numbers of its writes
+    /// start again.
     Restart {
         group: GroupId,
         id: LogId,

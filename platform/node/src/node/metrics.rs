@@ -30,7 +30,7 @@ pub struct Metrics {
     pub proposals_failed: Counter,
     /// Reads whose linearizability could not be confirmed.
     pub reads_failed: Counter,
-    /// The count and the sum of `wal_fsync`, which the histogram does not give out.
+    /// The count and the sum of `wal_fsync`, which the histogram does not expose.
     pub wal_syncs: AtomicU64,
     pub wal_sync_us: AtomicU64,
     /// Bytes written to the log.

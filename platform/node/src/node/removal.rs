@@ -1,8 +1,9 @@
 //! Remembers that this member has been removed from its cluster.
 //!
-//! The log of a member that was declared lost does not have its removal; it learns of that from a peer.
-//! Several such members can still be a majority of what their logs know. So from that moment a member takes
-//! no writes, and a file in its data directory keeps it from serving after a restart.
+//! A member that was declared lost does not find its removal in its own log; it learns of it from a peer.
+//! Several such members can still form a majority of the old membership in their logs. So a member accepts no
+//! writes once it knows of its removal, and a file in its data directory keeps it from serving after a
+//! restart.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -36,7 +37,8 @@ impl Removal {
         self.is_known.load(Ordering::SeqCst)
     }
 
-    /// Records the removal. If the disk fails, the member knows it only until it ends.
+    /// Records the removal. If the file cannot be written, the removal is remembered only until the process
+    /// exits.
     pub fn record(&self) {
         if !self.is_known.swap(true, Ordering::SeqCst)
             && let Err(error) = self.write()
@@ -53,7 +55,8 @@ impl Removal {
         File::open(&self.data_dir)?.sync_all()
     }
 
-    /// Deletes the record, for a new member in an old directory, or one that has become a new cluster.
+    /// Deletes the record of the removal. Called when a new member reuses an old data directory, or when the
+    /// removed member founds a new cluster.
     ///
     /// # Errors
     /// The file exists, and cannot be deleted.

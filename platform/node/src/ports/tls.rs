@@ -44,7 +44,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The first byte of a TLS connection: the type of a handshake record (RFC 8446, section 5.1).
 const HANDSHAKE_RECORD: u8 = 22;
 
-/// The beginning of HTTP/2 in the clear.
+/// The first bytes of a plaintext HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI ";
 
 const HTTP1_REFUSAL: &[u8] =
@@ -76,7 +76,7 @@ pub struct Handshakes {
     logged: Mutex<Option<Instant>>,
 }
 
-/// The open handshakes, the oldest first.
+/// The handshakes in progress, the oldest first.
 #[derive(Default)]
 struct OpenHandshakes {
     next: u64,
@@ -98,7 +98,7 @@ impl Acceptor {
     }
 
     /// # Errors
-    /// The client is refused, or it has gone. That is logged already.
+    /// The client is refused, or has disconnected. The error has been logged already.
     pub async fn accept(&self, socket: Socket) -> io::Result<(Socket, Arc<ConnectionInfo>)> {
         let Some(tls) = &self.tls else { return Ok((socket, Arc::default())) };
         let from = match &socket {
@@ -256,7 +256,7 @@ impl Drop for Handshakes {
     }
 }
 
-/// Aborts an open handshake when its caller stops waiting.
+/// Aborts a handshake in progress when its caller stops waiting.
 struct HandshakeGuard<'a> {
     handshakes: &'a Handshakes,
     id: u64,

@@ -62,7 +62,8 @@ pub trait KindHost: Sized + Send + Sync + 'static {
     /// Encodes a command that changes nothing.
     fn encode_noop(&self, origin: Origin) -> Bytes;
 
-    /// Called after entries were applied, while the state is still locked and no other thread can see them.
+    /// Called after entries were applied, while the state is still locked, so before any other thread can see
+    /// their effects.
     fn on_applied(&self, _state: &StateOf<Self>, _outputs: &[OutputOf<Self>]) {}
 
     /// Like `on_applied`, after a snapshot has replaced the state.

@@ -156,7 +156,7 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
 
     fn image_writer(&self) -> Result<ImageWriter, StorageError> {
         // Two connections may begin to send a snapshot at the same time. Without the lock, their writers
-        // could pick the same generation number.
+        // could pick the same generation number for their new state files.
         let _files = self.replica.files_lock.lock();
         ImageWriter::create(&self.replica.files.directory, &self.replica.files.options)
     }

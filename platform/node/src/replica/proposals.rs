@@ -1,9 +1,8 @@
 //! Proposes commands and waits for their outcomes, for every kind of group.
 //!
 //! A kind's [`KindHost`](super::apply::KindHost) provides the encoding of its entries and a no-op command.
-//! Each entry names its [`Origin`], so that the member that has proposed it finds the waiting client when
-//! it applies the entry. A proposal is never repeated here, because one that timed out may still be
-//! committed later.
+//! Each entry names its [`Origin`], so that the proposing member can find the waiting client when the entry
+//! is applied. A proposal is never repeated here, because one that timed out may still be committed later.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -17,7 +17,7 @@ pub enum ReplayError {
     Entry(#[from] UnknownEntry),
 }
 
-/// Proves that a [`Replay`] has run.
+/// A token that only a [`Replay`] returns, so a service cannot skip running it.
 pub struct Replayed(());
 
 pub type ReplayResult = Result<Replayed, ReplayError>;

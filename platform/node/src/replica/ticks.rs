@@ -51,7 +51,7 @@ impl Ticks {
     }
 
     /// Returns the number of ticks to process before the current inputs. `woken` means that the core's thread
-    /// woke for the clock.
+    /// was woken by its timer.
     pub fn due(&mut self, woken: bool) -> u32 {
         match woken || self.leases {
             true => self.due_at(now()),

@@ -14,7 +14,7 @@ use crate::message::{Request, Response};
 const BATCH_BLOCKS: usize = 4096;
 
 impl Volumes {
-    /// Returns those of an owner's blobs that have a block which no running member can read.
+    /// Returns the blobs among `blobs` with at least one block that no running member can read.
     pub async fn unreadable(&self, owner: u32, blobs: impl Iterator<Item = Blob>) -> BTreeSet<BlobId> {
         let mut by_volume: BTreeMap<u32, Vec<Blob>> = BTreeMap::new();
         for blob in blobs {
@@ -36,7 +36,8 @@ impl Volumes {
         unreadable
     }
 
-    /// Adds the blobs of those blocks of a volume that cannot be read to `unreadable`.
+    /// Checks `blocks`, all of one volume. For each block that no member can read, adds its blob to
+    /// `unreadable`.
     async fn examine(&self, volume: u32, mut blocks: Vec<BlockId>, unreadable: &mut BTreeSet<BlobId>) {
         for member in self.volume(volume).unwrap_or_default().replicas {
             if !blocks.is_empty()

@@ -1,4 +1,4 @@
-//! What must hold before a member is removed from the cluster, which takes its blocks away.
+//! Makes sure that the cluster can do without a member's blocks before that member is removed.
 //!
 //! The directory cannot tell whether a removal is safe: a block needs only a majority, so a replica that was
 //! down or full lacks blocks, and the directory does not record that. So the member itself is asked. It
@@ -138,7 +138,7 @@ impl Volumes {
         Ok(())
     }
 
-    /// Gets blocks of one volume confirmed by a majority of the remaining replicas.
+    /// Has a majority of the remaining replicas confirm that they hold these blocks of one volume.
     async fn secure(&self, volume: &DirectoryEntry, blocks: &[BlockId]) -> Result<(), Error> {
         let mut staying: Vec<u64> =
             volume.replicas.iter().copied().filter(|member| *member != self.host.member()).collect();

@@ -1,8 +1,9 @@
 //! Reads the clocks of the voters, for the [cluster's time](crate::clocks), and warns of those that are far
 //! off.
 //!
-//! That happens in the background, so a write waits for it only after a start, a pause, or a jump of this
-//! member's clock. Below level 6 members cannot ask each other, and each stamps writes by its own clock.
+//! The clocks are read in the background, so a write waits for a reading only after a start, a pause, or a
+//! jump of this member's clock. Below level 6 members cannot ask each other, and each stamps writes by its
+//! own clock.
 
 use alloc::vec::Vec;
 use core::future::poll_fn;
@@ -19,8 +20,8 @@ use crate::tasks::race;
 /// The cluster level that [`Request::Clock`] needs.
 const LEVEL: u32 = 6;
 
-/// The interval between two rounds. The short interval applies while a clock is far off, or
-/// no majority answers.
+/// The interval between two readings of the clocks. `SHORT_INTERVAL_MS` applies instead while a clock is far
+/// off, or no majority answers.
 const INTERVAL_MS: u64 = 10_000;
 const SHORT_INTERVAL_MS: u64 = 1_000;
 
@@ -28,7 +29,7 @@ const SHORT_INTERVAL_MS: u64 = 1_000;
 /// to arrive, so this also bounds the error of a reading.
 const TIMEOUT_MS: u64 = 4_000;
 
-/// Which answers a round waits for.
+/// Which answers a reading of the clocks waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wait {
     ForAll,
@@ -63,8 +64,8 @@ impl Volumes {
         known().ok_or(Error::Unavailable)
     }
 
-    /// Returns a Unix time that the clocks of a majority of the voters have reached. They are asked now,
-    /// which needs level 6.
+    /// Returns a Unix time that the clocks of a majority of the voters have reached. Each call asks the
+    /// voters, which needs level 6.
     ///
     /// # Errors
     /// [`Error::Unavailable`] if no majority answers.

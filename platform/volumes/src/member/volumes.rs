@@ -99,8 +99,8 @@ impl Volumes {
         self.host.change_directory(DirectoryChange::CreateAll { kind, write_quorum, groups }).await
     }
 
-    /// Adds an entry with a number of replicas of its own, or with the cluster's if `count` is 0. A number
-    /// needs level 6.
+    /// Adds a directory entry with `count` replicas, or with the cluster's default if `count` is 0. Any other
+    /// `count` needs level 6.
     ///
     /// # Errors
     /// [`Error::NameTaken`], for example.

@@ -24,8 +24,8 @@ fn start() -> (Process, u32, Blob) {
     (process, id, committed)
 }
 
-/// Raises the owner's epoch several times, each followed by a round of repair. Returns the number of blocks
-/// after each round.
+/// Raises the owner's epoch several times, and runs a round of repair after each raise. Returns the number of
+/// blocks after each round.
 fn sweep(process: &Process) -> [u64; 4] {
     let volumes = process.volumes();
     let rounds = async {

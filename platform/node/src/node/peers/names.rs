@@ -1,7 +1,7 @@
-//! The names by which the log calls members.
+//! The names of members, for log messages.
 //!
-//! The list of members has a name only from the member's first start until its removal. Before that, the
-//! name comes from `--initial-cluster`; after that, from memory.
+//! The members table has a member's name only from its first start until its removal. Before that, the name
+//! comes from `--initial-cluster`; after that, the last known name is used.
 
 use std::collections::BTreeMap;
 

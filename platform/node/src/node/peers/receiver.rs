@@ -65,8 +65,8 @@ pub fn listen(peers: &Arc<Peers>, listener: &TcpListener) {
 /// Logs why an incoming connection has ended.
 fn log_end(peers: &Peers, from: &str, error: &io::Error) {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        // After a lost disk, peers dial the former member many times a second, until all their groups have
-        // replaced it.
+        // If this member has replaced one that lost its disk, peers dial the old id many times a second,
+        // until all their groups know the new id. So log that only once.
         Some(&HelloError::WrongTarget { meant, .. }) => {
             if peers.mistaken_for.swap(meant, Ordering::Relaxed) != meant {
                 let why = "that is normal if this member has replaced it; otherwise check --initial-cluster";

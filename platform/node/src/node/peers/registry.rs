@@ -88,7 +88,7 @@ pub struct Peers {
     removed: Mutex<BTreeSet<NodeId>>,
     /// The former members that are declared lost. No group gets a link to them.
     pub(super) lost: Mutex<BTreeSet<NodeId>>,
-    /// The last id by which a peer has mistakenly called this member; 0 for none.
+    /// The wrong member id that a peer last expected at this member's address; 0 for none.
     pub(super) mistaken_for: AtomicU64,
     pub(super) threads: Mutex<Vec<JoinHandle<()>>>,
     /// Questions of this member that are not answered yet, by token.
@@ -143,7 +143,7 @@ impl Peers {
         }
     }
 
-    /// Returns a member's name for the log, or its id in hexadecimal if no name is known.
+    /// Returns a member's name for log messages, or its id in hexadecimal if no name is known.
     pub fn name_of(&self, member: NodeId) -> String {
         let known = self.groups.first().map(|first| first.roster().members).unwrap_or_default();
         self.names.of(member.0, &known)
@@ -159,7 +159,7 @@ impl Peers {
         self.removed.lock().extend(removed);
     }
 
-    /// Returns the peers that there are links to, with their addresses.
+    /// Returns the peers to which this member has links, with their addresses.
     pub fn linked(&self) -> PeerAddresses {
         self.links.read().iter().map(|(node, link)| (*node, link.addresses())).collect()
     }

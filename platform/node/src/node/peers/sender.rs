@@ -25,7 +25,7 @@ const RECONNECT_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a peer is sent a ping, to keep the connection alive and to measure the round-trip time.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A peer is silent once it has left this many pings unanswered.
+/// A peer counts as *silent* (connected, but hanging) once it has left this many pings unanswered.
 const SILENT_PINGS: u32 = 2;
 
 impl Peers {
@@ -153,7 +153,7 @@ fn non_blocking(stream: Stream) -> io::Result<(TcpStream, Seal)> {
     Ok((socket, seal))
 }
 
-/// Sends the list of members to a peer, which may have been away for so long that it knows none of the
+/// Sends the list of members to a peer. The peer may have been away for so long that it knows none of the
 /// current members.
 fn send_roster(peers: &Peers, link: &Arc<Link>) {
     let roster = peers.groups.first().map(|group| group.roster());
