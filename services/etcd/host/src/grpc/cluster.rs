@@ -198,8 +198,8 @@ impl pb::cluster_server::Cluster for Service {
         let group = Arc::clone(caller.as_node());
         caller.renew_deadline();
         // Skip the guard if the member has a group's only replica: the directory refuses that itself.
-        let is_checked = is_forced || group.cluster.directory().depends_on(id);
-        caller.guard(Guard::Removal, is_checked, |survey| survey.against_removal(id)).await?;
+        let skips_guard = is_forced || group.cluster.directory().depends_on(id);
+        caller.guard(Guard::Removal, skips_guard, |survey| survey.against_removal(id)).await?;
         let access = group.cluster.volumes().ok_or(ApiError::Stopped)?;
         let removal = remove(group, access.volumes, id, is_forced);
         let (all, without_copy) = caller.run_in(&access.runtime, removal).await??;
