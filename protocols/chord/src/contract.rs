@@ -15,8 +15,8 @@ use crate::message::Message;
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     pub own: Peer,
-    /// The length r of the successor list: 2 log₂ of the expected number of nodes is ample (TON §V.A.3 proves
-    /// it for O(log n)).
+    /// The length r of the successor list. For n expected nodes, 2 log₂ n is ample (TON §V.A.3 proves that
+    /// O(log n) suffices).
     pub successors: usize,
     /// Mean ticks between two rounds of stabilisation; each wait is drawn from 0.5 to 1.5 times this. If it
     /// is 0, only [`Event::Stabilise`] starts a round.
@@ -26,7 +26,7 @@ pub struct Config {
     pub finger_ticks: u32,
     /// The timeout of a request, in ticks.
     pub timeout_ticks: u32,
-    /// How often a query is sent before its receiver is considered dead.
+    /// How many times a query is sent before its receiver is considered dead.
     pub tries: u32,
     /// The maximum number of concurrent lookups; more are refused.
     pub max_lookups: usize,
@@ -109,8 +109,7 @@ pub enum Effect {
     Found {
         lookup: LookupId,
         owner: Peer,
-        /// The number of nodes visited from here to the owner's predecessor; 0 if that predecessor is this
-        /// node.
+        /// The number of hops from this node to the owner's predecessor; 0 if this node is that predecessor.
         hops: u32,
         /// The number of nodes that did not answer.
         timeouts: u32,

@@ -34,7 +34,8 @@ pub struct View {
     pub successors: Vec<Peer>,
     /// The pending query for another node's pointers: its reason, the node queried, and its token.
     pub asking: Option<(Reason, Peer, Token)>,
-    /// A node whose `Notify` arrived while the query in `asking` was pending. It is handled after the query.
+    /// A node whose `Notify` arrived while the query in `asking` was pending. The `Notify` is handled once
+    /// that query has ended.
     pub notified: Option<Peer>,
     /// A neighbour that has announced its departure: late messages from it are ignored.
     pub departed: Option<Peer>,

@@ -1,4 +1,4 @@
-//! The finger table.
+//! The finger table: a node's shortcuts across the ring, which speed up lookups.
 //!
 //! Source: §4.3, definition 1. The i-th finger is the successor of the node's own identifier plus 2^i, i from
 //! 0 to 63.
@@ -62,7 +62,8 @@ impl Fingers {
         self.runs.iter().filter_map(|(_, peer)| *peer)
     }
 
-    /// Returns the number of the finger to fix next: each in turn, from `first` on.
+    /// Returns the number of the finger to fix next. Calls cycle through the fingers from `first` to the
+    /// last.
     pub fn take_next(&mut self, first: u8) -> u8 {
         let number = if self.next < first || self.next >= FINGERS { first } else { self.next };
         self.next = number + 1;

@@ -4,18 +4,18 @@ use alloc::vec::Vec;
 
 use quorate_protocol::{NodeId, layout};
 
-/// A position on the circle of 2^64, of a key or a node. The host hashes the key or the node's address.
+/// The position of a key or a node on a circle of 2^64 points. The host hashes the key or the node's address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id(pub u64);
 
 impl Id {
-    /// Returns the distance from here to `to`, going up.
+    /// Returns the distance from this identifier to `to`, clockwise (towards greater numbers).
     pub fn distance(self, to: Id) -> u64 {
         to.0.wrapping_sub(self.0)
     }
 
-    /// Returns true if this identifier is strictly between `from` and `to`, going up. If the two are equal,
-    /// the interval is the rest of the circle.
+    /// Returns true if this identifier is strictly between `from` and `to`, clockwise. If the two are equal,
+    /// the interval is the whole circle except that point.
     pub fn between(self, from: Id, to: Id) -> bool {
         let (here, there) = (from.distance(self), from.distance(to));
         here != 0 && (there == 0 || here < there)

@@ -1,10 +1,10 @@
 //! Chord as a pure value: finds the node responsible for a key when no node knows all nodes.
 //!
 //! Sources: Stoica, Morris, Karger, Kaashoek and Balakrishnan, "Chord: A Scalable Peer-to-peer Lookup Service
-//! for Internet Applications" (SIGCOMM 2001), cited as §n; the same with others in IEEE/ACM Transactions on
+//! for Internet Applications" (SIGCOMM 2001), cited as §n; its journal version in IEEE/ACM Transactions on
 //! Networking (2003), cited as TON; Zave, "Reasoning about Identifier Spaces: How to Make Chord Correct"
-//! (IEEE Transactions on Software Engineering, 2017), cited as Zave. Where they differ, this follows Zave,
-//! since the original does not preserve its ring.
+//! (IEEE Transactions on Software Engineering, 2017), cited as Zave. Where they differ, this crate follows
+//! Zave, because the original protocol can break the ring.
 //!
 //! # How their terms map to types
 //!
@@ -16,10 +16,10 @@
 //! | finger\[i\].node | `fingers`: the successor of the node's own identifier plus 2^i |
 //! | find_successor, find_predecessor, closest_preceding_finger | [`Event::Lookup`]; [`Message::Step`], [`Message::Route`] |
 //! | join | [`Event::Join`] |
-//! | stabilize; notify, which Zave makes rectify | [`Event::Stabilise`], also periodic; [`Message::Notify`] |
-//! | fix_fingers | a lookup of its own every `finger_ticks` |
+//! | stabilize; notify (Zave: rectify) | [`Event::Stabilise`], also periodic; [`Message::Notify`] |
+//! | fix_fingers | a lookup that the node starts every `finger_ticks` |
 //! | keys that move | [`Effect::Gained`], [`Effect::Given`] |
-//! | "query" and its time-out | [`Message::Query`], and `timeout_ticks` for each of `tries` |
+//! | "query" and its time-out | [`Message::Query`], sent up to `tries` times, `timeout_ticks` apart |
 //!
 //! | module | content |
 //! |---|---|
@@ -39,12 +39,12 @@
 //! skips (r is the length of that list). It follows that there is one ring, in order, and that every member
 //! can reach it. The invariants of a single node are:
 //!
-//! 1. Its successor list is sorted from the node on, has no duplicates, never the node itself, and at most r
-//!    entries.
-//! 2. A node becomes first successor or predecessor only after it has answered.
-//! 3. While it waits for an answer that may change its pointers, it does not reveal them: queries are
-//!    answered with [`Message::Busy`]. So, to all observers, a change appears to happen at the moment when
-//!    the answer that caused it was sent.
+//! 1. Its successor list is in ring order from the node on, has no duplicates, never contains the node
+//!    itself, and has at most r entries.
+//! 2. It adopts another node as first successor or predecessor only after that node has answered.
+//! 3. While it waits for an answer that may change its pointers (predecessor and successors), it does not
+//!    reveal them: queries are answered with [`Message::Busy`]. So, to all observers, a change appears to
+//!    happen at the moment when the answer that caused it was sent.
 //!
 //! # Caveats
 //!

@@ -2,9 +2,9 @@
 //!
 //! Source: §4.3 and figure 4; "iterative or recursive", §6.2. A lookup finds the key's predecessor, which
 //! returns its successor. Each step goes to a node between the last one and the key. Each step by the best
-//! finger at least halves the distance, so there are about ½ log₂ N of them on average. An answer names
-//! several nodes, the nearest to the key first. So a dead node only delays the lookup by a timeout, and does
-//! not make it fail.
+//! finger at least halves the distance, so a lookup among N nodes takes about ½ log₂ N steps on average. An
+//! answer names several nodes, the nearest to the key first. So a dead node only delays the lookup by a
+//! timeout, and does not make it fail.
 //!
 //! # Invariants
 //!
@@ -139,7 +139,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Returns the timeout of a forwarded request.
+    /// Returns the timeout of a recursive lookup.
     fn recursive_timeout(&self) -> u64 {
         u64::from(self.config.timeout_ticks) * u64::from(self.config.tries.max(1))
     }

@@ -7,7 +7,7 @@
 //!
 //! | operation | queries | then |
 //! |---|---|---|
-//! | join | the member that would be its predecessor | copies its successor list, if it is the predecessor |
+//! | join | the member that would be its predecessor | copies its list, or queries a nearer node in it |
 //! | stabilise | the first successor | copies its list; continues with its predecessor if that is nearer |
 //! | | that predecessor | copies its list |
 //! | | no answer | the next node in the list becomes the first |

@@ -14,7 +14,8 @@ pub trait Rules {
     }
 
     /// A joining node copies the whole successor list of its predecessor-to-be before any node refers to it.
-    /// In the original (§4.4, figure 7) it has one successor only, and is cut off when that one dies.
+    /// In the original protocol (§4.4, figure 7) it knows only one successor, and is cut off when that one
+    /// dies.
     fn joins_whole() -> bool {
         true
     }
@@ -31,13 +32,13 @@ pub trait Rules {
     }
 
     /// A lookup may also use the successor list (TON §IV.E.3: "in the finger table and the successor list").
-    /// The figures of 2001 use fingers alone.
+    /// The paper of 2001 uses fingers alone.
     fn uses_successors() -> bool {
         true
     }
 
-    /// A node answers for its own keys without a query. In the paper, find_successor (figure 4) goes around
-    /// the ring for them.
+    /// A node answers a lookup of a key that it owns without asking other nodes. In the paper, find_successor
+    /// (figure 4) goes around the ring for such a key.
     fn knows_its_keys() -> bool {
         true
     }

@@ -24,8 +24,8 @@
 //!
 //! # Messages
 //!
-//! They may be lost, delayed, duplicated and reordered. A site also sends messages to itself, which the host
-//! delivers like others.
+//! Messages may be lost, delayed, duplicated and reordered. A site also sends messages to itself, which the
+//! host delivers like others.
 
 use alloc::vec::Vec;
 
@@ -102,11 +102,11 @@ pub enum Event {
     Begin {
         /// The transaction's id, which names this site as coordinator.
         txn: TxnId,
-        /// The age of the transaction's first attempt.
+        /// The transaction's age for wait-die. A retry after a conflict keeps the age of the first try.
         age: Age,
         protocol: Protocol,
-        /// The work of each site. If this site is the only participant, the transaction takes one record and
-        /// no message.
+        /// The work of each participant. If this site is the only one, the transaction needs just one record
+        /// and no messages.
         works: Vec<(SiteId, Work)>,
     },
     /// Read as of a timestamp. Any replica can serve it, driving or not.
@@ -135,7 +135,8 @@ pub enum Refusal {
     /// The transaction's epoch is below the floor, the oldest epoch still accepted: its outcome may be
     /// forgotten.
     Stale,
-    /// The transaction has no participants, too many, or one twice; or too many operations.
+    /// The transaction has no participants, too many participants or operations, or names a participant
+    /// twice.
     Malformed,
     /// Too many requests are in progress. Retry later.
     Overloaded,
@@ -148,7 +149,7 @@ pub enum Refusal {
 pub enum Outcome {
     Committed {
         ts: Timestamp,
-        /// True if all comparisons held, so that the first branch was taken.
+        /// True if all comparisons held, so that the first branch (etcd's `success`) was taken.
         first: bool,
         /// The results of reads, by site.
         answers: Vec<(SiteId, Bytes)>,
@@ -163,8 +164,8 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Make this record durable, then pass it to every replica. If the log refuses it, report
-    /// [`Event::Lost`]: it will be proposed again. It may also be lost without notice when the leadership
-    /// changes.
+    /// [`Event::Lost`]: the driver will propose it again. A record may also be lost without notice when the
+    /// leadership changes.
     Propose(Record),
     /// Send a message; it may be lost.
     Send {
@@ -180,7 +181,7 @@ pub enum Effect {
     /// All participants have carried out a transaction that was started here.
     Settled {
         txn: TxnId,
-        /// The resources' results.
+        /// The result of the commit at each participant, as its resource returned it.
         results: Vec<(SiteId, Bytes)>,
     },
     /// This site has applied a decision as a participant. Reported on every replica, for watchers.

@@ -1,7 +1,8 @@
 //! The encoding of the durable state, called its *image*: a snapshot for the disk or for a replica that lags
 //! behind.
 //!
-//! A prepared transaction must still be prepared on a replica that received its state this way.
+//! An image includes the prepared transactions: they must still be prepared on a replica that is restored
+//! from it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 

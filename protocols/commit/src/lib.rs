@@ -9,8 +9,8 @@
 //! Distributed Database Management System" (1986), presumed abort; Bernstein, Hadzilacos and Goodman,
 //! "Concurrency Control and Recovery in Database Systems" (1987), chapter 7, cited as BHG; Keidar and Dolev,
 //! "Increasing the Resilience of Distributed and Replicated Database Systems" (1998), E3PC; Gray and Lamport,
-//! "Consensus on Transaction Commit" (2006), whose remedy for a coordinator that dies, replication, is done
-//! here by replicating the site.
+//! "Consensus on Transaction Commit" (2006), who survive the failure of a coordinator by replication, which
+//! is done here by replicating the whole site.
 //!
 //! # How their terms map to types
 //!
@@ -43,8 +43,8 @@
 //!
 //! BHG §7.3: AC1, all sites that decide decide the same; AC2, no site reverses its decision; AC3, commit only
 //! if all have voted Yes; AC4, if all vote Yes and nothing fails, the transaction commits; AC5, once failures
-//! end, all sites decide. In addition: every lock belongs to an unresolved record; no undecided data is read;
-//! an outcome reported to a client is durable.
+//! end, all sites decide. In addition: every lock belongs to a transaction that is not resolved yet; no
+//! undecided data is read; an outcome reported to a client is durable.
 //!
 //! # Caveats
 //!

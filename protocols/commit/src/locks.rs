@@ -1,10 +1,10 @@
 //! Locks on keys and ranges, and their conflicts.
 //!
-//! Shared locks for reads, exclusive ones for writes (Gray 1978 §5.7). Keys are looked up; ranges are few and
-//! searched linearly. The table only reports conflicts; `queue` decides which transaction waits and which
-//! dies.
+//! Shared locks for reads, exclusive ones for writes (Gray 1978 §5.7). Locks on single keys are looked up in
+//! a map; locks on ranges are few and searched linearly. The table only reports conflicts; the module `queue`
+//! decides which transaction waits and which is aborted.
 //!
-//! Invariant: no two holders conflict, unless a rule is broken.
+//! Invariant: no two holders conflict, unless a test breaks one of the `Rules`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

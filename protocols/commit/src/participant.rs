@@ -60,7 +60,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.send_vote(txn, effects);
     }
 
-    /// Acts on an applied record of the decision, or of a refusal.
+    /// Acts on an applied record of the decision or, if `refused`, of this site's No vote.
     pub(crate) fn on_resolution_applied(&mut self, txn: TxnId, refused: bool, effects: &mut Effects) {
         if !self.driving {
             return;

@@ -1,6 +1,6 @@
 //! Records that the driver has proposed or will propose, and that are not applied yet.
 //!
-//! A group's log accepts a limited rate. Further proposals queue up in it in order of arrival. A decision
+//! A group's log commits records at a limited rate, and queues the excess in order of arrival. A decision
 //! could then wait behind the votes of new transactions, and delay every participant in doubt. So at most a
 //! *window* of records is proposed at a time, and the others wait here. Records that end a transaction or
 //! answer an enquiry go first, because they release locks. Records that start a transaction cannot starve,
@@ -10,7 +10,8 @@
 //! quorum, and duplicates would delay all other records once the log makes progress again. Only a record that
 //! the log has refused is repeated; the host reports that ([`Event::Lost`](crate::Event::Lost)).
 //!
-//! Invariants: there is one record for each subject; a record waits only while the window is full.
+//! Invariants: there is at most one record for each *subject* (kind of record and transaction); a record
+//! waits only while the window is full.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -45,7 +46,8 @@ enum Standing {
     },
 }
 
-/// The order of waiting proposals: records that start a transaction (`true`) go last, then by arrival.
+/// The sort key of a waiting proposal. Records that start a transaction (`true`) go after all others; within
+/// each class, records go in order of arrival.
 type Turn = (bool, u64);
 
 #[derive(Clone, Debug, Default)]

@@ -1,6 +1,6 @@
 //! The durable records, and their encoding.
 //!
-//! | record | by | register it writes, once |
+//! | record | by | what it records, irrevocably |
 //! |---|---|---|
 //! | [`Prepare`](Record::Prepare), [`Refuse`](Record::Refuse) | participant | its vote: Yes or No |
 //! | [`Promise`](Record::Promise), [`Accept`](Record::Accept) | participant, three phases | the attempts it joined |
@@ -19,7 +19,7 @@
 //!   coordinator, so a later abort by the coordinator must have no effect.
 //!
 //! A participant evaluates its work when the record is applied, not when it is proposed. So all replicas
-//! evaluate the same state, and the locks that a former driver took are seen.
+//! evaluate the same state, which includes the locks taken by a former driver's records.
 
 use alloc::vec::Vec;
 
@@ -40,8 +40,8 @@ pub enum Termination {
     /// Termination by a coordinator elected among the participants that answer (Skeen 1981 §6; BHG §7.5).
     /// Correct if only sites fail; not in a partition. Not for production.
     Skeen,
-    /// Termination by elected attempts, each of a majority of the participants (Keidar and Dolev 1998, E3PC).
-    /// Always correct, and never blocks a majority that can communicate.
+    /// Termination by numbered attempts, as in Paxos; each needs a majority of the participants (Keidar and
+    /// Dolev 1998, E3PC). Always correct, and never blocks a majority that can communicate.
     Quorum,
 }
 
@@ -94,8 +94,8 @@ pub enum Reason {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// A participant votes Yes, if no lock conflicts when the record is applied. Then the work is evaluated
-    /// and holds its locks.
+    /// A participant votes Yes, provided that the work conflicts with no lock when the record is applied. The
+    /// work is then evaluated, and the transaction holds its locks.
     Prepare {
         txn: TxnId,
         age: Age,
@@ -155,7 +155,7 @@ pub enum Record {
     Floor { epoch: u64 },
 }
 
-/// The kind of a record and its transaction. Only one record per subject is proposed at a time.
+/// What a record is about: its kind and its transaction. Only one record per subject is proposed at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Subject(u8, TxnId);
 

@@ -1,8 +1,8 @@
 //! The rules of atomic commit, one method each.
 //!
-//! Each is a sentence on which safety depends, with its source. Production runs [`Paper`], which overrides
-//! nothing. A simulator breaks one rule at a time, to prove that its checkers notice and to measure what the
-//! mistake costs.
+//! Each method states a rule on which safety depends, and cites its source. Production runs [`Paper`], which
+//! overrides nothing. A simulator breaks one rule at a time, to prove that its checkers notice and to measure
+//! what the mistake costs.
 
 /// The rules of atomic commit. The default methods implement them as the cited literature states them.
 pub trait Rules {
@@ -36,7 +36,7 @@ pub trait Rules {
         true
     }
 
-    /// After Yes a participant is uncertain, and may not decide alone (BHG §7.3).
+    /// After voting Yes, a participant is in doubt, and may not decide alone (BHG §7.3).
     fn asks_when_in_doubt() -> bool {
         true
     }

@@ -1,6 +1,6 @@
 //! The durable state of a site, and how records change it.
 //!
-//! Every replica of a site applies the same records in the same order and so holds the same state, to the
+//! Every replica of a site applies the same records in the same order and so holds the same state, byte for
 //! byte. Safety depends on this state alone: messages only report it.
 //!
 //! Each vote and each decision is a register that is written once: a later record for it changes nothing.
@@ -75,7 +75,8 @@ pub struct CoordinatorDecision {
 /// What a record changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// The participant's vote changed, or what it has learned since voting.
+    /// A `Prepare` record cast a Yes vote, or a `Prepare` or `Refuse` record came too late to have any
+    /// effect.
     Voted(TxnId),
     /// Nothing changed, because the record conflicts with a lock.
     Clash(TxnId),
@@ -111,7 +112,7 @@ pub struct State<S> {
     pub(crate) floor: u64,
 }
 
-/// Returns the part of the work that is locked: all of it, unless a rule is broken.
+/// Returns the part of the work that is locked: all of it, unless a test breaks `locks_ranges`.
 pub(crate) fn locked<R: Rules>(work: &Work) -> Cow<'_, Work> {
     if R::locks_ranges() {
         return Cow::Borrowed(work);

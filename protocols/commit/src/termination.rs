@@ -3,7 +3,7 @@
 //! | [`Termination`] | an uncertain participant | a pre-committed one | assumption |
 //! |---|---|---|---|
 //! | `Classical` | aborts | commits | no message is lost, and silence means failure |
-//! | `Skeen` | queries all; the state of any that answers in time decides | the same | silence means failure |
+//! | `Skeen` | queries all; decides by the states reported in time | the same | silence means failure |
 //! | `Quorum` | queries all; continues only with a majority | the same | a majority can communicate |
 //!
 //! The first two are correct only under their assumptions, and exist to show how they fail without them.

@@ -3,9 +3,9 @@
 //! The core sees the keys and ranges that are read and written, and locks them; it passes the payload to a
 //! [`Resource`]. etcd's Txn is one-shot: comparisons and two branches, all given from the start. So all locks
 //! are taken at once, at prepare: those of the comparisons and of both branches. Under these locks the
-//! resource reports whether its comparisons hold and the results of reads. Once the transaction is decided,
-//! the resource is told which branch to apply. All participants apply the same branch: the first one if the
-//! comparisons hold at all of them, and otherwise the second.
+//! resource evaluates the comparisons and the reads. Once the transaction is decided, the resource is told
+//! which branch to apply. All participants apply the same branch: the first one if the comparisons hold at
+//! all of them, and otherwise the second.
 
 use alloc::vec::Vec;
 
@@ -24,7 +24,7 @@ pub const OPERATIONS: usize = 128;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Span {
     Key(Bytes),
-    /// All keys from the first up to the second, exclusive; without a second, all keys from the first on.
+    /// The keys from a start (inclusive) to an end (exclusive); without an end, all keys from the start on.
     Range(Bytes, Option<Bytes>),
 }
 
@@ -78,7 +78,7 @@ impl Work {
     }
 }
 
-/// A resource's answer at prepare.
+/// The result of evaluating a transaction's comparisons and reads when it prepares.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evaluation {
     pub holds: bool,
@@ -96,7 +96,8 @@ pub trait Resource: Sized {
     /// Applies the first branch or the second. The client gets the result, for example a revision.
     fn commit(&mut self, txn: TxnId, ts: Timestamp, payload: &Bytes, first: bool) -> Bytes;
 
-    /// Reads the state committed at or before a timestamp. The payload is the caller's.
+    /// Reads the state committed at or before a timestamp. `payload` is the request that the caller of the
+    /// read passed in.
     fn read(&self, at: Timestamp, payload: &Bytes) -> Bytes;
 
     /// Encodes the whole state, for a snapshot of the site.

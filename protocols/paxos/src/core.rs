@@ -18,7 +18,7 @@ use crate::replication::Leader;
 use crate::rules::{Paper, Rules};
 use crate::slots::{Slots, same_value};
 
-/// The node's role besides those of acceptor and learner, which it always has.
+/// The node's current role. Whatever its role, a node is also an acceptor and a learner.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum RoleState {
     Follower,
@@ -26,10 +26,10 @@ pub(crate) enum RoleState {
     PreCandidate {
         ballot: Ballot,
         granted: BTreeSet<NodeId>,
-        /// Voters that have compacted slots which this node would need, and up to where.
+        /// Voters that have compacted slots which this node would need, each with its last compacted slot.
         compacted: BTreeMap<NodeId, Index>,
     },
-    /// Runs phase 1.
+    /// A candidate in phase 1.
     Preparing(Box<Preparing>),
     Leader(Box<Leader>),
 }
@@ -44,7 +44,7 @@ pub struct Paxos<R: Rules = Paper> {
     pub(crate) seen: u64,
     pub(crate) slots: Slots,
     pub(crate) members: Memberships,
-    /// Every slot up to here is chosen or was accepted under the ballot promised.
+    /// Every slot up to this index is chosen, or was accepted under the promised ballot.
     pub(crate) matched: Index,
     /// Describes the entries that the disk has lost: their greatest ballot and their greatest index. Zero if
     /// none are lost. It is cleared once every slot up to this index is chosen, or accepted anew under at
@@ -305,8 +305,8 @@ fn unreliable_prefix(slots: &Slots, applied: LogId) -> Option<LogId> {
     (at > slots.base().index).then_some(LogId { index: at, ..applied })
 }
 
-/// Hashes the state that determines a replica's future behaviour, randomness apart, so that an exhaustive
-/// search recognises a state.
+/// Hashes the state that determines a replica's future behaviour, except its random generator, so that an
+/// exhaustive search recognises a state that it has already visited.
 impl<R: Rules> core::hash::Hash for Paxos<R> {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         (&self.node, &self.state, self.promised, self.seen, &self.slots, &self.members).hash(state);

@@ -1,8 +1,9 @@
 //! The dispatch of incoming messages: a message's ballot is checked before its content.
 //!
-//! A leader's message is taken unless a greater ballot was promised, and raises the promise if its ballot is
-//! greater. The ballot of a prepare is checked in module `election`. Answers count only if they are about the
-//! ballot that this node campaigns or leads with. A message whose ballot does not fit its sender is dropped.
+//! A leader's message is processed unless a greater ballot was promised. If the message's ballot is the
+//! greater one, it becomes the promised ballot. The ballot of a prepare is checked in module `election`.
+//! Answers count only if they are about the ballot that this node campaigns or leads with. A message is
+//! dropped if its sender cannot have sent it under that ballot.
 
 use quorate_protocol::{Ballot, ClientMessage, NodeId};
 

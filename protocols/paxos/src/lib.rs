@@ -18,9 +18,9 @@
 //! * **CheckQuorum**: a leader steps down if, within an election timeout, it has not heard from enough
 //!   acceptors to choose a value.
 //! * **Reads by quorum round**, also through followers; **leases**; **parallel fsync**; forwarding; learners;
-//!   joint membership; leadership transfer; priority. To a host all of these are as in `protocols/raft`, and
-//!   a leader's bookkeeping is the same: [`quorate_protocol::leadership`].
-//! * **Flexible quorums**, per membership.
+//!   joint membership; leadership transfer; priority. For a host, all of these behave as in `protocols/raft`,
+//!   and a leader's bookkeeping is the same: [`quorate_protocol::leadership`].
+//! * **Flexible quorums**: each membership sets the sizes of its write quorum and its election quorum.
 //! * **CampaignInstead**: a candidate that lacks slots which others have compacted asks one of them to lead.
 //! * **Damaged logs**: an acceptor that has lost what it accepted promises nothing until it has accepted
 //!   those slots anew.
@@ -29,7 +29,7 @@
 //!
 //! 1. The promised ballot never decreases; no slot is accepted under a lesser ballot than was promised.
 //! 2. Under one ballot, at most one value is proposed for a slot, and only the ballot's node proposes it.
-//! 3. Slots up to `commit` are held and hold the chosen values. The ballot of each is at least the ballot
+//! 3. Every slot up to `commit` is filled, with the chosen value. The ballot of each is at least the ballot
 //!    under which it, and every earlier slot, was first chosen. So any proposal for such a slot under the
 //!    ballot of the last applied or compacted slot, or a greater one, has the chosen value.
 //! 4. Every slot up to `matched` holds what the leader of the promised ballot proposes there.

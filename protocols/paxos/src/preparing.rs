@@ -18,9 +18,9 @@
 //!
 //! # Invariants
 //!
-//! 1. `values` holds only slots after the commit index, and only where they outrank what the candidate itself
-//!    has accepted.
-//! 2. A report is taken in order, without gaps.
+//! 1. `values` holds only slots after the commit index, and only values with a greater ballot than the
+//!    candidate's own entry in that slot, if it has one.
+//! 2. The parts of a report are processed in order, and none is skipped.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -36,9 +36,9 @@ use crate::replication::Leader;
 use crate::rules::Rules;
 use crate::slots::{WINDOW, same_value};
 
-/// A group that has lost its majority can be rebuilt from one replica, whose log then continues more than
-/// this many slots later. The slots in between were not chosen, so what other replicas hold there may be
-/// given up.
+/// A jump of at least this many slots marks a rebuild: a group that has lost its majority continues from one
+/// replica, whose log skips ahead. The skipped slots were not chosen, so other replicas must not commit what
+/// they hold there.
 const REBUILD_GAP: u64 = 1 << 32;
 
 /// A candidate's phase 1.
@@ -46,7 +46,7 @@ const REBUILD_GAP: u64 = 1 << 32;
 pub(crate) struct Preparing {
     transfer: bool,
     asked: BTreeMap<NodeId, Asked>,
-    /// Reported values that outrank the candidate's own slots.
+    /// Reported values for slots that the candidate has left empty, or has accepted under a lesser ballot.
     values: BTreeMap<Index, Entry>,
     /// Ticks since the candidate last sent prepares.
     waited: u32,

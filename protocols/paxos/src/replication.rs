@@ -3,10 +3,11 @@
 //! A leader sends proposals before they are on its own disk, and counts its own acceptance once they are. It
 //! counts slot by slot: a slot is chosen when a write quorum has accepted it under this ballot, whatever
 //! became of those before it. What is chosen is applied in order, so the commit index is the end of the
-//! chosen prefix. It goes out with the next proposals, or alone when there are none.
+//! chosen prefix. The commit index is sent with the next proposals, or in a message of its own if there are
+//! none.
 //!
 //! An acceptor that is behind is sent chosen values like any other proposal, restamped with this leader's
-//! ballot. Slots that the leader no longer holds are sent as a snapshot.
+//! ballot. If the leader has compacted those slots, it sends a snapshot instead.
 
 use alloc::vec::Vec;
 use bytes::Bytes;

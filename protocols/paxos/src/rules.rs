@@ -1,17 +1,17 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate for two reasons: each stands beside the sentence of the paper it implements, and a
-//! simulator can run the same core with one rule broken, to prove that its checkers notice. Production runs
-//! [`Paper`], which overrides nothing.
+//! They are separate from the core for two reasons: each is written next to the sentence of the paper it
+//! implements, and a simulator can run the same core with one rule broken, to prove that its checkers notice.
+//! Production runs [`Paper`], which overrides nothing.
 //!
 //! PMS is Lamport's "Paxos Made Simple" (2001), PMMC is van Renesse and Altinbuken's "Paxos Made Moderately
 //! Complex" (2015).
 
 use quorate_protocol::{Ballot, Entry, Index, Membership, NodeId, Random};
 
-/// The maximum number of extra rounds that [`Rules::next_round`] skips to overtake another proposer. It is
-/// more than other nodes begin within an election timeout, so the skip is large enough. It is also small
-/// enough that the round numbers never run out.
+/// The maximum number of extra rounds that [`Rules::next_round`] skips to overtake another proposer. Other
+/// nodes begin fewer rounds than this within an election timeout, so the skip is large enough. The limit
+/// keeps the round numbers from running out.
 const MAX_ROUNDS_LEFT_OUT: u64 = 64;
 
 /// The provided methods are the papers' rules; overriding one makes a known-bad variant.

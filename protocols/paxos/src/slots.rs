@@ -1,8 +1,8 @@
 //! The accepted entries: at most one per slot, with the ballot it was last accepted under.
 //!
 //! Slots are filled in any order. Almost always the order is that of their indexes, so the entries that
-//! follow the base without a hole are a [`Run`], as in [`quorate_protocol::Log`]; entries beyond the first
-//! hole wait in a map and move to the run when the hole is filled.
+//! follow the base (the last compacted entry) without a hole are a [`Run`], as in [`quorate_protocol::Log`];
+//! entries beyond the first hole wait in a map and move to the run when the hole is filled.
 //!
 //! # Invariants
 //!
@@ -18,7 +18,8 @@ use quorate_protocol::{Ballot, Entry, Index, LogId, Run};
 /// leader sends them again later.
 pub(crate) const WINDOW: u64 = 1 << 20;
 
-/// The accepted entries after a base.
+/// The accepted entries after the *base*, which is the last entry that was compacted or covered by a
+/// snapshot.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Slots {
     base: LogId,

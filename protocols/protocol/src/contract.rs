@@ -35,7 +35,7 @@ use crate::random::Random;
 #[derive(Clone, Debug)]
 pub struct Config {
     pub id: NodeId,
-    /// The group's first voters, in force if no membership was recorded. Empty for a node that joins an
+    /// The group's initial voters, in force if no membership was recorded. Empty for a node that joins an
     /// existing group: it waits until it learns the membership.
     pub voters: Vec<NodeId>,
     /// Ticks without hearing from a leader before a follower may campaign; a timeout is drawn anew from
@@ -59,8 +59,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns the default settings for a group of `voters`: an election timeout of ten heartbeats of ten
-    /// ticks.
+    /// Returns the default settings for a group of `voters`: a heartbeat every ten ticks, and an election
+    /// timeout of ten heartbeats.
     pub fn new(id: NodeId, voters: Vec<NodeId>) -> Self {
         Config {
             id,
@@ -75,7 +75,7 @@ impl Config {
         }
     }
 
-    /// Returns the membership recorded on disk, or that of the first voters if none was recorded.
+    /// Returns the membership recorded on disk, or that of the initial voters if none was recorded.
     pub fn membership(&self, recorded: Membership) -> Membership {
         match recorded.is_empty() {
             true => Membership::new(self.voters.iter().copied(), []),
@@ -216,7 +216,8 @@ pub struct Status {
     pub repairing: bool,
     /// The peers' progress, if this replica leads.
     pub peers: Vec<PeerStatus>,
-    /// The ticks that the replica has waited for a leader, and the ticks after which it campaigns.
+    /// The election timer: the ticks that the replica has waited for a leader, and the timeout at which it
+    /// campaigns.
     pub timer: (u32, u32),
 }
 
@@ -248,8 +249,8 @@ pub struct Caps {
 pub trait Consensus: Sized {
     type Message: Clone + Debug + Encode + Decode;
 
-    /// The protocol's name. It is recorded on disk and sent in handshakes, so that two protocols never meet
-    /// in one group.
+    /// The protocol's name. It is recorded on disk and sent in handshakes, so that a group never mixes
+    /// replicas of two protocols.
     const NAME: &'static str;
 
     const CAPS: Caps;

@@ -46,7 +46,8 @@ impl Entry {
         (last.0 + 1..).zip(data).map(entry).collect()
     }
 
-    /// Returns true if `entries` follow `prev` without a gap, in ascending rounds up to `max_round`.
+    /// Returns true if `entries` follow `prev` without a gap, and their rounds never decrease and never
+    /// exceed `max_round`.
     pub fn are_dense(prev: LogId, entries: &[Entry], max_round: u64) -> bool {
         let mut last = prev;
         entries.iter().all(|entry| {
@@ -71,8 +72,8 @@ impl Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteOp {
     Meta {
-        /// The promise. Raft: (term, vote), node 0 when no vote was given in that term. Paxos: the greatest
-        /// ballot promised. Zab: acceptedEpoch.
+        /// What the replica has promised. Raft: the term and the vote, which is node 0 if it has not voted in
+        /// that term. Paxos: the greatest ballot promised. Zab: acceptedEpoch.
         promised: Ballot,
         /// Zab's currentEpoch: the epoch of the leader with which the log was last synchronised. Raft and
         /// Paxos do not use it.

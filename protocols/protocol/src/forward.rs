@@ -3,11 +3,11 @@
 //! When a connection breaks, the messages in flight are lost. A client cannot resend a write, because it
 //! might be applied twice. A node can resend, because it numbers its messages:
 //!
-//! * The sender numbers its messages to one leadership from 1, and keeps each until it is acknowledged. It
-//!   sends them again when the connection was lost, or when no acknowledgement comes for some heartbeat
-//!   intervals.
-//! * The leader takes (that is, proposes) the messages of a stream in order and without gaps, so each of them
-//!   once. It acknowledges them together, once per heartbeat interval.
+//! * The sender's messages to one leadership (one leader in one round) form a *stream*. The sender numbers
+//!   them from 1, and keeps each until it is acknowledged. It sends them again when the connection was lost,
+//!   or when no acknowledgement comes for some heartbeat intervals.
+//! * The leader takes (that is, proposes) the messages of a stream in order and without gaps, so it takes
+//!   each only once. It acknowledges them together, once per heartbeat interval.
 //! * A node leads a round at most once. When its leadership has ended, it still knows the last message that
 //!   it took from each stream, and can take no more. The sender finds out by resending its oldest
 //!   unacknowledged message, and forwards the proposals that were not taken to the next leader.
@@ -28,14 +28,14 @@ use crate::client::ClientMessage;
 use crate::contract::{Config, DropReason};
 use crate::ids::NodeId;
 
-/// Heartbeat intervals without an acknowledgement after which messages are sent again.
+/// Messages are sent again after this many heartbeat intervals without an acknowledgement.
 const RETRY_HEARTBEATS: u32 = 3;
 
 /// Limits a retransmission after a timeout ([`RETRY_HEARTBEATS`]) to this many times `max_message_bytes`. The
 /// limit does not apply after a lost connection, when all messages are resent.
 const RETRY_MESSAGES: usize = 8;
 
-/// Election timeouts after which the proposals of a message are no longer resent: the client has given up.
+/// After this many election timeouts, a message's proposals are no longer resent: their client has given up.
 const MAX_AGE_ELECTIONS: u32 = 6;
 
 /// Identifies a forwarded message.

@@ -19,7 +19,7 @@ use crate::peer::{Peer, ProgressState};
 use crate::reads::{LeaderReads, PendingRead};
 use crate::transfer::Transfer;
 
-/// A leadership; `X` is what the protocol adds to each peer.
+/// A leader's state for the time that it leads. `X` is the protocol's own additional state for each peer.
 #[derive(Clone, Debug)]
 pub struct Leadership<X = ()> {
     pub peers: BTreeMap<NodeId, Peer<X>>,
@@ -143,7 +143,7 @@ impl<X> Leadership<X> {
 /// Ticks, heartbeats and CheckQuorum.
 impl<X> Leadership<X> {
     /// Runs CheckQuorum (Ongaro's dissertation §6.2), which is due once per election timeout. Returns true if
-    /// enough voters to commit were heard since the last check.
+    /// the leader has heard from a write quorum (itself included) since the last check.
     pub fn check_quorum(&mut self, node: &Node, membership: &Membership) -> bool {
         let peers = &self.peers;
         let active = |id| id == node.id() || peers.get(&id).is_some_and(|peer| peer.active);
@@ -185,7 +185,7 @@ impl<X> Leadership<X> {
 
 /// Linearizable reads.
 impl<X> Leadership<X> {
-    /// Returns true if enough voters have confirmed a round of heartbeats or a later one.
+    /// Returns true if enough voters have confirmed the heartbeat round `round`, or a later one.
     fn is_confirmed(&self, round: u64, leader: NodeId, membership: &Membership) -> bool {
         let confirmed = |id| id == leader || self.peers.get(&id).is_some_and(|peer| peer.round >= round);
         membership.has_write_quorum(confirmed)

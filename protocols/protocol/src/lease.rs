@@ -49,7 +49,7 @@ impl Lease {
     }
 }
 
-/// Candidates other than `to` are refused before tick `until`.
+/// A voter's promise to refuse all candidates other than `to` until tick `until`.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 struct Promise {
     to: Option<NodeId>,
@@ -62,7 +62,7 @@ pub struct VoterLease {
     enabled: bool,
     /// How long a promise lasts.
     promised_ticks: u64,
-    /// Ticks since the start.
+    /// Ticks since the node started.
     clock: u64,
     promise: Promise,
 }

@@ -18,7 +18,8 @@ use crate::ids::{Ballot, Index, LogId};
 use crate::membership::{Membership, Memberships};
 use crate::run::Run;
 
-/// A dense run of entries after a base.
+/// The entries, without gaps, that follow the *base*: the last entry that was purged or covered by a
+/// snapshot.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Log {
     base: LogId,

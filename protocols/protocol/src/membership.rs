@@ -153,7 +153,8 @@ impl Membership {
     }
 
     /// Returns how many of the voters for which `holds` is true can fail, whichever they are, while the rest
-    /// can still elect a leader and choose a value. Returns `None` if they cannot even now.
+    /// can still elect a leader and choose a value. Returns `None` if they are too few for that even without
+    /// a failure.
     pub fn tolerance(&self, holds: impl Fn(NodeId) -> bool) -> Option<usize> {
         let spare = |voters: &Voters, write| {
             let needed = voters.write_quorum(write).max(voters.election_quorum(write));

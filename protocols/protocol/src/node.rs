@@ -31,7 +31,7 @@ pub struct Node {
     pub elapsed: u32,
     /// When `elapsed` reaches this, a follower campaigns.
     pub timeout: u32,
-    /// The connection to the leader was lost, and it has not been heard since.
+    /// The connection to the leader was lost, and nothing has been heard from the leader since.
     pub unreachable: bool,
     /// This voter's promise to a leader that reads by lease.
     pub lease: VoterLease,
@@ -45,7 +45,7 @@ pub struct Node {
     pub reads: FollowerReads,
     forwards: Forwards,
     taken_forwards: TakenForwards,
-    /// Role, round and leader as last announced.
+    /// The role, round and leader that were last announced to the host.
     announced: (Role, u64, Option<NodeId>),
     pub violation: Option<Violation>,
 }
@@ -335,9 +335,9 @@ impl Node {
     }
 }
 
-/// Hashes the state that determines a node's future behaviour, randomness apart, so that an exhaustive search
-/// recognises a state. Writes are hashed relative to the last durable one, because their absolute sequence
-/// numbers only count past writes.
+/// Hashes the state that determines a node's future behaviour, except its random generator, so that an
+/// exhaustive search recognises a state that it has already visited. Writes are hashed relative to the last
+/// durable one, because their absolute sequence numbers only count past writes.
 impl Hash for Node {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.commit, self.leader, self.elapsed, self.timeout, self.unreachable, &self.lease).hash(state);

@@ -1,8 +1,8 @@
 //! A peer's replication progress, as its leader knows it, and what may be sent to it now.
 //!
-//! A peer is *probed* with one message at a time until it is known where its log agrees with the leader's,
-//! then *replicated* to with several in flight, or sent a *snapshot* when the entries that it needs are
-//! compacted (the three states, and their names, are those of etcd's raft).
+//! A peer is in one of three states, named as in etcd's raft. In *probe*, the leader sends one message at a
+//! time until it knows where the logs agree. In *replicate*, several messages may be in flight. In
+//! *snapshot*, the peer waits for a snapshot, because the entries that it needs are compacted.
 //!
 //! # Batching on completion
 //!
@@ -22,8 +22,8 @@ use alloc::collections::VecDeque;
 use crate::contract::{Effect, Effects};
 use crate::ids::{Index, NodeId};
 
-/// Heartbeat intervals without an acknowledgement after which the messages in flight count as lost, if the
-/// peer still answers heartbeats. The unit is intervals and not heartbeats, because reads may cause any
+/// The messages in flight count as lost after this many heartbeat intervals without an acknowledgement, if
+/// the peer still answers heartbeats. The unit is intervals and not heartbeats, because reads may cause any
 /// number of extra heartbeats.
 pub const STALLED_HEARTBEATS: u32 = 3;
 
@@ -40,7 +40,7 @@ pub enum ProgressState {
     },
 }
 
-/// A peer, with `extra` for what a protocol adds.
+/// A leader's record of a peer's replication progress. `extra` is the protocol's own additional state.
 #[derive(Clone, Debug, Hash)]
 pub struct Peer<X = ()> {
     /// The peer's log durably agrees with the leader's up to this index.
@@ -68,7 +68,7 @@ pub struct Peer<X = ()> {
 }
 
 impl<X: Default> Peer<X> {
-    /// Creates a peer of which nothing is known except that the leader's log ends before `next`.
+    /// Creates a peer whose log is unknown. Probing starts with the entry `next`.
     pub fn new(next: Index) -> Self {
         Peer {
             matched: Index(0),

@@ -1,9 +1,9 @@
 //! Linearizable reads without writing to the log (ReadIndex; Raft §8; Ongaro's dissertation §6.4).
 //!
-//! A leader records its commit index, confirms by a round of heartbeats that it still leads, and may then
-//! serve every read that arrived before the round began, once its state machine has applied up to the
-//! recorded index. The leader numbers the rounds, and one is in flight at a time: reads that arrive meanwhile
-//! share the next. A follower asks its leader for the index and serves the read itself.
+//! A leader records its commit index, and confirms by a round of heartbeats that it still leads. Once its
+//! state machine has applied up to the recorded index, it may serve every read that arrived before the round
+//! began. The leader numbers the rounds, and one is in flight at a time: reads that arrive meanwhile share
+//! the next. A follower asks its leader for the index and serves the read itself.
 //!
 //! A follower identifies its requests by a token, counted from a random start in each incarnation: a reply to
 //! a request of an earlier incarnation must not answer a later one (etcd issue 20418 is about such a mix-up).
@@ -111,7 +111,7 @@ impl FollowerReads {
         self.next_token
     }
 
-    /// Handles the leader's answer: the read, if it still waits, may be served from `index` on.
+    /// Handles the leader's answer: the read, if it still waits, may be served once `index` is applied.
     pub fn answered<M>(&mut self, token: u64, index: Index, out: &mut Effects<M>) {
         let read = self.asked.remove(&token);
         out.extend(read.map(|(id, _)| Effect::ReadReady { id, index }));

@@ -16,7 +16,7 @@ const ENTRY_OVERHEAD_BYTES: u64 = 29;
 pub struct Run {
     entries: VecDeque<Entry>,
     ends: VecDeque<u64>,
-    /// The offset at which the first entry's bytes begin.
+    /// The total size in bytes of the purged entries, which `ends` includes.
     start: u64,
 }
 

@@ -254,8 +254,8 @@ impl<R: Rules> Raft<R> {
     }
 }
 
-/// Hashes the state that determines a replica's future behaviour, randomness apart, so that an exhaustive
-/// search recognises a state.
+/// Hashes the state that determines a replica's future behaviour, except its random generator, so that an
+/// exhaustive search recognises a state that it has already visited.
 impl<R: Rules> core::hash::Hash for Raft<R> {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         (&self.node, &self.state, self.term, self.vote, &self.log, self.matched).hash(state);

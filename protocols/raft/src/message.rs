@@ -7,7 +7,7 @@
 use alloc::vec::Vec;
 use quorate_protocol::{ClientMessage, Entry, Index, LogId, Membership, layout};
 
-/// A term numbers the leaderships; each term has at most one leader.
+/// A Raft term. Terms number the elections, and each term has at most one leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term(pub u64);
 
@@ -48,7 +48,7 @@ pub enum Body {
     },
     /// Entries that follow `prev`. AppendEntries, §5.3.
     Append {
-        /// The entry before the first.
+        /// The entry just before the first of `entries`.
         prev: LogId,
         /// The entries, without gaps. Empty in a probe, or if the message only carries the commit index.
         entries: Vec<Entry>,
@@ -58,10 +58,10 @@ pub enum Body {
     Accepted {
         matched: Index,
     },
-    /// The follower's log does not have the entry the append was to follow.
+    /// The follower's log does not have the append's `prev` entry.
     Rejected {
         prev: Index,
-        /// The follower's last entry that might agree.
+        /// The follower's last entry that might agree with the leader's log.
         hint: LogId,
         /// The follower's disk has lost entries after `hint` that it had acknowledged: its earlier
         /// acknowledgements no longer count.

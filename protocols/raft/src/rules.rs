@@ -1,8 +1,8 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate for two reasons: each stands beside the sentence of the paper it implements, and a
-//! simulator can run the same core with one rule broken, to prove that its checkers notice. Production runs
-//! [`Paper`], which overrides nothing.
+//! They are separate from the core for two reasons: each is written next to the sentence of the paper it
+//! implements, and a simulator can run the same core with one rule broken, to prove that its checkers notice.
+//! Production runs [`Paper`], which overrides nothing.
 
 use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId, Random};
 
@@ -35,8 +35,8 @@ pub trait Rules {
         entry == current
     }
 
-    /// Returns how far a follower may take the leader's commit index: "min(leaderCommit, index of last new
-    /// entry)" (figure 2), and no further than its log has been found to agree with this leader's.
+    /// Returns the commit index that a follower may adopt from its leader: "min(leaderCommit, index of last
+    /// new entry)" (figure 2), and no further than its log has been found to agree with this leader's.
     fn follower_commit(commit: Index, matched: Index) -> Index {
         commit.min(matched)
     }

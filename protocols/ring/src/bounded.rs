@@ -46,14 +46,14 @@ impl Factor {
         Factor(percent.max(100))
     }
 
-    /// Returns the capacity of a node with `weight` of `total`, for this many keys.
+    /// Returns how many of `keys` keys a node of this `weight` may hold. `total` is the sum of all weights.
     pub fn capacity(self, keys: usize, weight: u32, total: u64) -> usize {
         let share = self.0 as u128 * keys as u128 * u128::from(weight);
         share.div_ceil(100 * u128::from(total.max(1))) as usize
     }
 }
 
-/// A key that moves. `from` is `None` for a new key, `to` for a removed one.
+/// A key that moves. `from` is `None` for a new key, and `to` is `None` for a removed one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Move {
     pub key: Key,
@@ -170,7 +170,7 @@ pub(crate) fn place(
         (node.id, Holder { capacity, held: BTreeSet::new() })
     };
     let mut holders: BTreeMap<NodeId, Holder> = ring.nodes().iter().map(holder).collect();
-    // The number of nodes that have rejected a key, for keys that are not at the start of their walk.
+    // For each key that was displaced, the number of nodes that have rejected it so far.
     let mut refused: BTreeMap<Key, usize> = BTreeMap::new();
     for key in keys {
         let mut asking = Some(*key);

@@ -26,11 +26,11 @@
 //! 1. The result is a function of the key and the *set* of nodes; their order matters only to [`Jump`], whose
 //!    nodes are numbered. The result of [`Bounded`] does not depend on the order of earlier changes either.
 //! 2. Only integers and IEEE 754's basic operations are used, whose results the standard defines to the last
-//!    bit. So every platform returns the same, in this version and later ones. Golden vectors in the tests
-//!    verify it.
-//! 3. A preference list has no node twice, and has as many nodes as requested if there are enough. It takes a
-//!    second node from a zone only after one from every other zone, a third only after two, and so on, as far
-//!    as those zones have nodes.
+//!    bit. So every platform returns the same results, in this version and later ones. Golden vectors in the
+//!    tests verify it.
+//! 3. A preference list (the nodes that should store a key, in order) has no node twice, and has as many
+//!    nodes as requested if there are enough. It takes a second node from a zone only after one from every
+//!    other zone, a third only after two, and so on, as far as those zones have nodes.
 //!
 //! # Caveats
 //!

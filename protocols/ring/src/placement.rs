@@ -26,14 +26,15 @@ impl Key {
     }
 }
 
-/// Nodes that may fail together: a rack, a building, a region. Numbered in the configuration.
+/// A failure domain: nodes that may fail together, such as a rack, a building or a region. The configuration
+/// assigns the numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Zone(pub u32);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Node {
     pub id: NodeId,
-    /// The node's share relative to the others. 0: it owns no keys and is in no list.
+    /// The node's share relative to the others. With weight 0 it owns no keys and is in no preference list.
     pub weight: u32,
     pub zone: Zone,
 }
@@ -85,7 +86,7 @@ impl core::error::Error for Refused {}
 
 /// A method of placing keys on nodes.
 pub trait Placement {
-    /// The method's name in tables.
+    /// The method's name, as printed in reports of measurements.
     const NAME: &'static str;
 
     /// True if the method supports weights other than 1.

@@ -19,7 +19,7 @@ use crate::ring::Ring;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     pub key: Key,
-    /// How many replicas the group should have; fewer where there are fewer nodes.
+    /// How many replicas the group should have. It gets fewer if there are not enough nodes.
     pub wanted: usize,
     pub replicas: Vec<NodeId>,
 }

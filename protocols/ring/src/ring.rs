@@ -9,8 +9,8 @@
 //!
 //! # Balance
 //!
-//! With V tokens a node's share varies by about 1/√V of the mean: at V = 1 some node of a hundred has five
-//! times its share, at V = 100 a fifth more. `bounded` handles the remaining imbalance.
+//! With V tokens a node's share varies by about 1/√V of the mean: among a hundred nodes, the fullest has five
+//! times its share at V = 1, and 1.2 times at V = 100. The module `bounded` handles the remaining imbalance.
 //!
 //! # Lookup
 //!
@@ -35,7 +35,7 @@ pub fn token(node: NodeId, n: u32) -> u64 {
 
 /// A ring of nodes.
 ///
-/// Invariants: `tokens` is sorted by place, then node; `starts[b]` is the first token whose uppermost bits
+/// Invariants: `tokens` is sorted by position, then node; `starts[b]` is the first token whose uppermost bits
 /// are `b` or more.
 #[derive(Clone, Debug)]
 pub struct Ring {

@@ -1,8 +1,8 @@
 //! Single-decree Paxos: several proposers, one value, chosen permanently.
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001), cited as PMS §n; its ancestor is "The Part-Time Parliament"
-//! (1998), whose synod decides one decree. Quorums of two kinds: Howard, Malkhi and Spiegelman, "Flexible
-//! Paxos" (2016).
+//! (1998), whose synod decides one decree. Separate quorums for the two phases: Howard, Malkhi and
+//! Spiegelman, "Flexible Paxos" (2016).
 //!
 //! The three roles are three types, each a value that takes a message and returns one. They are small enough
 //! for an exhaustive search of small worlds (`tests/search.rs`), which is the purpose of this crate:

@@ -12,7 +12,7 @@ use crate::{AfterSave, Message, Proposal};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Phase<V> {
     Idle,
-    /// Phase 1: the promises received, and the greatest proposal that they report.
+    /// Phase 1: the promises received, and the proposal with the greatest ballot that they report.
     Preparing {
         promised: BTreeSet<NodeId>,
         reported: Option<Proposal<V>>,

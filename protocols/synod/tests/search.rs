@@ -8,9 +8,9 @@
 //! its answer waits for that, and a crash loses both. (Until its state is saved, the acceptor takes no other
 //! message.)
 //!
-//! Left out, because they add nothing: refusals, because a proposer may abandon a ballot at any time; the
-//! crash of a proposer that remembers its round, which is the same as abandoning its ballot; promises that no
-//! proposer waits for any more.
+//! The model leaves out three things that add no new behaviour: refusals, because a proposer may abandon a
+//! ballot at any time; the crash of a proposer that remembers its round, which is the same as abandoning its
+//! ballot; promises that no proposer waits for any more.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
@@ -39,7 +39,7 @@ struct Shape {
     acceptors: u64,
     proposers: u64,
     rounds: u64,
-    /// The number of acceptors that choose a value; 0 for a majority.
+    /// How many acceptors must accept a value for it to be chosen; 0 for a majority.
     write_quorum: u32,
     slow: bool,
     mistake: Mistake,
@@ -68,7 +68,7 @@ impl<R: Rules> Clone for Node<R> {
 struct State {
     acceptors: [u16; 5],
     proposers: [u16; 3],
-    /// The messages ever sent.
+    /// A bit set of all messages ever sent.
     sent: u128,
 }
 
@@ -409,8 +409,8 @@ fn flexible_quorums() {
     sound(Shape { acceptors: 5, write_quorum: 0, ..shape }, 100_545, 24);
 }
 
-/// This world has too many states to explore them all, so the search covers as many as time allows, the
-/// nearest first.
+/// This world has too many states to explore them all, so the search covers as many as time allows, breadth
+/// first.
 #[test]
 fn a_larger_world_as_far_as_time_allows() {
     let shape = Shape { proposers: 3, acceptors: 4, rounds: 1, ..SMALL };
@@ -418,7 +418,7 @@ fn a_larger_world_as_far_as_time_allows() {
     assert_eq!((outcome.counterexample, outcome.states, outcome.complete), (None, 150_000, false));
 }
 
-/// Defines rules of which one is broken.
+/// Defines an implementation of `Rules` in which one rule is broken.
 macro_rules! broken {
     ($name:ident { $($rule:item)* }) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

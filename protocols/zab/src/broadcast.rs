@@ -1,8 +1,10 @@
-//! Phase 3: proposals in the order of their zxids, acknowledged when durable, committed by a quorum.
+//! Phase 3: the leader proposes entries in the order of their zxids (Zab's entry ids: epoch and counter).
+//! Followers acknowledge them once they are durable, and a quorum of acknowledgements commits them.
 //!
 //! A leader sends entries before they are on its own disk; its own copy counts only when the write that holds
 //! it is durable. While a message is in flight to a follower, new proposals wait and go out as one message
-//! when the answer arrives. The commit index goes out with the next proposal, or alone when there is none.
+//! when the answer arrives. The commit index is sent with the next proposal, or in a message of its own if
+//! there is none.
 
 use alloc::vec;
 use alloc::vec::Vec;

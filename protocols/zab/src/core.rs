@@ -37,9 +37,10 @@ pub(crate) enum RoleState {
 pub struct Zab<R: Rules = Paper> {
     pub(crate) node: Node,
     pub(crate) state: RoleState,
-    /// acceptedEpoch and its leader; node 0 if that is not known.
+    /// Zab's acceptedEpoch, the latest epoch that this node has accepted, and its leader (node 0 if unknown).
     pub(crate) promised: Ballot,
-    /// currentEpoch and its leader.
+    /// Zab's currentEpoch, the last epoch with whose leader this node has synchronised its log, and that
+    /// leader.
     pub(crate) joined: Ballot,
     pub(crate) log: Log,
     /// The greatest election round seen in phase 0. It is independent of epochs, and not persisted.
@@ -299,8 +300,8 @@ impl<R: Rules> Zab<R> {
     }
 }
 
-/// Hashes the state that determines a replica's future behaviour, randomness apart, so that an exhaustive
-/// search recognises a state.
+/// Hashes the state that determines a replica's future behaviour, except its random generator, so that an
+/// exhaustive search recognises a state that it has already visited.
 impl<R: Rules> core::hash::Hash for Zab<R> {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         (&self.node, &self.state, self.promised, self.joined, &self.log, self.round).hash(state);

@@ -7,9 +7,9 @@
 //! gives up instead if every quorum contains a node with a better history than its own. The election
 //! makes that unlikely.
 //!
-//! Two nodes that are elected at once may pick the same epoch. A follower accepts it from one of them only,
-//! and records which; so at most one of them gets a quorum, and ⟨epoch, node⟩ identifies one attempt of one
-//! leader.
+//! Two nodes that are elected at once may pick the same epoch. A follower accepts it from only one of them,
+//! and records from which. So at most one of them gets a quorum, and ⟨epoch, node⟩ identifies one node's
+//! attempt to lead.
 //!
 //! A follower that arrives when the epoch is already established exchanges the same messages with the leader.
 
@@ -221,7 +221,7 @@ impl<R: Rules> Zab<R> {
         self.acknowledge_epoch(self.log.last(), out);
     }
 
-    /// Sends ACK-E, with the last entry that may agree with the leader's.
+    /// Sends ACK-E. `end` is this node's last entry that may agree with the leader's log.
     pub(crate) fn acknowledge_epoch(&mut self, end: LogId, out: Out) {
         let history = self.history();
         let RoleState::Following(following) = &mut self.state else { return };

@@ -162,7 +162,7 @@ impl<R: Rules> Zab<R> {
         let RoleState::Following(following) = &self.state else { return false };
         if following.leader == asker {
             // The asker is this node's leader. If it still votes for itself before this node has accepted its
-            // epoch, it has only not learned yet that it was elected. Ignore that vote.
+            // epoch, it simply has not yet learned that it was elected. Ignore that vote.
             return vote.node == asker && !following.accepted;
         }
         let unheard = following.vote.is_some() && !following.accepted;

@@ -1,34 +1,37 @@
-//! Zab as a pure value.
+//! Zab, ZooKeeper's atomic broadcast protocol, as a pure value.
 //!
 //! Source: Junqueira, Reed and Serafini, "Zab: High-performance broadcast for primary-backup systems" (DSN
 //! 2011), cited as §n; Medeiros, "ZooKeeper's atomic broadcast protocol: theory and practice" (2012), for
-//! fast leader election and for differences of the implementation; Hunt and others, "ZooKeeper: wait-free
-//! coordination for internet-scale systems" (2010). Incidents are cited by the number of ZooKeeper's issue.
+//! fast leader election and for where ZooKeeper's implementation differs from the paper; Hunt and others,
+//! "ZooKeeper: wait-free coordination for internet-scale systems" (2010). Incidents are cited by the number
+//! of ZooKeeper's issue.
 //!
 //! `docs/learn/zab.md` maps the papers' terms to types and lists all messages. The rules on which safety
 //! depends are the methods of [`Rules`].
 //!
 //! # Sessions
 //!
-//! Zab's broadcast does not check the preceding entry: it requires channels that lose, repeat and reorder
-//! nothing. Here *sessions* provide that on top of any transport. Each synchronisation of a follower begins a
-//! session with a new number. What the leader then sends belongs to that session, ordered by log index. A
-//! follower takes only what comes next in its session, and holds back early messages (module `following`). If
-//! a message stays missing, it asks to be synchronised again, which begins a new session from where its log
-//! ends. A heartbeat says how far the leader has sent, so that the loss of the last message is noticed too.
+//! Zab's broadcast does not check the preceding entry: it requires channels that never lose, repeat or
+//! reorder messages. Here *sessions* provide that on top of any transport. Each synchronisation of a follower
+//! begins a session with a new number. What the leader then sends belongs to that session, ordered by log
+//! index. A follower takes only what comes next in its session, and holds back early messages (module
+//! `following`). If a message stays missing, it asks to be synchronised again, which begins a new session
+//! from where its log ends. A heartbeat says how far the leader has sent, so that the loss of the last
+//! message is noticed too.
 //!
 //! A leader's bookkeeping is shared with the other protocols: [`quorate_protocol::leadership`].
 //!
 //! # Invariants
 //!
-//! 1. The accepted epoch never decreases, one leader is accepted in each, and currentEpoch <= acceptedEpoch.
+//! 1. The accepted epoch never decreases, a node accepts at most one leader for each epoch, and currentEpoch
+//!    never exceeds acceptedEpoch.
 //! 2. `base <= commit <= last`; an entry at or before `commit` never changes.
 //! 3. currentEpoch becomes e only when the log is the history of e's leader up to NEWLEADER: currentEpoch is
 //!    written after the entries.
 //! 4. Having begun a session with the leader of an epoch, a follower's log is a prefix of that leader's
 //!    history, and it is not truncated again in that epoch.
-//! 5. A leader never truncates its log, and proposes nothing before its epoch is established: its own and a
-//!    quorum's currentEpoch is e, durably.
+//! 5. A leader never truncates its log, and proposes nothing before its epoch e is established, that is,
+//!    before it and a quorum have durably set currentEpoch to e.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -10,7 +10,8 @@
 //!
 //! A change of learners, which the papers call observers, takes one entry. A leader that inherits a joint
 //! membership leaves it as soon as an entry of its own is committed. A leader that the new membership
-//! excludes leads until that membership is committed, not counting itself, and then steps down.
+//! excludes leads until that membership is committed, without counting itself in quorums, and then steps
+//! down.
 
 use quorate_protocol::{EntryKind, Membership};
 

@@ -42,7 +42,7 @@ pub struct Message {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// A vote. Phase 0.
+    /// A vote in the leader election (phase 0).
     Notification {
         /// The round of the election.
         round: u64,
@@ -61,7 +61,8 @@ pub enum Body {
         /// A quorum has accepted the epoch already.
         chosen: bool,
     },
-    /// ACK-E: the epoch is accepted. Also requests to be synchronised again.
+    /// ACK-E: the follower has accepted the epoch. It also sends this message to ask to be synchronised
+    /// again.
     AckEpoch {
         history: History,
         /// The last entry that may agree with the leader's log.
@@ -109,7 +110,7 @@ pub enum Body {
         session: u64,
         matched: Index,
     },
-    /// COMMIT, if no proposal carries the commit index.
+    /// COMMIT: carries the commit index when there is no proposal to carry it.
     Commit {
         session: u64,
         commit: Index,

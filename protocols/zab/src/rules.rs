@@ -1,8 +1,9 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate for two reasons: each stands beside the sentence of the paper it implements, and a
-//! simulator can run the same core with one rule broken, to prove that its checkers notice. Production runs
-//! [`Paper`], which overrides nothing. Rules that were once broken in ZooKeeper cite its issue.
+//! They are separate from the core for two reasons: each is written next to the sentence of the paper it
+//! implements, and a simulator can run the same core with one rule broken, to prove that its checkers notice.
+//! Production runs [`Paper`], which overrides nothing. Rules that were once broken in ZooKeeper cite its
+//! issue.
 
 use quorate_protocol::{Ballot, Index, Membership, Random};
 
@@ -24,9 +25,9 @@ pub trait Rules {
         true
     }
 
-    /// A follower takes entries only after an entry that it has: its history is synchronised from the last
-    /// entry that it shares with the leader. The follower truncates any entry that the leader does not have
-    /// (an orphan), even at an index where the leader's log has another entry (ZOOKEEPER-1154).
+    /// A follower appends entries only if it has the entry that precedes them: its history is synchronised
+    /// from the last entry that it shares with the leader. The follower truncates any entry that the leader
+    /// does not have (an orphan), even at an index where the leader's log has another entry (ZOOKEEPER-1154).
     fn may_extend(known: Option<Ballot>, prev: Ballot) -> bool {
         known == Some(prev)
     }
@@ -65,8 +66,8 @@ pub trait Rules {
         quorum
     }
 
-    /// Returns how far a follower may take the leader's commit index: no further than its log agrees with the
-    /// leader's.
+    /// Returns the commit index that a follower may adopt from its leader. It is capped at `matched`, up to
+    /// which their logs agree.
     fn follower_commit(commit: Index, matched: Index) -> Index {
         commit.min(matched)
     }
@@ -109,7 +110,8 @@ pub trait Rules {
         true
     }
 
-    /// A leader that transfers its leadership has no lease any more.
+    /// A leader that transfers its leadership gives up its lease, because voters do not refuse the target's
+    /// campaign.
     fn revokes_lease_on_transfer() -> bool {
         true
     }

@@ -3,10 +3,10 @@
 //!
 //! The leader finds where the follower's history diverges from its own. From the follower's last entry it
 //! derives the latest entry at which they can agree. If the follower does not have that entry it names an
-//! earlier one, and each such exchange rules out at least one epoch. TRUNC, DIFF and SNAP then work as
-//! follows: the follower truncates its log after that entry, and is sent what follows it; or, if the leader's
-//! log does not reach back so far, a snapshot of the state machine first. NEWLEADER marks the end of the
-//! leader's history as of when the session began. The follower writes the entries first, and then the
+//! earlier one, and each such exchange rules out at least one epoch. The follower then truncates its log
+//! after the common entry (TRUNC), and is sent the entries that follow it (DIFF). If the leader's log does
+//! not reach back that far, a snapshot of the state machine is sent first (SNAP). NEWLEADER marks the end of
+//! the leader's history as of when the session began. The follower writes the entries first, and then the
 //! leader's epoch as its currentEpoch. It acknowledges NEWLEADER once both are durable. With a quorum of
 //! acknowledgements, the leader's own included, the epoch is established.
 

@@ -132,7 +132,7 @@ fn a_farther_predecessor_is_adopted_only_after_a_failure() {
     let effects = hear(&mut node, 10, Message::Absent { token });
     assert_eq!(effects, [Effect::Gained { from: Id(5), upto: Id(10), at: None }]);
     assert_eq!(node.view().predecessor, Some(peer(5)));
-    // A notification in another node's name is ignored.
+    // A `Notify` that names a node other than its sender is ignored.
     assert!(hear(&mut node, 77, Message::Notify { own: peer(18) }).is_empty());
 }
 

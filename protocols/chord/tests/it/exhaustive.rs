@@ -21,7 +21,7 @@ use quorate_search::{Bounds, SearchReport, System, search};
 
 #[derive(Clone, Copy, Debug)]
 struct Scenario {
-    /// The members of the first ring.
+    /// The members of the initial ring.
     members: &'static [u64],
     /// Nodes that may join, once each.
     joiners: &'static [u64],
@@ -86,7 +86,7 @@ struct Rings<R: Rules> {
     steps: HashMap<(u16, u32), (u16, Vec<u16>)>,
 }
 
-/// Inputs other than messages, used in place of a message's number.
+/// Numbers for the inputs that are not messages. In the keys of `steps` they stand in for a message's number.
 const STABILISES: u32 = 1 << 16;
 const TICKS: u32 = STABILISES + 1;
 

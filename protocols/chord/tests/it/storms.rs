@@ -1,5 +1,6 @@
-//! Members join, leave and fail while messages are delayed, and Zave's invariant is checked after every step;
-//! then with losses and duplicates, after which the ring must recover.
+//! Random fault runs (storms). Members join, leave and fail while messages are delayed, and Zave's invariant
+//! is checked after every step. Other runs also lose and duplicate messages; the ring must recover
+//! afterwards.
 //!
 //! The invariant must always hold under Zave's two assumptions. First, no live node is considered dead.
 //! Second, a node leaves only if every member keeps a live successor and enough principals remain (members
@@ -109,7 +110,7 @@ fn the_ring_recovers_from_losses_and_false_suspicions() {
         }
         world.ask_around(40, Manner::Recursive);
         (world.loss, world.repetition, world.delay) = (0, 0, 3);
-        // Nodes that were lost, or could not join, try again.
+        // Nodes that dropped out of the ring, or could not join, try to join again.
         for _ in 0..8 {
             let outside = world.views().into_iter().filter(|view| view.phase == Phase::Outside);
             for view in outside.collect::<Vec<_>>() {

@@ -1,7 +1,7 @@
-//! Tests of the checks: each broken rule of `rules.rs` must be detected by the storms within a thousand
-//! seeds, or by the script for its scenario. In these storms the observer checks neither the core's own
-//! invariants nor durability, so a bug must show in decisions, reads or data. The same storms pass with the
-//! correct rules (`storms.rs`).
+//! Tests of the checks: each broken rule of `rules.rs` must be detected by the storms (random fault runs)
+//! within a thousand seeds, or by the script for its scenario. In these storms the observer checks neither
+//! the core's own invariants nor durability, so a bug must show in decisions, reads or data. The same storms
+//! pass with the correct rules (`storms.rs`).
 
 use std::path::Path;
 

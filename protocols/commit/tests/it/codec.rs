@@ -1,4 +1,4 @@
-//! Records, messages and images are decoded correctly; truncated, changed or invented encodings never panic.
+//! Records, messages and images are decoded correctly; truncated, corrupted or random encodings never panic.
 
 use crate::common::store::{Store, work};
 use crate::common::world::World;
@@ -242,7 +242,7 @@ fn images_survive() {
     }
 }
 
-/// Invented messages may cause wrong decisions, but no panic, and the core's own invariants hold.
+/// Forged messages may cause wrong decisions, but no panic, and the core's own invariants hold.
 #[test]
 fn any_message_in_any_order_is_harmless() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();

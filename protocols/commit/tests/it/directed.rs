@@ -71,7 +71,7 @@ fn concurrent_transactions_are_limited() {
     assert_eq!(refused(&begin(&mut site, txn(1), vec![at(2)])), None);
     assert_eq!(refused(&begin(&mut site, txn(2), vec![at(2)])), None);
     assert_eq!(refused(&begin(&mut site, txn(3), vec![at(2)])), Some(Refusal::Overloaded));
-    // A repeated request does not start a transaction.
+    // A repeated request starts no new transaction, so it is not refused.
     assert_eq!(refused(&begin(&mut site, txn(1), vec![at(2)])), None);
 }
 

@@ -2,8 +2,8 @@
 //! AC1 to AC3 (see the crate's documentation) hold after every step; afterwards every transaction is decided
 //! (AC5), and the result is serializable and the same at all replicas.
 //!
-//! `COMMIT_SEEDS=n` runs this many of each kind. They have found these bugs, all in three-phase commit and
-//! none a wrong decision:
+//! `COMMIT_SEEDS=n` runs n storms of each kind. The storms have found these bugs, all in three-phase commit
+//! and none a wrong decision:
 //!
 //! * Each repeated PreCommit postponed the participant's own attempt, even when the coordinator did not
 //!   receive the answers, or the participant had joined a later attempt.
@@ -11,7 +11,8 @@
 //!   below its floor. The coordinator could have answered, but was not asked.
 //! * Participants that had committed among themselves forgot the transaction below their floor before the
 //!   coordinator knew.
-//! * A decision to abort a ready transaction below the floor was remembered for ever.
+//! * A decision to abort a transaction that had a `Ready` record and was below the floor was remembered for
+//!   ever.
 
 use crate::common::storm::{Tally, Weather, storm};
 use quorate_commit::{Paper, Protocol, Termination};

@@ -12,7 +12,7 @@ use quorate_protocol::{
 
 broken_rules! {
     fn may_accept(promised: Ballot, proposed: Ballot) -> bool {
-        /// Promises to other candidates are ignored.
+        /// An acceptor accepts a proposal even if it has promised a greater ballot.
         IgnoresPromise => true,
     }
     fn reports_accepted() -> bool {

@@ -29,7 +29,7 @@ broken_rules! {
         ReadsAlone => false,
     }
     fn can_vote_for(vote: Option<NodeId>, candidate: NodeId) -> bool {
-        /// A vote is given to every candidate while no leader is known, as some textbooks have it.
+        /// While no leader is known, a node votes for every candidate, as in some textbooks.
         VotesAgain => true,
     }
     fn is_consistent(known: Option<Ballot>, prev: Ballot) -> bool {

@@ -124,8 +124,8 @@ fn leader() -> Raft {
     });
     let vote = writes.max().expect("the vote is written");
     receive(&mut raft, 1, 1, Body::VoteReply { granted: true });
-    // Its own vote counts once it is on disk (found by the exhaustive search: a node that is a quorum by
-    // itself could lead, crash, forget its vote, and vote for another in the same term).
+    // The candidate's own vote counts only once it is on disk. Otherwise a node that is a quorum by itself
+    // could lead, crash, forget its vote, and vote for another node in the same term.
     assert_eq!(raft.status().role, Role::Candidate);
     raft.step(Event::Durable(vote), &mut effects);
     assert_eq!(raft.status().role, Role::Leader);

@@ -127,7 +127,7 @@ proptest! {
         }
         let owned = |(key, owner): (Key, Option<NodeId>)| owner.map(|owner| (key, owner));
         prop_assert_eq!(&followed, &directory.owners().filter_map(owned).collect());
-        // Building the directory in one step gives the same owners.
+        // Building the placement in one step gives the same owners.
         let mut whole = Bounded::new(directory.ring().clone(), Factor::percent(percent));
         whole.insert(directory.owners().map(|(key, _)| key));
         prop_assert!(whole.owners().eq(directory.owners()));

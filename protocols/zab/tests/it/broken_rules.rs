@@ -13,7 +13,7 @@ broken_rules! {
     fn may_lead(leader: History, own: History) -> bool {
         /// The elected node leads, whatever its history.
         AnyHistoryLeads => true,
-        /// Histories are compared by their last zxid alone, as if currentEpoch said nothing.
+        /// Histories are compared by their last zxid alone, ignoring currentEpoch.
         ForgetsCurrentEpoch => (leader.rank().1, leader.rank().2) >= (own.rank().1, own.rank().2),
     }
     fn promise_is_durable() -> bool {
@@ -51,7 +51,7 @@ broken_rules! {
         SkipsJoint => target.clone(),
     }
     fn may_change(committed: (Index, u64), since: Index, current: u64) -> bool {
-        /// A membership is proposed while the one before it is under way.
+        /// A membership change begins while the previous one is still under way.
         ChangesAtOnce => true,
     }
     fn may_read(committed: u64, current: u64) -> bool {

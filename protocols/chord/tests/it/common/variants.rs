@@ -17,7 +17,7 @@ macro_rules! variant {
 }
 
 variant!(
-    /// Adopts a nearer successor without a query.
+    /// Adopts a nearer successor without first querying whether it is alive.
     Unheard,
     hears_first
 );

@@ -122,7 +122,8 @@ impl<R: Rules> World<R> {
         self.members().into_iter().min_by_key(|peer| key.distance(peer.id))
     }
 
-    /// Runs lookups from all nodes. Returns how many found an owner, found the correct owner, and failed.
+    /// Runs `lookups` lookups of random keys, each from a random member. Returns how many found an owner,
+    /// found the correct owner, and failed.
     pub fn ask_around(&mut self, lookups: u64, manner: Manner) -> (u64, u64, u64) {
         self.told.clear();
         let mut keys = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The rules with one of them broken.
+//! An implementation of `Rules` in which one rule is broken.
 //!
 //! The broken rule is chosen at run time. With one type per rule, the generic code of the whole crate would
 //! be compiled once per rule.

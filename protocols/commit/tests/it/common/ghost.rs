@@ -1,5 +1,6 @@
-//! The observer: checks AC1 to AC3 after every step, the outcomes reported to clients, and, at the end, that
-//! the state equals a serial execution in the order of the commit timestamps.
+//! The observer: after every step it checks AC1 to AC3 (see the crate's documentation) and the outcomes
+//! reported to clients. At the end it checks that the state equals that of a serial execution in the order of
+//! the commit timestamps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +28,7 @@ pub struct Ghost {
     pub yes: BTreeMap<TxnId, BTreeSet<SiteId>>,
     /// The first decision anywhere, and its site.
     pub decisions: BTreeMap<TxnId, (Decision, SiteId)>,
-    /// The decisions of each site, as coordinator and as participant.
+    /// The decisions of each site, as coordinator (`true` in the key) and as participant (`false`).
     pub at: BTreeMap<(SiteId, bool, TxnId), Decision>,
     /// The results of reads reported to clients.
     pub answers: BTreeMap<TxnId, Vec<(SiteId, Bytes)>>,

@@ -39,7 +39,7 @@ pub enum Verb {
     /// Deliver the selected messages, and keep a copy of each in flight.
     Dup(#[arg(key, many, optional)] Keys),
     Drop(#[arg(key, many, optional)] Keys),
-    /// Make all proposals durable, and apply them at all replicas; of all sites, if none is named.
+    /// Make the proposals of the named sites (by default, all sites) durable, and apply them at all replicas.
     Sync {
         #[arg(pos, many, optional)]
         sites: Vec<u64>,
@@ -315,7 +315,8 @@ impl<R: Rules> Script<R> {
         })
     }
 
-    /// Executes a command about the environment; returns `None` for any other command.
+    /// Executes a command that acts on the environment, such as time or network links; returns `None` for any
+    /// other command.
     fn surroundings(&mut self, verb: &Verb) -> Option<Result<(), String>> {
         let world = self.world.as_mut()?;
         Some(match verb {

@@ -130,8 +130,8 @@ impl<R: Rules> Storm<R> {
         let works = sites.into_iter().map(|site| (site, work(&self.payload(txn.number)))).collect();
         let age = Age(self.number.saturating_sub(self.random.below(4)));
         let protocol = match self.weather.protocol {
-            // Quorum termination and two-phase commit are both safe under any faults, so a storm of the
-            // former runs a quarter of its transactions with the latter.
+            // Quorum termination and two-phase commit are both safe under any faults, so a quorum storm runs
+            // a quarter of its transactions with two-phase commit.
             Protocol::ThreePhase(Termination::Quorum) if self.random.percent(25) => Protocol::TwoPhase,
             protocol => protocol,
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_protocol::NodeId;
 use quorate_ring::{Key, Node, Placement, mix};
 
-/// Returns `count` keys as a hash would give them.
+/// Returns `count` pseudorandom keys, spread uniformly like hashes.
 pub fn keys(count: u64) -> impl Iterator<Item = Key> {
     (1..=count).map(|n| Key(mix(n.wrapping_mul(0x9e37_79b9_7f4a_7c15))))
 }
