@@ -51,7 +51,7 @@ pub struct Codec {
     others: BallistaPhysicalExtensionCodec,
 }
 
-/// The start of an encoded stage. The stage's record batch follows, if it has one.
+/// The start of an encoded stage. If the stage has side data (`Setting::side`), that follows.
 #[derive(Deserialize, Serialize)]
 struct Header {
     job: String,
@@ -165,7 +165,7 @@ impl PhysicalExtensionCodec for Codec {
     }
 
     /// Marks this crate's aggregate functions. Without a marker a function is looked up by name, which would
-    /// find the engine's function of the same name.
+    /// find DataFusion's function of the same name.
     fn try_encode_udaf(&self, function: &AggregateUDF, out: &mut Vec<u8>) -> Result<()> {
         if is_sum(function) {
             out.extend_from_slice(SUM);

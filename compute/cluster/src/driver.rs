@@ -36,14 +36,14 @@ pub struct Driver {
     /// The leader's election key, and the revision that created it.
     pub leadership: (Vec<u8>, i64),
     pub lease: i64,
-    /// A folder that all machines reach. None for the default.
+    /// A folder that all machines reach. `None` selects the default folder.
     pub folder: Option<PathBuf>,
     pub executors: watch::Receiver<Keys>,
     /// See [`crate::record::build`].
     pub build: String,
 }
 
-/// A record as it is in the store.
+/// A job's record, with the store's entry that holds it.
 struct Held {
     id: String,
     record: Record,

@@ -125,7 +125,7 @@ pub async fn serve(options: &Options, jobs: Arc<Jobs>) -> Result<(), Error> {
     }
 }
 
-/// Returns the leading scheduler: the candidate with the oldest key.
+/// Returns the create revision and the address of the leading scheduler: the candidate with the oldest key.
 pub fn leader(schedulers: &Keys) -> Option<(i64, Address)> {
     let oldest = schedulers.values().min_by_key(|entry| entry.created)?;
     Some((oldest.created, serde_json::from_slice(&oldest.value).ok()?))

@@ -11,7 +11,7 @@ const PREFIX: &str = "quorate-executor-";
 /// The file that is locked while the executor runs.
 const LOCK: &str = "lock";
 
-/// The folder, which is removed when this value is dropped. If the executor is killed, the next executor
+/// The scratch folder. It is removed when this value is dropped. If the executor is killed, the next executor
 /// removes it.
 pub struct Scratch {
     folder: TempDir,

@@ -63,7 +63,7 @@ impl Secret {
     }
 
     fn new(secret: &[u8]) -> Result<Self, rcgen::Error> {
-        /// An Ed25519 key in PKCS #8 is these bytes and its seed (RFC 8410).
+        /// An Ed25519 key in PKCS #8 consists of this prefix and the key's seed (RFC 8410).
         const PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
         let derive =
             |purpose: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), purpose.as_bytes());

@@ -126,7 +126,7 @@ pub async fn follow(client: &Client, prefix: &'static str) -> Result<watch::Rece
             tokio::select! {
                 () = sender.closed() => return,
                 ended = watch_from(&mut client, prefix, revision, &sender) => {
-                    // A client that exits closes the connection, which needs no warning.
+                    // Do not warn if the receiver is gone: an exiting client closes its connection.
                     if sender.is_closed() {
                         return;
                     }

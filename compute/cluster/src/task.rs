@@ -154,7 +154,7 @@ pub fn for_user(text: &dyn fmt::Display) -> String {
     format!("{BEGIN}{}{END}", BASE64_STANDARD.encode(text.to_string()))
 }
 
-/// Returns the root cause of an error, without the engines' wrappers.
+/// Returns the root cause of an error, without the wrappers of DataFusion and Ballista.
 fn root(error: &DataFusionError) -> &DataFusionError {
     let inner = error.find_root();
     match inner {

@@ -32,7 +32,7 @@ impl<T: Row> Dataset<T> {
         Ok(records)
     }
 
-    /// Returns the engine's plan, the last operator first.
+    /// Returns DataFusion's plan, the last operator first.
     pub fn explain(&self) -> Result<String, Error> {
         self.engine.explain(self.node())
     }

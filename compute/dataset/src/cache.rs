@@ -36,7 +36,7 @@ enum Kept {
 
 struct Partition {
     batches: Vec<RecordBatch>,
-    /// The batches that arrived when the memory was full.
+    /// The spill file, with the batches that arrived when the memory was full.
     file: Option<Arc<dyn SpillFile>>,
     spill: SpillManager,
     _memory: Arc<MemoryReservation>,

@@ -11,7 +11,7 @@ use crate::row::{Reader, Row, Writer};
 use crate::stage::{Input, Run, Task};
 use crate::step::{Flow, Halt, beginning, with_record};
 
-/// A batch is emitted at this size, so that long records do not pile up.
+/// A batch is emitted at this many rows or at `BATCH_BYTES`, so that long records do not pile up.
 pub const BATCH_ROWS: usize = 8192;
 const BATCH_BYTES: usize = 1 << 20;
 

@@ -67,12 +67,12 @@ fn machine_memory_bytes() -> usize {
     total.min(limit)
 }
 
-/// Returns the configuration of the engine's sessions.
+/// Returns the configuration of DataFusion's sessions.
 pub fn configuration(settings: &Settings) -> SessionConfig {
     let partitions = settings.partitions.max(1);
     // Each sorting partition reserves this much for its final merge. The default could exceed a low limit.
     let for_merging = (settings.memory_bytes / partitions / 8).min(10 << 20);
-    // The engine sizes batches by rows, not by bytes, and a sort holds several batches at once. So a lower
+    // DataFusion sizes batches by rows, not by bytes, and a sort holds several batches at once. So a lower
     // memory limit needs fewer rows per batch. With records of 1 KiB, this makes a batch an eighth of a
     // partition's memory.
     let batch_rows = (settings.memory_bytes / partitions / (8 << 10)).clamp(64, BATCH_ROWS);
@@ -97,7 +97,7 @@ pub fn environment(settings: &Settings) -> Result<Arc<RuntimeEnv>, DataFusionErr
 }
 
 pub struct Engine {
-    /// The runtime, which is taken out when the engine is dropped.
+    /// The Tokio runtime. It is `None` only while the engine is being dropped.
     runtime: Option<Runtime>,
     pub session: SessionContext,
     /// The error of setting up the engine, if any. Actions report it, so code that only builds

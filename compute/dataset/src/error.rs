@@ -1,6 +1,6 @@
 //! The errors of datasets, and where they occurred.
 //!
-//! Inside a plan errors travel as the engine's error type, so that a cluster can still tell a lost machine
+//! Inside a plan, errors travel as DataFusion's error type, so that a cluster can still tell a lost machine
 //! from a broken job. An action turns them into an [`Error`].
 
 use std::fmt;
@@ -21,9 +21,9 @@ pub enum Error {
     Memory(String),
     /// [`Context::cancel`](crate::Context::cancel) was called.
     Cancelled,
-    /// The context could not run the job. For example, the engine failed to start, or the job is unknown.
+    /// The context could not run the job. For example, its runtime failed to start, or the job is unknown.
     Context(String),
-    /// The engine refused a query or failed.
+    /// DataFusion refused a query or failed.
     Engine(String),
 }
 
@@ -69,7 +69,7 @@ impl SchemaMismatch {
     }
 }
 
-/// Converts the error of an input to the engine's error type.
+/// Converts the error of an input to DataFusion's error type.
 pub fn unreadable(cause: impl fmt::Display) -> DataFusionError {
     Error::Engine(cause.to_string()).into()
 }

@@ -1,4 +1,4 @@
-//! [`StageExec`]: a stage as a node of the engine's plan.
+//! [`StageExec`]: a stage as a node of DataFusion's plan.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -56,7 +56,7 @@ fn counted(stream: SendableRecordBatchStream, read: Arc<Read>) -> SendableRecord
 /// The settings of a stage in one plan, apart from its inputs.
 #[derive(Clone, Debug, Default)]
 pub struct Setting {
-    /// The stage's number in a plan for a cluster.
+    /// The stage's number in the plan, if that plan runs on a cluster.
     pub node: usize,
     /// If a task runs only some of the stage's partitions, it renumbers them from 0. This list then maps each
     /// of the task's numbers to the partition's number in the whole plan.

@@ -79,7 +79,8 @@ impl<'a, K: Key, V: Row> Groups<'a, K, V> {
         Ok(values)
     }
 
-    /// Returns the beginning of the record that was read last, for messages. Empty if its batch is gone.
+    /// Returns the beginning of the record that was read last, for messages. Empty if the current batch does
+    /// not contain that record.
     pub fn last_record(&self) -> String {
         match &self.batch {
             Some((batch, ..)) if self.row > 0 => show(batch, self.row - 1),
@@ -88,7 +89,7 @@ impl<'a, K: Key, V: Row> Groups<'a, K, V> {
     }
 }
 
-/// Sorts a stream within the task, by its leading columns. The engine spills what does not fit into memory.
+/// Sorts a stream within the task, by its leading columns. DataFusion spills what does not fit into memory.
 pub fn sorted(
     task: &Task,
     schema: SchemaRef,

@@ -1,7 +1,7 @@
 //! Inner join: pairs each value of a key with each value that another dataset has for that key.
 //!
-//! The other dataset becomes a hash table. If it does not fit into memory, both datasets go through the
-//! engine's sort, which spills, and are merged. The engine's own hash join is not used: it fails when its
+//! The other dataset becomes a hash table. If it does not fit into memory, both datasets go through
+//! DataFusion's sort, which spills, and are merged. DataFusion's own hash join is not used: it fails when its
 //! table does not fit, and its results would have to be decoded for the closures that follow.
 
 use std::hint::black_box;
@@ -18,7 +18,7 @@ use crate::row::{Key, Reader, Row};
 use crate::stage::{Input, Task};
 use crate::step::{Flow, with_record};
 
-/// The reservation grows by this much, so that it is seldom resized.
+/// The memory reservation grows by this much, so that it is seldom resized.
 const GRANT_BYTES: usize = 1 << 20;
 
 /// Marks the end of a key's list of values.

@@ -1,6 +1,6 @@
 //! Wide steps on pairs: those that bring the records of a key together.
 //!
-//! Combining and joining use hash tables. A table that does not fit into memory goes through the engine's
+//! Combining and joining use hash tables. A table that does not fit into memory goes through DataFusion's
 //! sort instead, which spills, and the records are read back group by group.
 
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use crate::stage::{Input, Task};
 use crate::step::{Flow, Step, with_record};
 use crate::table::Table;
 
-/// Before the shuffle, a table is flushed at this many keys: with so many different keys, combining saves
-/// little.
+/// Before the shuffle, the hash table is flushed at this many keys: with so many different keys, combining
+/// saves little.
 const COMBINED_KEYS: usize = 1 << 20;
 
 /// A key with its values in two datasets.

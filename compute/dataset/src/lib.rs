@@ -28,9 +28,9 @@
 //! | `action`, `output` | the actions, which run the steps and return or save the result |
 //! | `row`, `encode`, `line`, `escape` | records as columns, and as text |
 //! | `table`, `join`, `groups` | bringing the values of a key together, in memory and beyond it |
-//! | `node`, `stage`, `exec`, `route`, `plan`, `hidden`, `cache` | the graph behind a dataset, and the engine's plan of it |
+//! | `node`, `stage`, `exec`, `route`, `plan`, `hidden`, `cache` | a dataset's graph and its physical plan |
 //! | `engine`, `memory`, `spill` | threads, the memory that they share, and the files for what does not fit |
-//! | `sum`, `checked`, `decimals`, `extreme` | replacements for SQL arithmetic that the engine gets wrong |
+//! | `sum`, `checked`, `decimals`, `extreme` | replacements for SQL arithmetic that DataFusion gets wrong |
 //! | [`cluster`], `remote`, `job`, `attempt`, `report`, `stored` | support for running on a cluster |
 //! | `step`, `error`, `warnings` | errors with their location, and warnings about skipped input |
 

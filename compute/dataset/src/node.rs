@@ -1,4 +1,4 @@
-//! What a dataset is made from: a graph of stages, shuffles and sorts, and its translation to the engine's
+//! What a dataset is made from: a graph of stages, shuffles and sorts, and its translation to a DataFusion
 //! plan.
 //!
 //! | node | in the plan |
@@ -83,7 +83,7 @@ pub struct Range {
     pub descending: bool,
 }
 
-/// Translates nodes into the engine's plan.
+/// Translates nodes into a DataFusion plan.
 #[derive(Clone)]
 pub struct Planner {
     pub context: Arc<TaskContext>,

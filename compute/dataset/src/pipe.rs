@@ -90,7 +90,7 @@ impl Lines {
     /// command will follow, so the stage may end as soon as this one stops reading.
     pub fn begin(&mut self, variables: Variables, is_last: bool) -> Flow {
         self.end()?;
-        // If a command has failed, both channels are closed, and the feeder only has to stop.
+        // If a command has failed, both channels are closed, and the feeder thread only has to stop.
         self.requests.send(variables).map_err(|_| Halt::Enough)?;
         let input = self.inputs.recv().map_err(|_| Halt::Enough)?;
         self.input = Some(BufWriter::with_capacity(1 << 16, input));
@@ -127,7 +127,7 @@ impl Lines {
     }
 }
 
-/// A command, for the records of one partition.
+/// A command that processes the records of one partition.
 pub struct Pipe<'a> {
     pub step: Step,
     pub command: &'a str,

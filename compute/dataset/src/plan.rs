@@ -1,4 +1,4 @@
-//! The engine's operators that datasets use.
+//! The DataFusion operators that datasets use.
 
 use std::ops::Range;
 use std::sync::Arc;

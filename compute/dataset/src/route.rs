@@ -1,6 +1,6 @@
 //! Sends a record to a chosen partition.
 //!
-//! The engines, Ballista in particular, divide data among tasks by hashes only. So a record gets an extra
+//! DataFusion and especially Ballista divide data among tasks by hashes only. So a record gets an extra
 //! first column, with a number that hashes to the chosen partition.
 
 use std::sync::Arc;

@@ -59,7 +59,7 @@ fn fields<T: Row>() -> Vec<Field> {
     T::types().into_iter().enumerate().map(field).collect()
 }
 
-/// A record that others are grouped, joined and sorted by.
+/// A key by which records can be grouped, joined and sorted.
 pub trait Key: Row + Clone + Eq + Hash + Ord + Sync {}
 
 impl<T: Row + Clone + Eq + Hash + Ord + Sync> Key for T {}

@@ -16,7 +16,7 @@ use crate::row::{Key, Row};
 use crate::stage::{Input, Task};
 use crate::step::{Flow, Step};
 
-/// Each partition samples between this many keys and twice as many.
+/// The sample of a large partition has at least this many keys, and fewer than twice as many.
 const SAMPLED_KEYS: usize = 1 << 10;
 
 impl<T: Row> Dataset<T> {

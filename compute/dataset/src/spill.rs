@@ -1,6 +1,6 @@
 //! Files for what does not fit into memory.
 //!
-//! The engine's own spill files stay open until they are read. The files of this module are
+//! DataFusion's own spill files stay open until they are read. The files of this module are
 //! closed in between. A shuffle writes one file for each record batch (see
 //! [`configuration`](crate::engine::configuration)), so it could otherwise exceed the
 //! process's limit on open files.
@@ -52,7 +52,7 @@ impl TempFileFactory for SpillFolder {
 }
 
 struct Spilled {
-    /// Removes the file when it is dropped, so this field is declared before the folder.
+    /// Dropping this removes the file. It is declared first, so that the file is removed before its folder.
     path: TempPath,
     _folder: Arc<TempDir>,
 }

@@ -168,7 +168,7 @@ fn wide_args(args: AccumulatorArgs) -> AccumulatorArgs {
     AccumulatorArgs { return_field: wide_field(&args.return_field), ..args }
 }
 
-/// The type of a sum, and its name for errors.
+/// The result type of a sum, and the sum's name for error messages.
 #[derive(Debug)]
 struct Whole {
     data_type: DataType,

@@ -8,7 +8,7 @@ use hashbrown::hash_map::{Entry, IntoIter};
 use crate::row::{Key, Row};
 use crate::stage::Task;
 
-/// The reservation grows by this much, so that it is seldom resized.
+/// The memory reservation grows by this much, so that it is seldom resized.
 const GRANT_BYTES: usize = 256 << 10;
 
 pub struct Table<K, V> {

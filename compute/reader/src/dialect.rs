@@ -35,7 +35,7 @@ struct Reading {
     fault: Option<Fault>,
     /// The most frequent number of fields, not counting a title.
     width: usize,
-    /// The first record that has `width` fields, not counting empty fields at its end.
+    /// The index of the first record that has `width` fields, not counting empty fields at its end.
     first: usize,
     /// Whether all later records have `width` fields, too.
     is_regular: bool,

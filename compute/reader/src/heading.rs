@@ -54,7 +54,7 @@ pub struct Heading {
 /// The records of a sample.
 pub struct Lines<'a> {
     pub records: &'a [Record],
-    /// The first record that has the most frequent number of fields.
+    /// The index of the first record that has the most frequent number of fields.
     pub first: usize,
     pub has_separators: bool,
 }
@@ -108,7 +108,7 @@ impl Lines<'_> {
                 format!("line {line} has none of the declared names, but is taken for the header. The option header decides that")
             });
         }
-        // Whether a value could be a name: text, a year, or the number that pandas gives an unnamed column.
+        // Whether a value could name a column: text, a year, or pandas' number for an unnamed column.
         let is_name = |(at, value): (usize, &String)| {
             !is_typed(value)
                 || value

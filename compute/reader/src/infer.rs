@@ -23,17 +23,17 @@ use crate::{declared, parquet, partition};
 /// How much of the files is examined.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Depth {
-    /// Examine the beginning of each file, and some places of large files. A value outside of this sample may
-    /// contradict the inferred layout; a reader then fails.
+    /// Examine the beginning of each file, and some more byte ranges of large files. A value outside of this
+    /// sample may contradict the inferred layout; a reader then fails.
     Sample,
     All,
 }
 
-/// The size of a sample over all files together, and its bounds for one file.
+/// The total size of the samples of all files. `FILE_BYTES` bounds the sample of each file.
 const SAMPLE_BYTES: u64 = 8 << 20;
 const FILE_BYTES: std::ops::RangeInclusive<u64> = (16 << 10)..=(1 << 20);
 
-/// The number of places within a long file that are also sampled, and the size of each.
+/// The number of byte ranges within a long file that are also sampled, and the size of each.
 const SPOTS: u64 = 15;
 const SPOT_BYTES: u64 = 32 << 10;
 
@@ -214,8 +214,8 @@ impl Sniffer<'_> {
         Ok(FileSchema { file, columns: rows.columns, nameless })
     }
 
-    /// Samples some places of a long file. Places near quotes are skipped, because the record boundaries
-    /// there are uncertain.
+    /// Samples some byte ranges of a long file. Ranges that contain a quote are skipped, because the record
+    /// boundaries there are uncertain.
     fn spots(&self, file: &FileLayout, found: &SniffedCsv, rows: &mut Rows) -> io::Result<()> {
         for spot in 1..=SPOTS {
             let (from, mut text) = (file.bytes / (SPOTS + 1) * spot, vec![]);
@@ -230,7 +230,7 @@ impl Sniffer<'_> {
     }
 
     /// Returns a checker for the values of a column whose type the user chose. Returns `None` for a text
-    /// column, or if only a sample is examined. After a sample, the values are checked only when they are
+    /// column, or if only a sample is examined. In the latter case, the values are checked only when they are
     /// read, and errors have no line number.
     fn chosen(&self, seen: Option<&InferredType>) -> Option<Chosen> {
         let seen = seen.filter(|seen| self.depth == Depth::All && !seen.data_type().is_string())?;

@@ -139,7 +139,7 @@ fn original<'a>(json: &'a str, masked: &str, part: &str) -> &'a str {
 
 struct Object<'a>(Members<'a>);
 
-/// A key that borrows if it can.
+/// An object's key, which borrows from the input unless it has escapes.
 #[derive(serde::Deserialize)]
 struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
@@ -211,7 +211,7 @@ pub fn next(data: &[u8], is_last: bool, arrangement: Arrangement) -> Next {
     }
 }
 
-/// The arrays that are open around the objects of a file.
+/// The nesting depth of the arrays that enclose the objects of a file.
 #[derive(Default)]
 pub struct Brackets(usize);
 

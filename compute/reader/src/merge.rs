@@ -44,7 +44,7 @@ impl Columns {
 
     pub fn add(&mut self, at: usize, seen: InferredType, witness: impl FnOnce() -> Option<Witness>) {
         let column = &mut self.all[at];
-        // Most values are like the one before.
+        // Fast path: most values leave the column's type unchanged.
         if column.seen.is_settled() || seen == InferredType::Nothing || seen == column.seen {
             return;
         }
@@ -67,7 +67,7 @@ impl Columns {
         self.all.iter().find(is_same).map_or(name, |column| &column.name).to_owned()
     }
 
-    /// Adds the columns of a file, and returns where each of them is.
+    /// Adds the columns of a file, and returns the position of each in the table.
     fn add_file(&mut self, schema: &FileSchema) -> Result<Vec<Option<usize>>, Error> {
         let Columns { all: columns, tallies, .. } = &schema.columns;
         let names: Vec<String> = columns.iter().map(|column| self.name_of(&column.name, columns)).collect();

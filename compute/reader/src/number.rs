@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::options::Notation;
 
-/// The most digits of a decimal.
+/// The maximum number of digits of a decimal.
 pub const DECIMAL_DIGITS: u8 = 38;
 
-/// The precision that a set of numbers needs, so that none loses a digit or a zero. Merging takes the maximum
-/// of each field.
+/// The precision that a set of numbers needs, so that none loses a digit, not even a trailing zero. Merging
+/// takes the maximum of each field.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Shape {
-    /// The most digits before the point.
+    /// The maximum number of digits before the point.
     pub whole: u8,
-    /// The most digits after the point, among numbers that have a point.
+    /// The maximum number of digits after the point, among numbers that have a point.
     pub fraction: Option<u8>,
     /// Some number ends with a zero that a floating-point number would not show, as 5.50 does.
     pub has_zeros: bool,
@@ -191,8 +191,8 @@ pub fn float64(text: &str, is_final: bool) -> Option<f64> {
     short_float(text.as_bytes()).or_else(|| long_float(text, is_final))
 }
 
-/// Parses a number of up to 15 digits. Both the digits and the power of ten are exact, so their quotient is
-/// the nearest floating-point number.
+/// Parses a number of up to 15 digits. An `f64` holds both the digits, as an integer, and the power of ten
+/// exactly, so their quotient is correctly rounded.
 fn short_float(text: &[u8]) -> Option<f64> {
     const POWERS: [f64; 16] =
         [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];

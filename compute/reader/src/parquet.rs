@@ -62,7 +62,8 @@ fn failure(cause: impl Into<String>) -> ParquetError {
     ParquetError::General(cause.into())
 }
 
-/// Decodes a part of a file. The library does not check all that it decodes, so its panic is an error, too.
+/// Decodes a part of a file. The `parquet` crate can panic on damaged data, so a panic is caught and returned
+/// as an error.
 pub fn decoding<T>(path: &Path, decode: impl FnOnce() -> Result<T>) -> Result<T, Error> {
     let decoded =
         catch_unwind(AssertUnwindSafe(decode)).unwrap_or_else(|_| Err(failure("the file is damaged")));

@@ -327,7 +327,7 @@ fn push_object(
     // For each column of the table, its value.
     let mut values = vec![None; layout.columns.len()];
     for (at, (name, value)) in members.iter().enumerate() {
-        // Most objects have the same members in the same order.
+        // Try the column at the member's own position first: most objects have the same order of members.
         let is_here = |column: &usize| layout.columns.get(*column).is_some_and(|column| column.name == *name);
         let column = Some(at).filter(is_here).or_else(|| (0..values.len()).find(is_here));
         let alias = || file.aliases.iter().find(|(alias, _)| alias == name).map(|(_, column)| *column);

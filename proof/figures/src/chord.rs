@@ -2,8 +2,8 @@
 //!
 //! The tolerances are ours: 0.15 nodes for mean path lengths, 5 % for the 99th percentile of the load, and 15
 //! % for the maximum. After a share of the nodes has failed, the same share of lookups must fail, within the
-//! sampling error. Under churn only the shape is compared, since the paper does not say how often its
-//! simulator refreshed which finger.
+//! sampling error. Under churn only the shape of the curve is compared, since the paper does not say how
+//! often its simulator refreshed which finger.
 
 mod measure;
 #[cfg(test)]

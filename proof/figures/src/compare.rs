@@ -13,7 +13,7 @@
 //! # Invariants
 //!
 //! 1. No experiment depends on a protocol; a [`Contender`] is made from the type of a core.
-//! 2. A number depends on the number of trials only.
+//! 2. Results are deterministic: they depend only on the number of trials.
 //!
 //! # Caveats
 //!

@@ -27,7 +27,7 @@
 //! # The worst case
 //!
 //! The paper reports the worst of a thousand trials. That value varies from one batch of a thousand to the
-//! next, so this experiment reports its median.
+//! next, so this experiment reports its median over such batches.
 
 use quorate_protocol::Random;
 
@@ -52,7 +52,7 @@ const ARRIVAL: Time = 3 * MS;
 /// paper's upper chart covers.
 const TIME_LIMIT: Time = 11_000 * MS;
 
-/// The number of trials of which the paper reports the worst.
+/// The size of a batch of trials. The paper reports the worst trial of one batch.
 const BATCH: usize = 1_000;
 
 /// A range of election timeouts, in ticks.
@@ -69,8 +69,8 @@ const fn timeouts<const RANGE: u32>(name: &'static str, least_ticks: u32) -> Tim
 }
 
 impl Timeouts {
-    /// Returns the number of trials. There are fewer where nearly every vote is split, since those run until
-    /// the time limit.
+    /// Returns the number of trials. Ranges in which nearly every vote is split get fewer trials, since such
+    /// trials run until the time limit.
     fn trials(&self, effort: Effort) -> u64 {
         match self.range_ticks {
             0 => 50,

@@ -60,7 +60,7 @@ pub(crate) fn elect<C: ExperimentCore>(setup: &Election, seed: u64) -> ElectionR
     for &id in up {
         world.deliver(NodeId(1), id, C::heartbeat(), setup.heartbeat);
     }
-    // The first new term is round 2. Run until it has a leader, or until a later term begins.
+    // The crashed leader had term 1. Run until term 2 has a leader, or until a later term begins.
     let decided = world.run(setup.time_limit, |world| world.leader().is_some() || world.round() > 2);
     let split = decided && world.round() > 2;
     let elected = world.run(setup.time_limit, |world| world.leader().is_some());

@@ -6,7 +6,7 @@ use quorate_protocol::{
 
 /// What the experiments need from a core in addition to [`Consensus`].
 pub(crate) trait ExperimentCore: Consensus {
-    /// Returns the heartbeat that the leader of round 1 sends.
+    /// Returns the heartbeat that the leader of round 1 (Raft's term 1) sends.
     fn heartbeat() -> Self::Message;
 
     /// Returns true if a message is a request and not a reply.

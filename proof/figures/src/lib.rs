@@ -18,7 +18,7 @@
 //!
 //! # Invariants
 //!
-//! 1. A number depends on the number of trials only, not on threads, clocks or addresses.
+//! 1. Each result depends only on the number of trials, not on threads, clocks or addresses.
 //! 2. No parameter is tuned to fit. Where a paper leaves a parameter open, several values are shown. Where a
 //!    core differs from the algorithm in the paper, such as by PreVote, both are measured.
 //!

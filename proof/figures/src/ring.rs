@@ -111,7 +111,7 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
     draw(report, points, count);
 }
 
-/// Returns the share of keys that move between the remaining nodes when one is removed.
+/// Returns the share of keys that Maglev moves between the remaining nodes when one node is removed.
 fn extra_moves(draw: u64, count: u64) -> Option<f64> {
     let nodes = nodes(draw);
     let (before, mut after) = (Maglev::of(&nodes).ok()?, Maglev::of(&nodes).ok()?);

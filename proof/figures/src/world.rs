@@ -84,9 +84,9 @@ struct Node<C: Consensus> {
     up: bool,
     outbox: Outbox<C::Message>,
     next_tick: Time,
-    /// The last write.
+    /// The sequence number of the last write.
     written: Seq,
-    /// The last write that the current sync includes.
+    /// The sequence number of the last write that the running sync includes.
     syncing: Option<Seq>,
     durable: Seq,
     role: Role,
@@ -220,7 +220,7 @@ impl<C: Consensus> World<C> {
         self.nodes.iter().position(|(node, _)| *node == id).expect("the node exists")
     }
 
-    /// Returns the highest round that a node has reported.
+    /// Returns the highest round (Raft's term) that a node has reported.
     pub fn round(&self) -> u64 {
         self.nodes.iter().map(|(_, node)| node.round).max().unwrap_or(0)
     }

@@ -35,7 +35,7 @@ pub fn read_script(name: &str) -> String {
 /// that the current thread's `Bug` breaks.
 ///
 /// The bug is chosen at run time, with `BUG.set(…)`. A type for each bug would compile the whole core once
-/// more for each. Needs the core's `Rules`, `Paper` and `Adapter` in scope.
+/// per bug. The macro needs the core's `Rules`, `Paper` and `Adapter` in scope.
 #[macro_export]
 macro_rules! broken_rules {
     ($(fn $rule:ident($($argument:ident: $type:ty),*) -> $answer:ty {

@@ -189,7 +189,7 @@ impl<D: CoreAdapter> Run<D> {
     }
 
     /// If there is a leader, heals all links and restarts all replicas that are down. Then crashes that
-    /// leader, or isolates it with a slow clock.
+    /// leader, or isolates it and slows its clock.
     fn crash_or_isolate_leader(&mut self) {
         let Some(leader) = self.pick(&self.cluster.leaders()) else { return };
         self.cluster.network.heal(|_, _| true);
@@ -377,7 +377,7 @@ impl<D: CoreAdapter> Run<D> {
         self.make_all_voters(leaders[0])?;
         // A new voter may have a higher priority than the leader, so leave time for a leadership transfer.
         self.run_for(RECOVERY_TICKS / 4)?;
-        // All replicas must have caught up, although no new proposal carried the commit index.
+        // All replicas must have learned the commit index by now, without the help of a new proposal.
         self.check_all_equal()?;
         let before = self.asked;
         for id in self.cluster.ids() {

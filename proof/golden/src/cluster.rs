@@ -362,7 +362,7 @@ impl<D: CoreAdapter> Cluster<D> {
         }
     }
 
-    /// Adds the line for the current level of detail to the transcript.
+    /// Adds `neutral`, `full` or neither to the transcript, depending on its level of detail.
     pub(crate) fn say(&mut self, neutral: Option<String>, full: Option<String>) {
         match self.settings.detail {
             Detail::Silent => {}

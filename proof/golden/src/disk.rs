@@ -39,7 +39,7 @@ impl LogView {
         }
     }
 
-    /// Returns true if the log holds this entry, or has purged that far.
+    /// Returns true if the log holds this entry, or has been compacted beyond it.
     pub fn covers(&self, entry: &Entry) -> bool {
         let index = entry.id.index;
         match self.sparse {

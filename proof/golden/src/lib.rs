@@ -18,8 +18,9 @@
 //! | [`messages`] | random messages, and the checks of their encoding |
 //! | [`encodings`] | recorded bytes of messages, for all crates that write any |
 //!
-//! The state machine is the simplest that reveals errors: the list of the applied entries. A
-//! snapshot of it is that list with the id of its last entry.
+//! The state machine is the simplest that reveals errors: the list of the applied entries. A snapshot of it
+//! is that list with the id of its last entry. A *round* is Raft's term, Zab's epoch, or the number of a
+//! Paxos ballot.
 //!
 //! # Properties checked after every step
 //!

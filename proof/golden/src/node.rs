@@ -40,7 +40,7 @@ pub struct Node<C: Consensus> {
     pub unsent: Vec<NodeId>,
     /// Reads requested in this incarnation.
     pub reads: BTreeMap<ReadId, ReadState>,
-    /// Commands the core did not replicate.
+    /// The number of proposals that the core has dropped.
     pub dropped: usize,
     /// The number of effects in this incarnation so far.
     pub effects: u64,

@@ -53,7 +53,7 @@ impl Observer {
         Index(self.committed.len() as u64)
     }
 
-    /// Returns the part of a ballot that identifies a leadership.
+    /// Returns the part of a ballot that identifies a leadership: all of it for sparse logs, else its round.
     pub(crate) fn rank(&self, ballot: Ballot) -> Ballot {
         if self.sparse { ballot } else { Ballot { round: ballot.round, node: NodeId(0) } }
     }

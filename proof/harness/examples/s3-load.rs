@@ -1,8 +1,8 @@
-//! A load generator for S3 ports of this machine that uses little processor time. `benches/files.py` runs it
+//! A load generator that uses little processor time, for S3 ports on this machine. `benches/files.py` runs it
 //! against each server.
 //!
 //! Objects are numbered. Their keys have 60 bytes, and are spread over 1,000 folders. The result is one line
-//! of JSON. A request that fails ends the run with an error, so that no figure counts refusals.
+//! of JSON. A request that fails ends the run with an error, so that no measurement counts refused requests.
 
 use std::error::Error;
 use std::io::Read;

@@ -66,7 +66,8 @@ pub fn protocol_flag() -> Option<String> {
 }
 
 /// The environment variable that, if set, makes [`under_each_protocol`] test all protocols and not only Raft.
-/// The tests of the others take minutes, and the simulator covers much of them in seconds; `.ci/run` sets it.
+/// `.ci/run` sets it. The tests of Paxos and Zab take minutes, and the simulator covers much of the same in
+/// seconds.
 pub const ALL_PROTOCOLS: &str = "QUORATE_TEST_ALL_PROTOCOLS";
 
 /// Returns true if the tests of this protocol are enabled. Otherwise reports the calling test as skipped.

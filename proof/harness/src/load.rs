@@ -109,7 +109,7 @@ impl Writer {
         while !self.compare_and_put(&key, 0, &value).await {}
     }
 
-    /// Makes one attempt. Returns true if there was an answer.
+    /// Makes one attempt at a conditional put. Returns true if there was an answer.
     async fn compare_and_put(&mut self, key: &[u8], expect: u64, value: &[u8]) -> bool {
         let own = Bytes::copy_from_slice(key);
         let call = Call::Cas { key: own, expect, value: Bytes::copy_from_slice(value) };

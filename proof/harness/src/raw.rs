@@ -16,7 +16,7 @@ use crate::TIMEOUT;
 const CALL: Duration = Duration::from_secs(20);
 
 /// Creates a client of this endpoint. It connects at the first call, and waits no longer than [`TIMEOUT`] for
-/// an answer, or for the first one of a stream.
+/// an answer, or for the first message of a stream.
 pub fn at(endpoint: &str) -> Raw {
     let endpoint = Endpoint::from_shared(endpoint.to_owned()).expect("an endpoint");
     Raw::new(endpoint.connect_timeout(Duration::from_secs(5)).timeout(TIMEOUT).connect_lazy())
@@ -53,8 +53,8 @@ pub async fn save_snapshot(endpoint: &str, token: &str, path: &std::path::Path) 
 pub struct Watching(Responses<pb::WatchResponse>);
 
 impl Watching {
-    /// Opens a watch stream. The server sends headers with the first response only, so the first request is
-    /// sent along.
+    /// Opens a watch stream. The server sends no headers before its first response, so the stream must be
+    /// opened together with its first request.
     ///
     /// # Errors
     /// The server's error.

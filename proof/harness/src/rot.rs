@@ -60,7 +60,7 @@ const ANSWER: Duration = Duration::from_secs(5);
 pub struct Options {
     pub binary: PathBuf,
     pub flips: usize,
-    /// Keys written before the first phase; a seventh as many before each later one.
+    /// The number of keys written before the first phase. Each later phase adds a seventh of that number.
     pub keys: u64,
     /// Selects the bits. Runs with the same seed differ only if the files do.
     pub seed: u64,

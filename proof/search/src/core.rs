@@ -1,8 +1,8 @@
 //! The cores that are searched, and their rules.
 //!
-//! Only this module's folder names protocols in this crate. As in the simulator, a bug of a protocol breaks
-//! one of its rules, and exists only here; a bug of the host is implemented by the minimal host of this
-//! crate.
+//! In this crate, only this module and its submodules name protocols. As in the simulator, a bug of a
+//! protocol breaks one of its rules, and exists only here; a bug of the host is implemented by the minimal
+//! host of this crate.
 
 /// Defines `SearchedRules`: the published rules, but with fixed timeouts. Each entry of the macro names a
 /// `Bug`, and gives the broken rule that applies while that bug is planted.
@@ -56,7 +56,7 @@ struct Variant {
 
 thread_local! {
     /// The rules of the search on this thread. They are chosen at run time, because a type for each variant
-    /// would compile the whole core once for each.
+    /// would compile the whole core once per variant.
     static VARIANT: Cell<Variant> = const { Cell::new(Variant { pre_vote: false, bug: None }) };
 }
 

@@ -4,7 +4,7 @@
 //! nodes, a few rounds, a command or two, and every order in which messages arrive, are lost or are repeated,
 //! timeouts expire, disks sync and nodes crash. If it finds no violation within its limits, there is none
 //! within them. It reports a violation by a shortest path. The core is the production code, not a model of
-//! it.
+//! it. A *round* is Raft's term, Zab's epoch, or the number of a Paxos ballot.
 //!
 //! | module | subject |
 //! |---|---|

@@ -148,8 +148,8 @@ const NO_PARENT: u32 = u32::MAX;
 struct Visited<T> {
     states: Vec<T>,
     parents: Vec<u32>,
-    /// Open addressing with linear probing. The length is a power of two, and at most two thirds are used.
-    /// Contains the number of a state plus 1, or 0.
+    /// The hash table: open addressing with linear probing. Its length is a power of two, and at most two
+    /// thirds are used. A slot holds the number of a state plus 1, or 0 if it is free.
     table: Vec<u32>,
 }
 

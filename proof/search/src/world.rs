@@ -43,7 +43,7 @@ use crate::node::{Core, Disk, HostBugs, Input, Node, Output, describe_entry};
 use crate::search::System;
 use crate::view::{entry_number, view_of};
 
-/// The limit on anything that a node could repeat any number of times.
+/// The limit on `Core::repetitions`, a counter that a node could otherwise raise without bound.
 const MAX_REPETITIONS: u64 = 3;
 
 pub(crate) const NODES: usize = 3;
@@ -107,7 +107,7 @@ pub(crate) struct State {
     spent: Spent,
 }
 
-/// The hash reads as few words as possible: millions of states are looked up per second.
+/// Packs the state into few 64-bit words for hashing, because millions of states are looked up per second.
 impl Hash for State {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let pair = |a: u32, b: u32| u64::from(a) << 32 | u64::from(b);
@@ -143,7 +143,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// Returns a key that identifies the action together with the node.
+    /// Returns the key under which the reaction of the node state `node` to this action is cached.
     fn key(self, node: u32) -> u64 {
         let (kind, which) = match self {
             Action::Tick => (0, 0),

@@ -49,7 +49,7 @@ fn sql_from_the_standard_input() {
     assert_eq!((code, errors.as_str()), (Some(0), ""), "{printed}");
     assert!(["| two  |", "| a;", "| 2 |"].iter().all(|part| printed.contains(part)), "{printed}");
 
-    // The other queries are answered, and a script can see the failure.
+    // If one query fails, the others are still answered, and the exit code shows the failure.
     let (code, printed, errors) = answer("SELECT nothing FROM a;\nSELECT count(*) AS n FROM a;\n");
     assert!(code == Some(1) && printed.contains("| 2 |"), "{printed}");
     assert!(
@@ -58,7 +58,7 @@ fn sql_from_the_standard_input() {
     );
 }
 
-/// The answer is larger than what a pipe holds.
+/// The answer is larger than a pipe's buffer, so `head` closes the pipe before all of it is written.
 #[test]
 fn who_reads_the_answer_may_stop() {
     let folder = folder(&[("a.csv", ("n\n".to_owned() + &"1\n".repeat(100_000)).as_bytes())]);

@@ -29,7 +29,7 @@ pub fn shapes(seed: u64) -> Vec<Vec<Pair>> {
     let mut make = |count: usize, keys: u64, frequent: u64| -> Vec<Pair> {
         let mut pair = || {
             let key = if random.below(100) < frequent { 0 } else { random.below(keys) };
-            // Some keys are too long to be kept inline.
+            // Some keys are too long for `Text` to store them without an allocation.
             let key =
                 if key % 5 == 4 { format!("a key of more than 24 bytes, {key}") } else { format!("k{key}") };
             (Text::from(key), random.below(50))

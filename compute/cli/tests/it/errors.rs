@@ -33,7 +33,8 @@ fn missing_files() {
     }
 }
 
-/// Reads two files one after the other, and changes the second while the first is read.
+/// Reads two files one after the other, and changes the second while the first is read. Returns the error,
+/// and the source line of the step that reads them.
 fn changed(change: fn(&Path)) -> (String, u32) {
     let folder = folder(&[("a", b"first"), ("b", b"second\nthird")]);
     let (cx, second) = (with_partitions(1), folder.path().join("b"));

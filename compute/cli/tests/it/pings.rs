@@ -82,7 +82,7 @@ fn a_client_that_waits_pings_seldom() {
     let (folder, proxy) = (folder(&[("in", b"x\n" as &[u8])]), Proxy::start(cluster.url()));
     let mut command = cluster.command(&["run", "word-count", &below(&folder, "in"), "--cluster"]);
     let begun = Instant::now();
-    // There is no executor, so pings are all that happens.
+    // There is no executor, so the job never starts, and the waiting client sends only pings.
     let mut client = command.env("ETCDCTL_ENDPOINTS", &proxy.url).stderr(Stdio::null()).spawn().unwrap();
     wait_until("the client notices when the store is gone", || proxy.pings.lock().unwrap().len() >= 3);
     client.kill().unwrap();

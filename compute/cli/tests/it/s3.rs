@@ -159,7 +159,7 @@ fn tables_are_read_in_one_process_and_on_a_cluster() {
 fn a_cluster_needs_no_common_folder() {
     let (mut cluster, bucket) = start();
     bucket.put("links", "a\tb\na\tc\nb\tc\nc\ta\nd\tc\n");
-    // This job persists its links.
+    // PageRank calls `persist` on its links, so the job needs temporary files.
     let job = ["run", "page-rank", "s3://data/links", "--rounds", "2", "--partitions", "3"];
     let expected = cluster.printed(&job);
     add_processes(&mut cluster, &[], 2);

@@ -127,7 +127,7 @@ fn the_ports_answer_no_stranger() {
 fn an_open_port_is_said_at_the_start() {
     let files = files();
     for role in ["scheduler", "executor"] {
-        // The process exits at the missing certificate, before it listens or connects.
+        // The process exits because the certificate is missing, before it listens or connects.
         let warns = |flags: &[&str]| {
             files.run(&[&[role, "--cacert", "missing"], flags].concat()).errors.contains("no authentication")
         };

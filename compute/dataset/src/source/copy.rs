@@ -1,4 +1,4 @@
-//! Guards `COPY … TO`: the engine would silently replace a file, add to a folder, and write NaN into JSON as
+//! Guards `COPY … TO`: DataFusion would silently replace a file, add to a folder, and write NaN into JSON as
 //! null.
 
 use std::io::{self, ErrorKind};
@@ -24,7 +24,7 @@ pub struct Allowed {
     append: bool,
 }
 
-/// Removes the options `overwrite` and `append`, which the engine does not know.
+/// Removes the options `overwrite` and `append`, which DataFusion does not know.
 pub fn take_options(statement: &mut Statement) -> Result<Allowed> {
     let copy = match statement {
         Statement::CopyTo(copy) => copy,
@@ -56,7 +56,7 @@ pub async fn guarded(plan: LogicalPlan, allowed: Allowed) -> Result<LogicalPlan>
             path: copy.output_url.clone().into(),
             cause: cause.to_string(),
         };
-        // Parse the target as a URL, as the engine does, to check the path that it will really write to.
+        // Parse the target as a URL, as DataFusion does, to check the path that it will really write to.
         let url = ListingTableUrl::parse(&copy.output_url)?;
         if url.get_glob().is_some() {
             return Err(

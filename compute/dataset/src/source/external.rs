@@ -20,14 +20,14 @@ use crate::plan::Plan;
 use crate::source::files::{FileTable, for_queries};
 use crate::source::inputs::{Inputs, blocking};
 
-/// The engine's options for properties that the reader infers by itself.
+/// The DataFusion options that `quorate_reader` does not need, because it infers these properties.
 const FOUND_OUT: [&str; 4] =
     ["compression", "newlines_in_values", "newline_delimited", "schema_infer_max_rec"];
 
 #[derive(Debug)]
 struct Factory {
     format: Format,
-    /// The engine's own factory. It handles all writes, and those reads that use an option which
+    /// DataFusion's own factory. It handles all writes, and those reads that use an option which
     /// `quorate_reader` lacks.
     other: Arc<dyn TableProviderFactory>,
 }
@@ -59,7 +59,7 @@ impl Factory {
         }
         let mut options = Options { format: Some(self.format), ..Options::default() };
         for (name, value) in &table.options {
-            // Translate the engine's option names.
+            // Translate DataFusion's option names.
             match name.strip_prefix("format.").unwrap_or(name) {
                 "has_header" => options.set("header", value)?,
                 name if FOUND_OUT.contains(&name) => {}

@@ -115,7 +115,7 @@ fn readable(inputs: &Inputs, found: Matches) -> Result<Files> {
     })
 }
 
-/// Returns true if a file starts with `PAR1` and the beginning of a page.
+/// Returns true if a file starts with `PAR1` and the first byte of a Parquet page header.
 fn is_parquet(path: &Path) -> bool {
     let mut head = [0; 5];
     File::open_range(path, 0..5).and_then(|mut file| file.read_exact(&mut head)).is_ok()

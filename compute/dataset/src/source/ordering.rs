@@ -85,7 +85,7 @@ fn compared(expression: &Expr) -> Vec<&Expr> {
 fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),
-        // Look through casts to integers, too. The engine inserts such a cast when text is compared with an
+        // Look through casts to integers, too. DataFusion inserts such a cast when text is compared with an
         // integer. If the cast fails, its error names the first value that is not an integer, such as 1.5.
         // Only our warning names the value that made the column text.
         Expr::Cast(cast) if cast.field.data_type().is_string() || cast.field.data_type().is_integer() => {

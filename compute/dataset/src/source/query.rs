@@ -37,7 +37,7 @@ pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
     session.execute_logical_plan(copy::guarded(plan, allowed).await?).await
 }
 
-/// A statement that the engine cannot plan as written.
+/// A statement that DataFusion cannot plan as written.
 struct Failed {
     state: SessionState,
     statement: Statement,
@@ -59,7 +59,7 @@ impl Failed {
         let files: Vec<FileTable> =
             self.tables.iter().filter_map(|(_, table)| table.downcast_ref().cloned()).collect();
         let names = Inputs::of(&self.state.task_ctx()).names();
-        // SQL folds `Name` to `name`, which is not the name in the file.
+        // SQL lowercases an unquoted `Name`, which then does not match the column `Name` of a file.
         if is_unknown_name(&error) && as_in_files(&mut self.statement, &names) {
             match self.plan_with(|_| None).await {
                 Ok(plan) => return Ok(plan),
@@ -106,9 +106,9 @@ impl Failed {
         Ok(None)
     }
 
-    /// Turns each empty column back into text if the statement can still be planned that way. A
-    /// needless numeric type does harm: the engine casts to a number any text that is compared or
-    /// combined with the column.
+    /// Turns each empty column back into text if the statement can still be planned that way. A needless
+    /// numeric type does harm: if text is compared or combined with the column, DataFusion casts that text to
+    /// a number.
     async fn plan_with_fewer_numbers(&self, mut plan: LogicalPlan, mut numbers: Vec<String>) -> LogicalPlan {
         for name in numbers.clone() {
             let fewer: Vec<String> = numbers.iter().filter(|other| **other != name).cloned().collect();

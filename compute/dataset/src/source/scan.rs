@@ -1,4 +1,4 @@
-//! [`ReadExec`]: reading files as a node of the engine's plan.
+//! [`ReadExec`]: reading files as a node of DataFusion's plan.
 
 use std::fmt;
 use std::sync::Arc;

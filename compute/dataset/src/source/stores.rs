@@ -1,4 +1,4 @@
-//! Where the engine finds the files that it reads itself, such as Parquet: on the disk, or in any bucket.
+//! Where DataFusion finds the files that it reads itself, such as Parquet: on the disk, or in any bucket.
 
 use std::sync::Arc;
 

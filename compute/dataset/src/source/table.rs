@@ -1,4 +1,4 @@
-//! Lets the engine read datasets as tables, and lets datasets read the engine's tables and queries.
+//! Lets DataFusion read datasets as tables, and lets datasets read DataFusion's tables and queries.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -28,7 +28,7 @@ use crate::source::query;
 use crate::stage::Input;
 use crate::step::Flow;
 
-/// A table of the engine, as records.
+/// A DataFusion table as a source, converted to records.
 pub struct Rows {
     pub table: Table,
     pub types: Vec<(DataType, bool)>,
@@ -86,7 +86,7 @@ impl Source for Rows {
     }
 }
 
-/// A table of the engine as a source. Its columns stay as they are, whereas [`Rows`] converts them
+/// A DataFusion table as a source. Its columns stay as they are, whereas [`Rows`] converts them
 /// to the types of a record.
 pub struct Columns(pub Table);
 
@@ -105,7 +105,7 @@ impl Source for Columns {
     }
 }
 
-/// A table of the engine, merged into one partition.
+/// A DataFusion table, merged into one partition.
 pub struct Whole(pub Columns);
 
 impl Source for Whole {

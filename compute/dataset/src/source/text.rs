@@ -1,9 +1,9 @@
 //! Text files, as lines.
 //!
-//! The plan's leaf is a table of splits, each a file and a range of bytes. Every engine can divide such a
-//! table among tasks. All files together are split into as many equal parts as there are partitions; the
-//! lines keep their order. A split has the lines that begin in it. A file that is compressed or not in UTF-8
-//! is not split.
+//! The plan's leaf is a table of splits, each a file and a range of bytes. Both DataFusion and Ballista can
+//! divide such a table among tasks. All files together are split into as many equal parts as there are
+//! partitions; the lines keep their order. A split has the lines that begin in it. A file that is compressed
+//! or not in UTF-8 is not split.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};

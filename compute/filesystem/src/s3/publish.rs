@@ -30,7 +30,7 @@ pub const STARTED: &str = ".started";
 /// Hadoop's mark of a complete output.
 pub const SUCCESS: &str = "_SUCCESS";
 
-/// The most objects that one rename moves.
+/// The maximum number of objects that one rename of a folder moves. A larger output is copied instead.
 const RENAMED_OBJECTS: usize = 10_000;
 
 /// The largest object that the server is asked to copy. A larger one is downloaded and uploaded again,

@@ -7,8 +7,9 @@
 //! | simultaneous failures | [`failures`] | §6.4, figure 11 |
 //! | lookups under churn | [`churn`] | §6.5, figure 12 |
 //!
-//! A number depends only on the parameters of its function, including the seed. No parameter is tuned to fit.
-//! The lookups of the paper use fingers only and never retry; both variants are measured.
+//! Each result depends only on the arguments of its function, including the seed. No parameter is tuned to
+//! fit. The lookups of the paper use fingers only and never retry. Both these lookups and those of the core
+//! as shipped are measured.
 //!
 //! The identifiers of the nodes are random, like hashes of their addresses. A message takes one tick and is
 //! never lost; a failed node does not reply.
@@ -123,7 +124,7 @@ impl<R: Rules> Net<R> {
         (0..self.nodes.len()).for_each(|at| self.step(at, Event::Tick));
     }
 
-    /// Runs a lookup to its end. Only this node ticks, and only while no messages are in transit.
+    /// Runs a lookup to its end. Only the node `at` ticks, and only while no messages are in transit.
     fn look_up(&mut self, at: usize, key: Id, manner: Manner) -> Effect {
         self.step(at, Event::Lookup { lookup: LookupId(0), key, manner });
         loop {

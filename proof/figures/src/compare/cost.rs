@@ -1,7 +1,7 @@
 //! The cost of an operation without faults.
 //!
 //! A client proposes an entry, waits until its node knows that the entry is committed, and proposes the next
-//! one. With many entries at once, these share messages. Times are in message delays, each in one direction:
+//! one. Entries that are proposed at once share messages. Times are in message delays, each in one direction:
 //! a round trip is two.
 
 use quorate_protocol::{Consensus, Event, NodeId};
@@ -13,7 +13,7 @@ use crate::world::{Delay, Time};
 /// The number of operations in one measurement.
 const OPERATIONS: u64 = 1_000;
 
-/// The load.
+/// The group size and the workload of one measurement.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setting {
     nodes: u64,
@@ -30,7 +30,7 @@ pub(crate) struct Cost {
     bytes: f64,
     /// Message delays until the client's node knows that the entry is committed.
     delays: f64,
-    /// Messages per election timeout without operations.
+    /// Messages per election timeout while the group is idle.
     idle: f64,
 }
 

@@ -51,7 +51,7 @@ pub(super) fn with_leader<C: Consensus>(count: u64, delay: Delay, seed: u64) -> 
         leader > 0 && world.up().iter().all(|&node| world.commit(node) == leader)
     };
     assert!(world.run(60_000 * MS, settled), "a leader is elected within a minute");
-    // More heartbeats follow, so that no timer is about to expire.
+    // Run for another election timeout, so that heartbeats reset all timers and none is about to expire.
     world.run(world.now + ELECTION, |_| false);
     let leader = world.leader().expect("the leader is still the leader");
     (world, leader)

@@ -38,7 +38,8 @@ pub(super) fn files(directory: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Removes directories that the member set aside for an operator, since it never reads them.
+/// Removes the `.damaged` directories that the member set aside for an operator. The member never reads them,
+/// so a flipped bit in them would test nothing.
 pub(super) fn forget_what_was_set_aside(directory: &Path) {
     for entry in fs::read_dir(directory).expect("a directory").flatten() {
         if entry.file_name().to_string_lossy().contains(".damaged") {

@@ -10,7 +10,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use super::{Request, Response};
 use crate::TIMEOUT;
 
-/// A body of at most this size is sent in one write with its head.
+/// A body of at most this size is sent in the same write as the request's headers.
 const JOINED_BYTES: usize = 64 << 10;
 
 trait Stream: Read + Write + Send {}

@@ -4,8 +4,8 @@
 //! each value is written by one attempt only, so a read identifies the attempt it saw. A request without an
 //! answer may have been applied; an error that only an invalid request should cause is a violation.
 //!
-//! Keys come in generations of a few seconds, which keeps each key's history short enough for the
-//! linearizability check.
+//! Every few seconds the clients switch to a new set of keys, a *generation*. That keeps each key's history
+//! short enough for the linearizability check.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -34,7 +34,7 @@ struct Seen {
     stale: Vec<Operation>,
     /// The writes of each transaction with several puts.
     transactions: Vec<Vec<(Bytes, Bytes)>>,
-    /// Faults, and their targets.
+    /// The time and the description of each fault and each healing.
     marks: Vec<(u64, String)>,
     /// The first violation that a client detected itself.
     broken: Option<Violation>,

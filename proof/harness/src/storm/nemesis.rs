@@ -38,7 +38,7 @@ pub struct Nemesis {
     full: bool,
 }
 
-/// The cluster and its surroundings.
+/// The targets of faults: the cluster, its proxies and the small disk.
 struct Stage<'a> {
     cluster: &'a mut Cluster,
     proxies: &'a Proxies,

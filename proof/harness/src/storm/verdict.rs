@@ -14,7 +14,7 @@ const LOOK: Duration = Duration::from_millis(50);
 /// Timeout of one attempt.
 const ATTEMPT: Duration = Duration::from_secs(3);
 
-/// The longest time to live of a lease, plus the extension by a new leader.
+/// How long to wait for all leases to expire: the longest time to live, plus a new leader's extension of it.
 const LEASES_END: Duration = Duration::from_secs(20);
 
 /// Waits until every member accepts a write and serves a linearizable read.
