@@ -1,8 +1,8 @@
-//! Events in, effects out.
+//! A node's interface: its configuration, the events that it takes, and the effects that it emits.
 //!
-//! The node is a value with one mutation, [`Chord::step`](crate::Chord::step). It has no clock (ticks are
-//! events), no socket, and no randomness but a seed. Messages may be lost, delayed, duplicated and reordered;
-//! requests without an answer are retried or abandoned. Nothing is durable: a node that restarts joins again.
+//! The node's state changes only in [`Chord::step`](crate::Chord::step). It has no clock (ticks are events),
+//! no socket, and no randomness but a seed. Messages may be lost, delayed, duplicated and reordered; requests
+//! without an answer are retried or abandoned. Nothing is durable: a node that restarts joins again.
 
 use alloc::vec::Vec;
 
@@ -15,14 +15,14 @@ use crate::message::Message;
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     pub own: Peer,
-    /// The length r of the successor list. For n expected nodes, 2 log₂ n is ample (TON §V.A.3 proves that
-    /// O(log n) suffices).
+    /// The length r of the successor list. For n expected nodes, 2 log₂ n is ample (the journal version of
+    /// the Chord paper proves in §V.A.3 that O(log n) suffices).
     pub successors: usize,
     /// Mean ticks between two rounds of stabilisation; each wait is drawn from 0.5 to 1.5 times this. If it
     /// is 0, only [`Event::Stabilise`] starts a round.
     pub stabilise_ticks: u32,
-    /// Mean ticks from fixing one finger to fixing the next; each wait is drawn from 0.5 to 1.5 times this.
-    /// If it is 0, fingers are never fixed.
+    /// Mean ticks between two refreshes of a finger (the paper's `fix_fingers`); each wait is drawn from 0.5
+    /// to 1.5 times this. If it is 0, fingers are never refreshed.
     pub finger_ticks: u32,
     /// The timeout of a request, in ticks.
     pub timeout_ticks: u32,
@@ -33,8 +33,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns the default settings for ten ticks a second: stabilise every three seconds, fix a finger every
-    /// second, and consider a node dead after three unanswered tries of one second each.
+    /// Returns the default settings for ten ticks a second: stabilise every three seconds, refresh a finger
+    /// every second, and consider a node dead after three unanswered tries of one second each.
     pub fn new(own: Peer, successors: usize) -> Self {
         Config {
             own,
@@ -52,7 +52,7 @@ impl Config {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LookupId(pub u64);
 
-/// The kind of lookup (§6.2: "iterative or recursive").
+/// How a lookup is routed (the Chord paper, §6.2: "iterative or recursive").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Manner {
     /// The node queries one node after another. That takes twice the messages of a recursive lookup, but the
@@ -91,7 +91,7 @@ pub enum Event {
 pub enum Refusal {
     /// This node is not a member.
     NotMember,
-    /// The maximum number of lookups is running.
+    /// Too many lookups are running: the node has reached `max_lookups`.
     TooMany,
     /// The request ran out of nodes to try, because nodes that it needed did not answer.
     NoAnswer,

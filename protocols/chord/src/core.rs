@@ -17,7 +17,7 @@ use crate::rules::{Corrected, Rules};
 pub enum Phase {
     /// Not a member, and not joining.
     Outside,
-    /// Joining; no other node refers to it yet.
+    /// The node is joining the ring; no other node points to it yet.
     Joining,
     Member,
     Left,

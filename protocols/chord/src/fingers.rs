@@ -12,17 +12,18 @@ pub(crate) const FINGERS: u8 = 64;
 
 /// A node's fingers.
 ///
-/// Invariant: each finger points to a node other than this one. `fix_finger` keeps them correct.
+/// Invariant: each finger points to a node other than this one. `fix_finger` refreshes the fingers
+/// periodically.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fingers {
-    /// Runs of consecutive fingers that point to the same node: the number of the run's first finger, and
-    /// that node. With N nodes there are about log₂ N runs.
+    /// The fingers, run-length encoded. Each item is a run of consecutive fingers that point to the same
+    /// node: the number of its first finger, and that node. With N nodes there are about log₂ N runs.
     runs: Vec<(u8, Option<Peer>)>,
-    /// The finger to fix next.
+    /// The number of the finger to refresh next.
     next: u8,
 }
 
-/// Returns the identifier whose successor is the i-th finger.
+/// Returns the *start* of finger `number`: `own` plus 2^`number`. The finger points to the start's successor.
 pub(crate) fn start(own: Id, number: u8) -> Id {
     Id(own.0.wrapping_add(1 << number))
 }
@@ -46,7 +47,7 @@ impl Fingers {
         }
     }
 
-    /// Returns the fingers, from the 0th.
+    /// Returns all fingers in order, starting with finger 0.
     pub fn iter(&self) -> impl Iterator<Item = Option<Peer>> {
         let ends = self.runs.iter().skip(1).map(|(number, _)| *number).chain([FINGERS]);
         self.runs
@@ -62,7 +63,7 @@ impl Fingers {
         self.runs.iter().filter_map(|(_, peer)| *peer)
     }
 
-    /// Returns the number of the finger to fix next. Calls cycle through the fingers from `first` to the
+    /// Returns the number of the finger to refresh next. Calls cycle through the fingers from `first` to the
     /// last.
     pub fn take_next(&mut self, first: u8) -> u8 {
         let number = if self.next < first || self.next >= FINGERS { first } else { self.next };
@@ -104,8 +105,8 @@ mod tests {
 
     #[test]
     fn fingers_are_the_successors_of_powers_of_two() {
-        // Figure 3 (b) of the paper: nodes 0, 1 and 3 on a circle of eight. Here the circle has 2^64
-        // positions, and the nodes have the same lower three bits.
+        // Figure 3 (b) of the paper: nodes 0, 1 and 3 on a circle of eight. The test uses the same
+        // identifiers, but its circle has 2^64 positions.
         let members = [peer(0), peer(1), peer(3)];
         let of = |own| Fingers::of(Id(own), &members).iter().map(|peer| peer.map(|peer| peer.id.0)).collect();
         let zero: Vec<Option<u64>> = of(0);

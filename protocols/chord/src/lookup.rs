@@ -25,7 +25,7 @@ use crate::message::{Message, Token};
 use crate::pending::{Lookup, Purpose};
 use crate::rules::Rules;
 
-/// The maximum number of nodes in an answer.
+/// The maximum number of next-hop candidates that a node names in its answer to a lookup step.
 const NAMED: usize = 4;
 
 enum Next {
@@ -59,7 +59,7 @@ impl<R: Rules> Chord<R> {
         Next::Closer(peers)
     }
 
-    /// Starts the lookup that fixes the next finger.
+    /// Starts the lookup that refreshes the next finger.
     pub(crate) fn fix_finger(&mut self, effects: &mut Effects) {
         let own = self.config.own.id;
         let Some(head) = self.successors.first().copied() else { return };
@@ -76,7 +76,7 @@ impl<R: Rules> Chord<R> {
         self.start_finger_lookup(number, start(own, number), effects);
     }
 
-    /// Starts a caller's lookup.
+    /// Starts a lookup that the host has requested.
     pub(crate) fn start_lookup(&mut self, lookup: LookupId, key: Id, manner: Manner, effects: &mut Effects) {
         let refused = match self.phase {
             Phase::Member if self.lookups.len() >= self.config.max_lookups => Some(Refusal::TooMany),
@@ -224,7 +224,8 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Handles a lookup request without an answer: drops the silent node from the fingers, and tries another.
+    /// Handles a lookup step that timed out, or reached a node that is not a member: drops that node from the
+    /// fingers, and tries another.
     fn unanswered(&mut self, token: Token, mut lookup: Lookup, effects: &mut Effects) {
         lookup.timeouts += 1;
         if !R::tries_others() {

@@ -47,7 +47,7 @@ pub enum Message {
         token: Token,
         key: Id,
     },
-    /// The sender is the key's predecessor; the first of its successors is responsible.
+    /// The sender is the key's predecessor; the sender's first successor owns the key.
     Owner {
         token: Token,
         own: Peer,

@@ -12,16 +12,16 @@ use crate::message::Token;
 /// Why a node queries another for its pointers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// This node joins as the receiver's successor.
+    /// Join: this node wants to enter the ring right after the queried node.
     Join,
-    /// Stabilisation: the receiver is the first successor.
+    /// Stabilisation: the queried node is this node's first successor.
     Successor,
-    /// Stabilisation: the first successor named the receiver as its predecessor.
+    /// Stabilisation: the queried node is the first successor's predecessor, and may be a nearer successor.
     Nearer,
     /// Rectification: the given peer claims to be this node's predecessor, and the query checks whether the
     /// current predecessor is alive.
     Rectify(Peer),
-    /// The receiver sent a `Notify` after it had announced its departure. The query checks whether it has
+    /// The queried node sent a `Notify` after it had announced its departure. The query checks whether it has
     /// rejoined, or whether the `Notify` was only delayed.
     Returned,
 }
@@ -36,13 +36,13 @@ pub(crate) struct Exchange {
     pub deadline: u64,
 }
 
-/// The maximum number of candidates of a lookup.
+/// The maximum number of nodes that a lookup remembers as candidates for its next query.
 const CANDIDATES: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Caller(LookupId),
-    /// The lookup fixes this finger.
+    /// The lookup refreshes the finger with this number.
     Finger(u8),
     /// The lookup finds this node's position in the ring.
     Join,
@@ -80,7 +80,7 @@ impl Lookup {
         }
     }
 
-    /// Adds candidates that are new.
+    /// Adds `peers` to the candidates, except those that are already listed or were already queried.
     pub fn add_candidates(&mut self, peers: impl IntoIterator<Item = Peer>) {
         for peer in peers {
             if !self.asked_nodes.contains(&peer.node) && !self.candidates.contains(&peer) {

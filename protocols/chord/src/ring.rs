@@ -156,7 +156,7 @@ impl<R: Rules> Chord<R> {
         self.finish_exchange(effects);
     }
 
-    /// Handles a departed node that is a member again.
+    /// Handles a node that had left the ring and has rejoined: its `Notify` is now processed like any other.
     fn on_returned(&mut self, peer: Peer, effects: &mut Effects) {
         self.departed = None;
         self.rectify(peer, effects);
@@ -227,8 +227,8 @@ impl<R: Rules> Chord<R> {
         self.predecessor = Some(peer);
     }
 
-    /// Continues a join after the lookup of this node's own identifier has found its position between these
-    /// two nodes.
+    /// Continues a join after the lookup of this node's own identifier has found its position, between
+    /// `predecessor` and `successor`.
     pub(crate) fn on_place_found(&mut self, predecessor: Peer, successor: Peer, effects: &mut Effects) {
         let own = self.config.own;
         if self.phase != Phase::Joining {

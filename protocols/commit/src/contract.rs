@@ -1,8 +1,8 @@
-//! Events in, effects out.
+//! A site's interface: its configuration, the events that it takes, and the effects that it emits.
 //!
-//! A [`Site`](crate::Site) is a value with one mutation, [`Site::step`](crate::Site::step). Each replica of a
-//! site holds one. Only the group's leader *drives*: it sends messages and proposes records. A site that
-//! consists of one process drives whenever it runs.
+//! Each replica of a site holds a [`Site`](crate::Site), whose state changes only in
+//! [`Site::step`](crate::Site::step). Only the group's leader *drives*: it sends messages and proposes
+//! records. A site that consists of one process drives whenever it runs.
 //!
 //! # What is durable
 //!
@@ -46,7 +46,7 @@ pub struct Config {
     /// Ticks until an unanswered message is sent again, or a record that the log refused is proposed again.
     /// After repeated failures the wait grows to four times this value.
     pub retry_ticks: u64,
-    /// Ticks after its Yes until a participant enquires about the decision.
+    /// Ticks that a participant waits after voting Yes before it asks for the decision.
     pub doubt_ticks: u64,
     /// Ticks between two proposals to advance the closed timestamp. (No further transaction commits at or
     /// before the closed timestamp.) If it is 0, the timestamp advances only when a read waits for it.
@@ -96,7 +96,8 @@ pub enum Event {
         from: SiteId,
         message: Message,
     },
-    /// Start or stop driving. A repeated start discards the driver's volatile state.
+    /// This replica becomes the site's driver (`true`), or stops being it (`false`). A repeated `true`
+    /// discards the driver's volatile state.
     Drive(bool),
     /// A client starts a transaction, or repeats the request.
     Begin {
@@ -109,7 +110,7 @@ pub enum Event {
         /// and no messages.
         works: Vec<(SiteId, Work)>,
     },
-    /// Read as of a timestamp. Any replica can serve it, driving or not.
+    /// Read as of a timestamp. Any replica can serve the read, not only the driver.
     Read {
         read: ReadId,
         at: Timestamp,
@@ -118,7 +119,7 @@ pub enum Event {
     },
     /// This record is durable, and next in the log.
     Applied(Record),
-    /// The log has refused this record, which was proposed here, for example because of overload.
+    /// This replica proposed the record, but the log has refused it, for example because of overload.
     Lost(Record),
     /// Raise the floor, which is the oldest epoch that the site accepts. Transactions of earlier epochs are
     /// refused from then on, and may be forgotten.
@@ -178,7 +179,7 @@ pub enum Effect {
         txn: TxnId,
         outcome: Outcome,
     },
-    /// All participants have carried out a transaction that was started here.
+    /// All participants have applied the commit of a transaction that was started here.
     Settled {
         txn: TxnId,
         /// The result of the commit at each participant, as its resource returned it.

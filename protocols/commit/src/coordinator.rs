@@ -196,8 +196,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
     }
 
     /// Acts on an applied `Ready`, `Decide` or `Local` record: begins the next phase, or tells the
-    /// participants and the client. `made` has the decision and the result if a `Local` record was carried
-    /// out.
+    /// participants and the client. `made` has the decision and the result if a `Local` record has just
+    /// committed its transaction.
     pub(crate) fn on_decision_applied(
         &mut self,
         txn: TxnId,
@@ -394,7 +394,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Handles a participant's acknowledgement that it has carried out the transaction.
+    /// Handles a participant's acknowledgement that it has applied the commit.
     pub(crate) fn on_ack(&mut self, from: SiteId, txn: TxnId, result: Bytes, effects: &mut Effects) {
         let Some(notifying) = self.driver.notifying.get_mut(&txn) else { return };
         if !notifying.left.remove(&from) {
@@ -411,7 +411,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Takes over notifying the participants of committed transactions that not all of them have
+    /// Resumes, on a new driver, the notifications for every commit that some participant has not
     /// acknowledged.
     pub(crate) fn resume_notifying(&mut self) {
         for txn in &self.state.open {

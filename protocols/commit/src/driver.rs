@@ -29,13 +29,13 @@ pub struct Driver<R = Paper> {
 }
 
 impl<R: Rules> Driver<R> {
-    /// Creates a driver, which does not drive before [`Event::Drive`].
+    /// Creates a driver. It sends no messages and proposes no records until it receives [`Event::Drive`].
     pub fn new(config: Config) -> Self {
         let (volatile, reads, now) = Default::default();
         Driver { config, driving: false, volatile, reads, ticks: 0, now, rules: PhantomData }
     }
 
-    /// Handles an event, which only reads `state`.
+    /// Handles an event without changing the durable `state`.
     ///
     /// # Panics
     /// If the event is [`Event::Applied`]: use [`Driver::apply`] for that.
@@ -101,7 +101,7 @@ impl<R: Rules> Driver<R> {
     /// Checks all invariants; for tests and the simulator.
     ///
     /// # Errors
-    /// A broken invariant: a bug, fatal for the replica.
+    /// An invariant does not hold. That is a bug, and the replica must stop.
     pub fn check<S: Resource>(&self, state: &State<S>) -> Result<(), Violation> {
         state.check()?;
         self.volatile.check_waiting::<S, R>(state, &self.config)

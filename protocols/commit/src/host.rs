@@ -14,7 +14,7 @@ impl<S: Resource> State<S> {
         &self.resource
     }
 
-    /// Returns the resource, for changes to data that is not locked.
+    /// Returns the resource for modification. The caller must not change data that is locked.
     pub fn resource_mut(&mut self) -> &mut S {
         &mut self.resource
     }
@@ -50,13 +50,13 @@ impl<S: Resource> State<S> {
             && *high == Timestamp::default()
     }
 
-    /// Returns the number of transactions that are coordinated here, have a record, and are not acknowledged
-    /// by all participants.
+    /// Returns the number of transactions coordinated here that are committed but not acknowledged by all
+    /// participants, or that have a `Ready` record but no decision.
     pub fn unfinished(&self) -> usize {
         self.open.len() + self.ready.len()
     }
 
-    /// Returns this site's decision as coordinator, as long as it is remembered.
+    /// Returns the decision that this site made as the coordinator of `txn`, unless it has forgotten it.
     pub fn verdict(&self, txn: TxnId) -> Option<Decision> {
         self.verdicts.get(&txn).map(|verdict| verdict.decision)
     }

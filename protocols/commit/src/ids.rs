@@ -4,8 +4,8 @@ use core::fmt;
 
 use quorate_protocol::layout;
 
-/// A site coordinates and takes part in transactions: a replicated group, or one process that recovers from
-/// its disk.
+/// The id of a site, which coordinates transactions and takes part in them. A site is a replicated group, or
+/// a single process that recovers from its disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SiteId(pub u64);
 
@@ -22,13 +22,13 @@ pub struct TxnId {
     pub number: u64,
 }
 
-/// The age of a transaction, for wait-die: the smaller, the older. A client that retries after a conflict
-/// takes a new [`TxnId`] and keeps the age, so that its transaction eventually becomes the oldest
-/// (Rosenkrantz, Stearns and Lewis, §3).
+/// The age of a transaction, for wait-die. A smaller value means an older transaction. A client that retries
+/// after a conflict takes a new [`TxnId`] and keeps the age, so that its transaction eventually becomes the
+/// oldest (Rosenkrantz, Stearns and Lewis, §3).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Age(pub u64);
 
-/// The priority for locks: the age, then the id. The smaller is the older.
+/// A transaction's priority in lock conflicts: its age, with its id to break ties. A smaller value is older.
 pub type Seniority = (Age, TxnId);
 
 /// A timestamp of a hybrid logical clock, which the host reads. The core only compares timestamps and
@@ -51,8 +51,9 @@ impl Timestamp {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
-/// Identifies an attempt to decide a three-phase transaction, like a Paxos ballot (Keidar and Dolev:
-/// "elected"). The smallest ballot is the coordinator's; participants use greater ones when it is silent.
+/// Identifies an attempt to decide a three-phase transaction, like a Paxos ballot (Keidar and Dolev's "last
+/// elected" counter). The smallest ballot is the coordinator's; participants use greater ones when the
+/// coordinator does not answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ballot {
     /// The number of the attempt. Only the coordinator uses round 0.

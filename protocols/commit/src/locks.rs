@@ -47,7 +47,8 @@ impl Locks {
         self.held.insert(txn, (seniority, spans));
     }
 
-    /// Releases all locks of a transaction. Returns true if [`holds`](Self::holds) was true for it.
+    /// Releases all locks of a transaction. Returns true if the transaction was registered by
+    /// [`hold`](Self::hold).
     pub fn release(&mut self, txn: TxnId) -> bool {
         let Some((_, spans)) = self.held.remove(&txn) else { return false };
         for span in spans {
@@ -97,7 +98,7 @@ impl Locks {
     }
 }
 
-/// Returns each span of the work, and whether its lock is exclusive.
+/// Returns each key or range that `work` must lock, and whether the lock is exclusive.
 fn claims(work: &Work) -> impl Iterator<Item = (&Span, bool)> {
     work.reads.iter().map(|span| (span, false)).chain(work.writes.iter().map(|span| (span, true)))
 }

@@ -37,23 +37,24 @@ pub enum Body {
         age: Age,
         protocol: Protocol,
         participants: Vec<SiteId>,
-        /// The receiver's work.
+        /// The part of the transaction that the receiver must execute.
         work: Work,
         ts: Timestamp,
     },
     Vote(Vote),
     /// The decision, from any site that knows it to any site that needs it.
     Decision(Decision),
-    /// Participant to coordinator: the transaction is carried out.
+    /// Participant to coordinator: the participant has applied the commit.
     Ack {
-        /// The resource's result.
+        /// The result that the participant's resource returned for the commit.
         result: Bytes,
     },
     /// Participant to coordinator or to another participant: request for the decision.
     Enquiry,
     /// Coordinator to a participant that enquires: the transaction is still in progress, and not decided yet.
     Wait,
-    /// Leader of an attempt ([`Ballot`]) to participants: pre-commit, or pre-abort.
+    /// Three-phase commit: asks a participant to pre-commit or pre-abort. The sender leads an *attempt* to
+    /// reach a decision (see [`Ballot`]).
     PreCommit {
         ballot: Ballot,
         decision: Decision,

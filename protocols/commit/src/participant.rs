@@ -46,7 +46,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         send(effects, txn.coordinator, txn, body);
     }
 
-    /// Acts on an applied record of this site's vote.
+    /// Reacts after the record of this site's vote was applied.
     pub(crate) fn on_vote_applied(&mut self, txn: TxnId, effects: &mut Effects) {
         if !self.driving {
             return;
@@ -60,7 +60,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.send_vote(txn, effects);
     }
 
-    /// Acts on an applied record of the decision or, if `refused`, of this site's No vote.
+    /// Reacts after the record of the decision was applied. If `refused`, the record was this site's No vote.
     pub(crate) fn on_resolution_applied(&mut self, txn: TxnId, refused: bool, effects: &mut Effects) {
         if !self.driving {
             return;
@@ -161,7 +161,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Proposes a No, so that this site can never vote Yes, and answers `from` once that record is applied.
+    /// Proposes a record of a No vote, so that this site can never vote Yes, and answers `from` once that
+    /// record is applied.
     pub(crate) fn fence(&mut self, from: SiteId, txn: TxnId, effects: &mut Effects) {
         self.leave_queue_of_waiting(txn);
         self.propose_for(from, Record::Refuse { txn, reason: Reason::Fenced }, effects);

@@ -1,10 +1,11 @@
 //! Records that the driver has proposed or will propose, and that are not applied yet.
 //!
 //! A group's log commits records at a limited rate, and queues the excess in order of arrival. A decision
-//! could then wait behind the votes of new transactions, and delay every participant in doubt. So at most a
-//! *window* of records is proposed at a time, and the others wait here. Records that end a transaction or
-//! answer an enquiry go first, because they release locks. Records that start a transaction cannot starve,
-//! because only the transactions that have already started can get ahead of them.
+//! could then wait behind the votes of new transactions, and delay every participant in doubt. So only a
+//! limited number of records (the *window*) is proposed at a time, and the others wait here. Records that end
+//! a transaction or answer an enquiry go first, because they release locks. Records that start a transaction
+//! still cannot starve: only records of transactions that have already started can overtake them, and each of
+//! those transactions needs only a few.
 //!
 //! A record is not proposed again merely because it is late. It is late because the log is slow or has no
 //! quorum, and duplicates would delay all other records once the log makes progress again. Only a record that

@@ -94,8 +94,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.driver.locks_changed = false;
     }
 
-    /// Tries again to acquire the locks for a record that conflicted with a lock when it was applied. A
-    /// record of the previous driver took that lock, so the proposer did not know of it.
+    /// Tries again to acquire the locks for a record that conflicted with a lock when it was applied. This
+    /// driver could not foresee the conflict, because a record of the previous driver took that lock.
     pub(crate) fn on_lock_conflict(
         &mut self,
         txn: TxnId,
@@ -171,7 +171,7 @@ impl Volatile {
     }
 }
 
-/// Returns true if a transaction of this seniority must die because of these blockers.
+/// Returns true if wait-die aborts a transaction of this seniority, because one of its `blockers` is older.
 fn dies<R: Rules>(blockers: &BTreeSet<Seniority>, seniority: Seniority) -> bool {
     R::younger_dies() && blockers.first().is_some_and(|oldest| *oldest < seniority)
 }

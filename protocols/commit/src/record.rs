@@ -109,7 +109,7 @@ pub enum Record {
     Refuse { txn: TxnId, reason: Reason },
     /// Three-phase commit: a participant joins the attempt `ballot`, and will not join an earlier one.
     Promise { txn: TxnId, ballot: Ballot },
-    /// A participant pre-commits, or pre-aborts.
+    /// Three-phase commit: a participant pre-commits or pre-aborts `decision` in the attempt `ballot`.
     Accept { txn: TxnId, ballot: Ballot, decision: Decision },
     /// A participant learns the decision.
     Resolve {
@@ -139,15 +139,15 @@ pub enum Record {
         learnt: bool,
         /// The participants to notify.
         participants: Vec<SiteId>,
-        /// The results of reads, for a client that asks again.
+        /// The results of the transaction's reads, kept for a client that repeats its request.
         answers: Vec<(SiteId, Bytes)>,
     },
     /// The transaction may be forgotten once its epoch is below the floor. A coordinator records this
     /// when all participants know of the commit. A participant records it when the coordinator knows
     /// of the commit.
     Forget { txn: TxnId },
-    /// A transaction that involves only this site. It is decided and carried out at once, unless it conflicts
-    /// with a lock.
+    /// A transaction that involves only this site. It is decided and executed when this record is applied,
+    /// unless it conflicts with a lock.
     Local { txn: TxnId, age: Age, work: Work, ts: Timestamp },
     /// No further transaction commits at or before this timestamp.
     Close { ts: Timestamp },

@@ -19,12 +19,13 @@ pub struct Site<S, R = Paper> {
 }
 
 impl<S: Resource, R: Rules> Site<S, R> {
-    /// Creates a site, which does not drive yet.
+    /// Creates a replica of a site. It does not act as the driver until it receives `Event::Drive`.
     pub fn new(config: Config, resource: S) -> Self {
         Site::with(config, State::new(resource))
     }
 
-    /// Restores a site from an image, the output of [`encode`](Self::encode). The site does not drive yet.
+    /// Restores a site from an image, the output of [`encode`](Self::encode). The replica does not act as the
+    /// driver yet.
     ///
     /// # Errors
     /// The bytes are not such an image.
@@ -37,7 +38,8 @@ impl<S: Resource, R: Rules> Site<S, R> {
         self.state.encode(out);
     }
 
-    /// Restores a site whose image has only a part of the resource; `complete` adds the rest.
+    /// Restores a site from an image that holds only a part `T` of the resource. `complete` builds the whole
+    /// resource from that part.
     ///
     /// # Errors
     /// The bytes are not such an image.
@@ -60,7 +62,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
             Event::Applied(record) => self.driver.apply(&mut self.state, record, effects),
             event => self.driver.step(&self.state, event, effects),
         }
-        // Only if a test breaks `records_its_yes`: apply each Yes at once, without writing it to the log.
+        // This loop runs only if a test breaks `records_its_yes`. It applies each Yes without logging it.
         let is_yes = |effect: &mut Effect| matches!(effect, Effect::Propose(Record::Prepare { .. }));
         while !R::records_its_yes() {
             let Some(Effect::Propose(record)) = effects.extract_if(before.., is_yes).next() else { break };
@@ -115,12 +117,13 @@ impl<S: Resource, R: Rules> Site<S, R> {
         self.state.floor
     }
 
-    /// Returns this site's decisions as coordinator, as long as they are remembered.
+    /// Returns the decisions that this site made as a coordinator and has not forgotten yet.
     pub fn verdicts(&self) -> impl Iterator<Item = (TxnId, Decision)> {
         self.state.verdicts.iter().map(|(txn, verdict)| (*txn, verdict.decision))
     }
 
-    /// Returns this site's decisions as participant, including its No votes, as long as they are remembered.
+    /// Returns the decisions that this site knows as a participant and has not forgotten yet. A No vote
+    /// counts as an abort.
     pub fn fates(&self) -> impl Iterator<Item = (TxnId, Decision)> {
         self.state.finished.iter().map(|(txn, finished)| (*txn, finished.decision))
     }
@@ -144,7 +147,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
         self.state.unfinished()
     }
 
-    /// Returns the number of transactions waiting for locks, on the driver.
+    /// Returns the number of transactions waiting for locks. Only the driver has any.
     pub fn waiting(&self) -> usize {
         self.driver.waiting()
     }
@@ -152,7 +155,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
     /// Checks all invariants; for tests and the simulator.
     ///
     /// # Errors
-    /// A broken invariant: a bug, fatal for the replica.
+    /// An invariant does not hold. That is a bug, and the replica must stop.
     pub fn check(&self) -> Result<(), Violation> {
         self.driver.check(&self.state)
     }

@@ -34,21 +34,21 @@ pub struct Prepared {
     pub holds: bool,
     pub answer: Bytes,
     pub promised: Ballot,
-    /// The latest attempt in which the participant pre-committed or pre-aborted.
+    /// Three-phase commit: the ballot and the decision of the participant's latest pre-commit or pre-abort.
     pub accepted: Option<(Ballot, Decision)>,
 }
 
-/// A transaction finished at a participant: it voted No, or knows the decision.
+/// A transaction that is finished at a participant: the participant has voted No, or knows the decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resolution {
     pub decision: Decision,
     /// The reason for an abort.
     pub reason: Reason,
-    /// The resource's result.
+    /// The result that the resource returned for the commit; empty after an abort.
     pub result: Bytes,
-    /// True if this site learned of a three-phase commit from another source than the coordinator. The
-    /// entry is then kept, even if its epoch is below the floor, until the coordinator confirms that it
-    /// knows of the commit.
+    /// True if this site learned of a three-phase commit from a site other than the coordinator. The entry is
+    /// then kept, even if its epoch is below the floor, until the coordinator confirms that it knows of the
+    /// commit.
     pub held: bool,
 }
 
@@ -84,8 +84,8 @@ pub(crate) enum Change {
     Resolved(TxnId, Option<(Decision, Bytes)>),
     /// A `Promise` or `Accept` record of three-phase termination was applied.
     Joined(TxnId),
-    /// The coordinator has decided, or has a `Ready` record. For a `Local` record that was carried out just
-    /// now, the decision and the resource's result are included.
+    /// The coordinator has decided, or has a `Ready` record. For a `Local` record that has just committed its
+    /// transaction, the decision and the resource's result are included.
     Decided(TxnId, Option<(Decision, Bytes)>),
     /// Nothing changed, because the transaction's epoch is below the floor.
     Stale(TxnId),
@@ -204,7 +204,8 @@ impl<S: Resource> State<S> {
         }
     }
 
-    /// Forgets finished transactions below the floor.
+    /// Forgets the finished transactions whose epoch is below the floor, unless another site still has to
+    /// learn of their commit.
     fn sweep(&mut self) {
         let first = TxnId { epoch: self.floor, ..TxnId::default() };
         let finished = self.finished.split_off(&first);
@@ -273,7 +274,8 @@ impl<S: Resource> State<S> {
         Change::Joined(txn)
     }
 
-    /// Records the decision at a participant. Returns the decision and the result, if it is new.
+    /// Records the decision at a participant. Returns the decision and the resource's result, unless the
+    /// decision was already known.
     fn resolve<R: Rules>(
         &mut self,
         txn: TxnId,

@@ -102,8 +102,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Acts on an applied record. `refused` is true if the record is a No. `own` is false if this driver has
-    /// a different record with the same subject (kind and transaction) pending.
+    /// Acts on an applied record. `refused` is true if the record is a No vote. `own` is false if this driver
+    /// has a different record with the same subject (kind and transaction) pending.
     pub(crate) fn on_applied(
         &mut self,
         subject: Subject,

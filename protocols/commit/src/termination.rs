@@ -70,11 +70,11 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
         doubt.attempt = Some(Attempt { ballot, told, goal: None, acks: BTreeSet::new() });
         peers.iter().for_each(|to| send(effects, *to, txn, Body::Query { ballot }));
-        // Also ask the coordinator: it may know the decision, or record an abort if it has no `Ready` record.
+        // Also ask the coordinator. It may know the decision; without a `Ready` record, it records an abort.
         send(effects, txn.coordinator, txn, Body::Enquiry);
     }
 
-    /// Handles the request to join an attempt, from its leader.
+    /// Handles `Query`, in which the leader of an attempt asks this site to join that attempt.
     pub(crate) fn on_query(&mut self, from: SiteId, txn: TxnId, ballot: Ballot, effects: &mut Effects) {
         if let Some(finished) = self.state.finished.get(&txn) {
             return send(effects, from, txn, Body::Decision(finished.decision));
@@ -154,7 +154,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
         let Some(prepared) = self.state.prepared.get(&txn) else {
             // A pre-commit implies that this site voted Yes, so it must have forgotten the transaction since.
-            // It never forgets a commit before the coordinator knows of it, so the transaction was aborted.
+            // This site remembers a commit until the coordinator knows of it. The coordinator does not know
+            // the decision yet, so the decision was to abort.
             if self.state.is_stale::<R>(txn) && from == txn.coordinator {
                 send(effects, from, txn, Body::Decision(Decision::Abort));
             }

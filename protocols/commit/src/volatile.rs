@@ -22,7 +22,7 @@ pub(crate) struct Volatile {
     pub(crate) waiting: BTreeMap<Seniority, Record>,
     /// The locks that the waiting records need.
     pub(crate) wanted: Locks,
-    /// The locks of proposed records.
+    /// The locks reserved for records that are proposed but not applied yet.
     pub(crate) intents: Locks,
     pub(crate) doubts: BTreeMap<TxnId, Doubt>,
     /// True if locks have changed since the waiting records were last checked.
@@ -47,7 +47,8 @@ pub(crate) enum Stage {
     Preparing,
     /// The coordinator has proposed the record of the decision or, in three-phase commit, the `Ready` record.
     Deciding,
-    /// Three-phase commit: the coordinator is ready, and acknowledgements of the pre-commit are missing.
+    /// Three-phase commit: the `Ready` record is applied, and the coordinator waits for acknowledgements of
+    /// the pre-commit.
     PreCommitting,
     /// Parallel commit: the coordinator queries participants whose votes are missing.
     Asking,
@@ -104,7 +105,7 @@ pub(crate) struct Doubt {
     pub(crate) attempt: Option<Attempt>,
 }
 
-/// The state that a participant reported: the latest ballot and decision that it accepted, and whether it has
+/// A participant's answer to `Query`: the latest ballot and decision that it accepted, and whether it has
 /// failed since it voted.
 pub(crate) type Told = (Option<(Ballot, Decision)>, bool);
 

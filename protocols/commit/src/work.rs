@@ -29,7 +29,7 @@ pub enum Span {
 }
 
 impl Span {
-    /// Returns true if a key is in both spans.
+    /// Returns true if the two spans have a key in common.
     pub fn overlaps(&self, other: &Span) -> bool {
         match (self, other) {
             (Span::Key(one), Span::Key(two)) => one == two,
@@ -93,7 +93,8 @@ pub trait Resource: Sized {
     /// before this one is decided.
     fn evaluate(&self, payload: &Bytes) -> Evaluation;
 
-    /// Applies the first branch or the second. The client gets the result, for example a revision.
+    /// Commits a transaction: applies its first branch (etcd's `success`) if `first`, and otherwise its
+    /// second. Returns a result for the client, for example a revision.
     fn commit(&mut self, txn: TxnId, ts: Timestamp, payload: &Bytes, first: bool) -> Bytes;
 
     /// Reads the state committed at or before a timestamp. `payload` is the request that the caller of the

@@ -90,7 +90,7 @@ impl<R: Rules> Paxos<R> {
         }
         self.heard_leader(from, out);
         if id.index > self.node.commit && id.index <= self.matched {
-            // The slots already reach that entry, so the snapshot is not needed.
+            // The slots up to `id` already hold this leader's proposals, so the snapshot is not needed.
             self.commit_to(id.index, out);
         } else if id.index > self.node.commit {
             self.slots.purge(id);

@@ -218,7 +218,8 @@ impl<R: Rules> Paxos<R> {
         self.lost != LogId::default()
     }
 
-    /// Returns false if the disk has lost entries. The node then promises no ballot, not even its own.
+    /// Returns false if the disk has lost entries. In that case the node promises no ballot, not even its
+    /// own.
     pub(crate) fn has_complete_log(&self) -> bool {
         !self.has_lost_entries() || !R::counts_lost_entries()
     }
@@ -237,7 +238,8 @@ impl<R: Rules> Paxos<R> {
         self.follow(leader, out);
     }
 
-    /// Fills slots, durably. Returns false if a slot would get a second value under the same ballot.
+    /// Stores the entries in their slots, and requests the write to disk. Returns false if a slot would get a
+    /// second value under the same ballot.
     pub(crate) fn put(&mut self, entries: Vec<Entry>, out: Out) -> bool {
         for entry in &entries {
             let old = self.slots.get(entry.id.index).filter(|old| old.id.ballot == entry.id.ballot);

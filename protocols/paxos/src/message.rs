@@ -32,7 +32,7 @@ pub enum Body {
         /// because they still hear from that leader.
         transfer: bool,
     },
-    /// Phase 1b.
+    /// Phase 1b: the acceptor promises the ballot, and reports what it has accepted from slot `from` on.
     Promise {
         from: Index,
         /// The entries accepted, ascending.
@@ -60,11 +60,11 @@ pub enum Body {
     Heartbeat {
         /// The leader's commit index, capped at the follower's match index.
         commit: Index,
-        /// The leader's latest round of reads.
+        /// The number of the leader's latest heartbeat round. The reply repeats it, which confirms reads.
         round: u64,
     },
     HeartbeatReply {
-        /// The round of the heartbeat.
+        /// The `round` of the heartbeat that is answered.
         round: u64,
         /// Every slot up to here holds what this ballot's leader proposes there.
         matched: Index,
@@ -81,10 +81,10 @@ pub enum Body {
         id: LogId,
         membership: Membership,
     },
-    /// Answers a message of a lesser ballot than the one promised.
+    /// Rejects a message whose ballot is less than the one that the sender has promised.
     Stale,
     Client(ClientMessage),
-    /// The leader requests a campaign at once.
+    /// Leadership transfer: the leader asks the receiver to campaign at once.
     TimeoutNow,
     /// The slots that a candidate asks for are compacted up to `base`, and cannot be reported. All of them
     /// are chosen.

@@ -1,6 +1,6 @@
 //! Linearizable reads without writing to the log, and reads by lease, without a round of messages ("Paxos
 //! Made Live", §5.2: master leases). The mechanisms are shared with the other protocols:
-//! [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. Here:
+//! [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. The following is specific to this protocol:
 //!
 //! * A round of heartbeats is confirmed by a write quorum. None of its acceptors had promised a greater
 //!   ballot when it answered, and every later leader needs a promise from one of them. So no later leader had
@@ -31,7 +31,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Handles a node's read at the leader.
+    /// Handles a read on the leader. `read` names the requesting node, possibly the leader, and its token.
     fn read_for(&mut self, read: (NodeId, u64), out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leader(leader) = &mut self.state else { return };
@@ -47,7 +47,8 @@ impl<R: Rules> Paxos<R> {
         matches!(&self.state, RoleState::Leader(leader) if R::may_read(self.node.commit, leader.caught_up))
     }
 
-    /// Begins a round for the reads that wait, if none is in flight and the leader knows what is chosen.
+    /// Begins a round of heartbeats for the waiting reads, if no round is in flight and the leader knows what
+    /// is chosen.
     pub(crate) fn start_read_round(&mut self, out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leader(leader) = &mut self.state else { return };

@@ -38,7 +38,8 @@ pub(crate) struct Leader {
     pub caught_up: Index,
     /// A membership to be proposed once everything before it is chosen.
     pub change: Option<Membership>,
-    /// Proposals that wait until `change` is proposed, each with true if it came from the leader's own host.
+    /// Proposals that wait until `change` is proposed. The flag is true if the proposal came from the
+    /// leader's own host, and false if it was forwarded.
     pub held_back: Vec<(bool, Bytes)>,
 }
 

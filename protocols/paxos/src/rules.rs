@@ -87,14 +87,15 @@ pub trait Rules {
         commit >= caught_up
     }
 
-    /// Before it answers a read a leader confirms that no other node leads, by a round of messages with a
-    /// write quorum: a leader elected meanwhile would have needed a promise of one of them.
+    /// Before a leader answers a read, it exchanges heartbeats with a write quorum to confirm that it still
+    /// leads. A leader elected meanwhile would have needed a promise from one of those acceptors.
     fn read_needs_quorum() -> bool {
         true
     }
 
-    /// Returns the first token for read requests: the random number `drawn` at each start. With a fixed first
-    /// token, a reply to a request from before a restart could match a new request (etcd issue 20418).
+    /// Returns the first token (request id) for a follower's reads: `drawn`, a random number that is new at
+    /// each start. With a fixed first token, a reply to a request from before a restart could match a new
+    /// request (etcd issue 20418).
     fn first_read_token(drawn: u64) -> u64 {
         drawn
     }

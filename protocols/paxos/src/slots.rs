@@ -28,7 +28,8 @@ pub(crate) struct Slots {
 }
 
 impl Slots {
-    /// Creates the slots after `base`. Entries before it, or too far after it, are left out.
+    /// Creates the slots after `base` from `entries`. Entries at or before `base`, or more than `WINDOW`
+    /// slots past the first hole, are left out.
     pub fn new(base: LogId, entries: Vec<Entry>) -> Self {
         let mut slots = Slots { base, ..Slots::default() };
         entries.into_iter().for_each(|entry| _ = slots.put(entry));

@@ -1,6 +1,6 @@
 //! Leadership transfer. The mechanism is shared with the other protocols: [`quorate_protocol::transfer`]. The
-//! target begins the next ballot, and its prepare carries `transfer`, so that acceptors do not refuse because
-//! they hear a leader.
+//! target begins the next ballot, and its prepare carries `transfer`, so that acceptors do not refuse it just
+//! because they still hear from the leader.
 
 use quorate_protocol::NodeId;
 

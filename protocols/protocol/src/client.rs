@@ -27,7 +27,8 @@ pub enum ClientMessage {
     },
     /// Acknowledges forwarded proposals, or says what became of them.
     ForwardReply {
-        /// The last message of the stream that the leader has accepted; its number is 0 if there is none.
+        /// The sender's last `Forward` message whose proposals the leader has accepted; its number is 0 if
+        /// there is none.
         upto: ForwardId,
         /// The leadership has ended, so no more messages will be accepted.
         is_over: bool,

@@ -353,8 +353,8 @@ impl Reader {
         Ok(if self.is_copying { Bytes::copy_from_slice(&bytes) } else { bytes })
     }
 
-    /// Reads what [`Writer::list`] wrote. The count is not trusted: every item takes at least a byte of
-    /// input.
+    /// Reads what [`Writer::list`] wrote. A count above the number of remaining bytes is rejected, because
+    /// every item takes at least one byte.
     pub fn list<T: Decode>(&mut self) -> Result<Vec<T>, Malformed> {
         let count = self.u32()? as usize;
         if count > self.input.len() {
@@ -368,8 +368,8 @@ impl Reader {
         Ok(items)
     }
 
-    /// Reads a value of a recursive type. Fails with `too_deep` inside `max_depth` such calls, before the
-    /// stack overflows.
+    /// Reads a value of a recursive type. Fails with `too_deep` if `max_depth` calls of this function are
+    /// already in progress, so that the stack cannot overflow.
     pub fn nested<T: Decode>(&mut self, max_depth: usize, too_deep: Malformed) -> Result<T, Malformed> {
         if self.depth >= max_depth {
             return Err(too_deep);

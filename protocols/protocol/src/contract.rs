@@ -1,8 +1,8 @@
-//! The contract: events in, effects out.
+//! The contract between a consensus core and its host: the core takes events and emits effects.
 //!
-//! A consensus core is a value with one mutation, [`Consensus::step`]. It has no clock (ticks are events), no
-//! socket, no disk, no thread, and its only randomness is a seed. The host carries the effects out,
-//! **in the order they were emitted**, and reports back with events.
+//! A core's state changes only in [`Consensus::step`]. It has no clock (ticks are events), no socket, no
+//! disk, no thread, and its only randomness is a seed. The host carries the effects out, **in the order they
+//! were emitted**, and reports back with events.
 //!
 //! # Durability
 //!
@@ -209,8 +209,8 @@ pub struct Status {
     pub commit: Index,
     /// The membership in force, committed or not.
     pub membership: Membership,
-    /// The last entry that the replica is known to have held. It is after `last` if the disk has lost entries
-    /// at the end of the log, until they are restored.
+    /// The last entry that the replica is known to have held. It is after `last` while entries that the disk
+    /// has lost are not restored yet.
     pub held: LogId,
     /// The replica's disk has lost entries, and it does not campaign until they are restored.
     pub repairing: bool,
@@ -221,7 +221,7 @@ pub struct Status {
     pub timer: (u32, u32),
 }
 
-/// A broken invariant: a bug, fatal for the replica.
+/// An invariant that does not hold. It indicates a bug, and the replica must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Violation(pub &'static str);
 
@@ -245,7 +245,7 @@ pub struct Caps {
     pub sparse_log: bool,
 }
 
-/// A consensus protocol as a value.
+/// One replica of a consensus protocol: a deterministic state machine that does no I/O itself.
 pub trait Consensus: Sized {
     type Message: Clone + Debug + Encode + Decode;
 
@@ -255,7 +255,7 @@ pub trait Consensus: Sized {
 
     const CAPS: Caps;
 
-    /// Starts from what is on disk. The seed must differ each time a replica starts.
+    /// Creates a replica from the state found on its disk. The seed must differ each time a replica starts.
     fn recover(config: Config, durable: Recovered, random: Random) -> Self;
 
     fn step(&mut self, event: Event<Self::Message>, effects: &mut Effects<Self::Message>);

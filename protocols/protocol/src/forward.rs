@@ -9,8 +9,8 @@
 //! * The leader takes (that is, proposes) the messages of a stream in order and without gaps, so it takes
 //!   each only once. It acknowledges them together, once per heartbeat interval.
 //! * A node leads a round at most once. When its leadership has ended, it still knows the last message that
-//!   it took from each stream, and can take no more. The sender finds out by resending its oldest
-//!   unacknowledged message, and forwards the proposals that were not taken to the next leader.
+//!   it took from each stream, and can take no more. The sender learns which message that was by resending
+//!   its oldest unacknowledged message, and forwards the proposals that were not taken to the next leader.
 //! * A former leader that has restarted no longer knows which messages it took. The proposals that it may
 //!   have taken are not proposed again: they may have been committed, and only the client can decide what to
 //!   do.

@@ -45,7 +45,7 @@ impl LogId {
 
     /// Returns true if this id is plausible as the last entry of a snapshot sent by a leader of `round`.
     pub fn can_end_snapshot(self, round: u64) -> bool {
-        // No real log reaches such an index.
+        // No real log reaches half of `u64::MAX`, so a greater index must be bogus.
         self.ballot.round <= round && self.index.0 < u64::MAX / 2
     }
 }

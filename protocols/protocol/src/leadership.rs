@@ -1,8 +1,9 @@
 //! A leader's state, whatever the protocol: its peers' progress, its own writes under way, the reads and
 //! proposals it has taken, its lease, and the transfer of its leadership.
 //!
-//! The type is passive: a core asks it what is due, and sends its own messages. Elections, accepting entries,
-//! catching up, and the decision which entries commit are left to each protocol.
+//! `Leadership` sends no messages itself: a core asks it what is due, and then sends the messages of its
+//! protocol. Elections, accepting entries, catching up, and the decision which entries commit are left to
+//! each protocol.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -167,7 +168,7 @@ impl<X> Leadership<X> {
         due
     }
 
-    /// Records that heartbeats are being sent, and returns the round that they belong to.
+    /// Records that heartbeats are being sent, and returns the number of their heartbeat round.
     pub fn begin_heartbeats(&mut self, voter: &VoterLease) -> u64 {
         if voter.is_enabled() {
             let round = self.reads.next_round();
@@ -210,7 +211,7 @@ impl<X> Leadership<X> {
     }
 
     /// Removes and returns the reads that wait for the heartbeat round in flight, with their read index, once
-    /// a quorum has confirmed that round (or at once, without `needs_quorum`).
+    /// a quorum has confirmed that round (or at once, if `needs_quorum` is false).
     pub fn confirmed_reads(
         &mut self,
         node: &Node,

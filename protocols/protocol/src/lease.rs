@@ -22,7 +22,7 @@ const MAX_ROUNDS: usize = 64;
 /// The leader's side of a lease.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Lease {
-    /// The round and tick of each recently sent heartbeat.
+    /// The number of each recent heartbeat round, and the tick in which it was sent.
     sent: VecDeque<(u64, u64)>,
     revoked: bool,
 }

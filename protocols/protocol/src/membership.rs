@@ -31,7 +31,7 @@ pub struct Membership {
     /// The voters of the configuration being left; empty unless joint.
     outgoing: Voters,
     learners: BTreeSet<NodeId>,
-    /// The number of voters that must accept a value; 0 for a majority. Raft and Zab support nothing else.
+    /// The number of voters that must accept a value; 0 for a majority. Raft and Zab support only 0.
     write_quorum: u32,
     /// The write quorum of the configuration being left.
     outgoing_write_quorum: u32,

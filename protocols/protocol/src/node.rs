@@ -231,8 +231,8 @@ impl Node {
     }
 }
 
-/// Proposals on their way to the leader; see [`forward`](crate::forward). `stamp` is the term, ballot or
-/// epoch that the protocol's messages carry, and `round` its number.
+/// Proposals on their way to the leader; see [`forward`](crate::forward). In these methods, `stamp` is the
+/// term, ballot or epoch that the protocol's messages carry, and `round` is the same as a plain number.
 impl Node {
     /// Sends proposals to the leader, or drops them if none is known.
     pub fn forward<S, M: From<(S, ClientMessage)>>(

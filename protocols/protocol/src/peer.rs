@@ -29,9 +29,10 @@ pub const STALLED_HEARTBEATS: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ProgressState {
-    /// Looking for where the logs agree; `paused` while a probe is unanswered.
+    /// The leader searches for the last entry at which the logs agree. `paused` is true while a probe is
+    /// unanswered.
     Probe { paused: bool },
-    /// Sending entries as they come.
+    /// The logs agree, and the leader sends new entries as they are proposed.
     Replicate,
     /// Waiting for a snapshot to be made, sent and installed.
     Snapshot {
@@ -60,7 +61,7 @@ pub struct Peer<X = ()> {
     pub counts: bool,
     /// The last commit index sent to the peer.
     told_commit: Index,
-    /// Heartbeat intervals since something in flight was last acknowledged.
+    /// The number of heartbeat intervals for which the leader has waited in vain for an acknowledgement.
     pub stalled: u32,
     /// The snapshot that the peer waits for has been delivered whole.
     snapshot_delivered: bool,

@@ -19,14 +19,15 @@ use crate::ids::{Index, NodeId, ReadId};
 /// The maximum number of reads that wait at a leader. Further ones fail, and their hosts retry.
 const MAX_WAITING: usize = 4096;
 
-/// A read: the node that requested it, and its token there.
+/// A read that waits at the leader: the node that requested it, and the token (request id) which that node
+/// chose.
 pub type PendingRead = (NodeId, u64);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct LeaderReads {
     /// The reads that have arrived since the last round began.
     waiting: Vec<PendingRead>,
-    /// Rounds begun so far.
+    /// The number of heartbeat rounds begun so far.
     round: u64,
     in_flight: Option<Round>,
 }
@@ -50,7 +51,7 @@ impl LeaderReads {
         self.round
     }
 
-    /// Queues a read for the next round. Returns false if there is no room: then it has failed.
+    /// Queues a read for the next round. Returns false if the queue is full; the read has then failed.
     #[must_use]
     pub fn queue(&mut self, read: PendingRead) -> bool {
         let has_room = self.waiting.len() < MAX_WAITING;

@@ -153,13 +153,13 @@ impl<R: Rules> Raft<R> {
         Ballot { round: self.term.0, node: self.vote.unwrap_or(NodeId(0)) }
     }
 
-    /// Returns false if the disk has lost entries of this log, which bars the node from campaigning.
+    /// Returns false if the disk has lost entries of this log. In that case the node must not campaign.
     pub(crate) fn has_complete_log(&self) -> bool {
         !self.log.has_lost_entries() || !R::counts_lost_entries()
     }
 
-    /// Returns the entry that candidates' logs are compared with: the last one held, even if the disk lost
-    /// it.
+    /// Returns the last entry that this node has held, even if its disk has since lost it. Candidates' logs
+    /// are compared with this entry.
     pub(crate) fn last_known_id(&self) -> LogId {
         if R::counts_lost_entries() { self.log.last_known_id() } else { self.log.last() }
     }

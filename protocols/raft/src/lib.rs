@@ -43,7 +43,7 @@
 //!   down, and a voter that hears from a leader ignores candidates.
 //! * **Reads by quorum round** (ReadIndex, dissertation §6.4), also at followers; many reads share one round.
 //! * **Parallel fsync** (dissertation §10.2.1): a leader sends entries before they are on its own disk; its
-//!   own match counts only once they are.
+//!   own copy counts towards a quorum only once it is durable.
 //! * **Joint membership**, learners, leadership transfer, priority, reads by lease: modules `membership`,
 //!   `transfer`, `reads`.
 //! * **Damaged logs**: a node whose disk has lost entries votes as if it still had them.

@@ -70,11 +70,12 @@ pub enum Body {
     Heartbeat {
         /// The leader's commit index, capped at the follower's match index.
         commit: Index,
-        /// The leader's latest read round, §6.4 of the dissertation.
+        /// The number of the leader's latest heartbeat round. The reply repeats it, which confirms reads
+        /// (dissertation §6.4).
         round: u64,
     },
     HeartbeatReply {
-        /// The round of the heartbeat.
+        /// The `round` of the heartbeat that is answered.
         round: u64,
         /// The follower must be probed: it has restarted and no longer knows that its log agrees up to the
         /// heartbeat's commit index, or its disk has lost entries.
@@ -87,10 +88,10 @@ pub enum Body {
         id: LogId,
         membership: Membership,
     },
-    /// Answers a leader's message of an older term.
+    /// Rejects a message from the leader of an older term, which thereby learns the current term.
     Stale,
     Client(ClientMessage),
-    /// The leader requests a campaign at once. Dissertation §3.10.
+    /// Leadership transfer: the leader asks the receiver to campaign at once. Dissertation §3.10.
     TimeoutNow,
 }
 

@@ -1,6 +1,6 @@
 //! Linearizable reads without writing to the log (§8; dissertation §6.4), and reads by lease, without a round
 //! of messages (dissertation §6.4.1). The mechanisms are shared with the other protocols:
-//! [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. Here:
+//! [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. The following is specific to this protocol:
 //!
 //! * [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not tick at the same instant,
 //!   and by the configured bound on clock drift. If clocks drift more, reads can be stale: the simulator
@@ -30,7 +30,7 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Handles a node's read at the leader.
+    /// Handles a read on the leader. `read` names the requesting node, possibly the leader, and its token.
     fn read_for(&mut self, read: (NodeId, u64), out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leader(leader) = &mut self.state else { return };
@@ -46,7 +46,8 @@ impl<R: Rules> Raft<R> {
         R::may_read(Term(self.log.round(self.node.commit)), self.term)
     }
 
-    /// Begins a round for the reads that wait, if none is in flight and the leader knows what is committed.
+    /// Begins a round of heartbeats for the waiting reads, if no round is in flight and the leader knows what
+    /// is committed.
     pub(crate) fn start_read_round(&mut self, out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leader(leader) = &mut self.state else { return };

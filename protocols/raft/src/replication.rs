@@ -134,7 +134,7 @@ impl<R: Rules> Raft<R> {
         peer.priority = priority;
         peer.round = peer.round.max(round);
         // A follower that has restarted has forgotten how far its log agrees with the leader's, so it cannot
-        // advance its commit index. Accepting a probe gives it that knowledge back.
+        // advance its commit index. It learns that again by accepting a probe.
         let restarted = unsure && peer.state == ProgressState::Replicate && peer.inflight() == 0;
         if restarted || peer.is_stalled() {
             peer.stalled = 0;
@@ -268,7 +268,7 @@ impl<R: Rules> Raft<R> {
         }
         if id.index > self.node.commit {
             if self.log.contains(id) {
-                // The log already contains that entry, so the snapshot is not needed.
+                // The log already contains the snapshot's last entry, so the snapshot is not needed.
                 self.matched = self.matched.max(id.index);
                 self.node.commit_to(id.index, out);
             } else {

@@ -60,8 +60,9 @@ pub trait Rules {
         true
     }
 
-    /// Returns the first token for read requests: the random number `drawn` at each start. With a fixed first
-    /// token, a reply to a request from before a restart could match a new request (etcd issue 20418).
+    /// Returns the first token (request id) for a follower's reads: `drawn`, a random number that is new at
+    /// each start. With a fixed first token, a reply to a request from before a restart could match a new
+    /// request (etcd issue 20418).
     fn first_read_token(drawn: u64) -> u64 {
         drawn
     }

@@ -151,7 +151,7 @@ impl Bounded {
 /// A node with its keys.
 struct Holder {
     capacity: usize,
-    /// The keys, sorted by the node's own order; the last is displaced first.
+    /// The node's keys, each with its rank at this node. The key with the highest rank is displaced first.
     held: BTreeSet<(u64, Key)>,
 }
 

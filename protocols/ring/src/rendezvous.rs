@@ -55,7 +55,7 @@ impl Rendezvous {
     }
 }
 
-/// A node's score for a key; the least one wins.
+/// A node's score for a key. The lowest `clock` wins; if the clocks are equal, the highest hash (`raw`) wins.
 #[derive(Clone, Copy)]
 struct Score {
     /// The exponential variable -ln(u)/w, where u is `raw` scaled to (0, 1] and w is the node's weight. It is

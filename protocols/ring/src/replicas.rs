@@ -24,8 +24,9 @@ pub struct Group {
     pub replicas: Vec<NodeId>,
 }
 
-/// Moves as few replicas as possible, so that every group has as many as it wants, no replica is on a node of
-/// weight 0, and no node has more than `factor` times its share. If all weights are 0, nothing changes.
+/// Moves as few replicas as possible, so that every group has its `wanted` number of replicas, no replica is
+/// on a node of weight 0, and no node has more than `factor` times its share. If all weights are 0, nothing
+/// changes.
 pub fn rebalance(ring: &Ring, factor: Factor, groups: &mut [Group]) {
     bound(ring, groups, |replicas, weight, total| factor.capacity(replicas, weight, total));
 }

@@ -22,7 +22,7 @@
 //! # Invariants
 //!
 //! 1. Only a proposed value is chosen, and at most one is (PMS §2.1).
-//! 2. At most one value is proposed under each ballot (P2 depends on it).
+//! 2. At most one value is proposed under each ballot (PMS's requirement P2 depends on this).
 //! 3. Once a value is chosen under a ballot, every greater ballot proposes the same value (P2b).
 //! 4. An acceptor's promised ballot never decreases, and it accepts no proposal of a lesser ballot (P1a).
 #![no_std]
@@ -44,7 +44,7 @@ pub use rules::{Paper, Rules};
 
 use quorate_protocol::Ballot;
 
-/// A value under a ballot.
+/// A value, and the ballot under which it is proposed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Proposal<V> {
     pub ballot: Ballot,

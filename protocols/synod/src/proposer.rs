@@ -1,4 +1,5 @@
-//! The proposer, which begins ballots for its value, and proposes the value that the promises allow.
+//! The proposer. It begins a ballot, and then proposes the latest value that the promises report, or its own
+//! value if they report none.
 
 use alloc::collections::BTreeSet;
 use core::marker::PhantomData;

@@ -54,7 +54,7 @@ const SMALL: Shape =
 struct Node<R: Rules> {
     acceptor: Acceptor<Value, R>,
     disk: Acceptor<Value, R>,
-    /// The answer that waits for the disk.
+    /// The acceptor's answer, held back until its state is saved.
     held: BTreeSet<Message<Value>>,
 }
 

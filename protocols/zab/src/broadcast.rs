@@ -314,7 +314,7 @@ impl<R: Rules> Zab<R> {
         self.commit_to(R::follower_commit(following.commit, matched).min(last), out);
     }
 
-    /// Handles a heartbeat, which carries the progress of the session.
+    /// Handles a heartbeat, which also says how far the leader has sent in this follower's session.
     pub(crate) fn pinged(
         &mut self,
         from: NodeId,
@@ -341,7 +341,7 @@ fn is_dense(prev: Index, entries: &[Entry], accepted: u64) -> bool {
     !entries.is_empty() && Entry::are_dense(prev, entries, accepted)
 }
 
-/// Returns the entry with another index. Only a broken [`Rules::place`] moves an entry.
+/// Returns `entry` with its index set to `at`. The index changes only if a test breaks [`Rules::place`].
 fn moved(entry: Entry, at: u64) -> Entry {
     Entry { id: LogId { index: Index(at), ..entry.id }, ..entry }
 }

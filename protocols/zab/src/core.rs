@@ -168,13 +168,13 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Returns false if the disk has lost entries of this log, which bars the node from campaigning.
+    /// Returns false if the disk has lost entries of this log. In that case the node must not campaign.
     pub(crate) fn has_complete_log(&self) -> bool {
         !self.log.has_lost_entries() || !R::counts_lost_entries()
     }
 
-    /// Returns the entry that candidates' logs are compared with: the last one held, even if the disk lost
-    /// it.
+    /// Returns the last entry that this node has held, even if its disk has since lost it. Candidates' logs
+    /// are compared with this entry.
     fn last_known_id(&self) -> LogId {
         if R::counts_lost_entries() { self.log.last_known_id() } else { self.log.last() }
     }

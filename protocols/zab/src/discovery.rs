@@ -142,8 +142,8 @@ impl<R: Rules> Zab<R> {
                 let better = &discovery.better;
                 match self.log.membership().has_quorum(|node| !better.contains_key(&node)) {
                     true => self.lead_if_acknowledged(out),
-                    // Every quorum contains a follower with a better history than this node's, so it must not
-                    // lead.
+                    // Every quorum contains a follower with a better history than this node's, so this node
+                    // must not lead.
                     false => self.leave(out),
                 }
             }

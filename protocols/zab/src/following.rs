@@ -6,11 +6,11 @@
 //! position matters is NEWLEADER, of which a session has one. A commit index holds for the whole epoch, in
 //! whatever order it arrives.
 //!
-//! Early messages and heartbeats, which carry the progress of the session, reveal that something is missing.
-//! The follower asks to be synchronised again only if nothing then arrives in order for a heartbeat interval.
-//! Its request names the last session that it has heard of. If the leader has begun a later session since, it
-//! ignores the request, because the answer is already on its way. So a request begins only one session,
-//! however often it is repeated and however long answers take.
+//! A follower notices that a message is missing when a later one arrives early, or from a heartbeat, which
+//! says how far the leader has sent. The follower asks to be synchronised again only if nothing then arrives
+//! in order for a heartbeat interval. Its request names the last session that it has heard of. If the leader
+//! has begun a later session since, it ignores the request, because the answer is already on its way. So a
+//! request begins only one session, however often it is repeated and however long answers take.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -95,9 +95,9 @@ impl Following {
         self.session == 0 || self.session < self.heard || behind
     }
 
-    /// Records what a message reveals: the leader has sent entries up to `sent` in `session`, and NEWLEADER
-    /// too if `led`. Returns false if a later session is known. When a message is first found missing,
-    /// `asked` restarts, so that the message has a heartbeat interval to arrive.
+    /// Records the leader's progress, as learned from a message: in `session` it has sent the entries up to
+    /// `sent`, and also NEWLEADER if `led` is true. Returns false if a later session is known. When a message
+    /// is first found missing, `asked` restarts, so that the message has a heartbeat interval to arrive.
     pub fn observe(&mut self, session: u64, sent: Index, led: bool, last: Index) -> bool {
         let was_complete = !self.is_missing_any(last);
         let newer = session > self.heard;

@@ -12,8 +12,8 @@ use quorate_protocol::{Entry, Index, Leadership, NodeId, Peer, ProgressState, Se
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
     base: Leadership<Session>,
-    /// The end of the leader's history when it began to lead. A quorum's acknowledgement of NEWLEADER commits
-    /// up to here.
+    /// The end of the leader's history when it began to lead. The entries up to this index are committed once
+    /// a quorum has acknowledged NEWLEADER.
     pub initial: Index,
     /// A quorum has acknowledged NEWLEADER.
     pub established: bool,

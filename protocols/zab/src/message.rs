@@ -126,12 +126,12 @@ pub enum Body {
         /// The epoch is established.
         established: bool,
         commit: Index,
-        /// The leader's latest read round.
+        /// The number of the leader's latest heartbeat round. The reply repeats it, which confirms reads.
         round: u64,
     },
     /// Answers a heartbeat: the follower has accepted no later epoch.
     Pong {
-        /// The round of the heartbeat.
+        /// The `round` of the heartbeat that is answered.
         round: u64,
         /// The follower's [`Config::priority`](quorate_protocol::Config::priority).
         priority: u8,
@@ -141,7 +141,7 @@ pub enum Body {
         accepted: Ballot,
     },
     Client(ClientMessage),
-    /// The leader requests an election at once.
+    /// Leadership transfer: the leader asks the receiver to begin an election at once.
     TimeoutNow,
 }
 

@@ -1,6 +1,6 @@
 //! Linearizable reads without writing to the log, and reads by lease, without a round of messages. The
 //! mechanisms are shared with the other protocols: [`quorate_protocol::reads`] and
-//! [`quorate_protocol::lease`]. Here:
+//! [`quorate_protocol::lease`]. The following is specific to this protocol:
 //!
 //! * The paper's reads are local and may be stale. Here a read waits for a round of heartbeats that began
 //!   after the read arrived. A quorum answers that it has accepted no later epoch. Every later epoch needs
@@ -36,7 +36,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Handles a node's read at the leader.
+    /// Handles a read on the leader. `read` names the requesting node, possibly the leader, and its token.
     fn read_for(&mut self, read: (NodeId, u64), out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leading(leader) = &mut self.state else { return };
@@ -52,7 +52,8 @@ impl<R: Rules> Zab<R> {
         R::may_read(self.log.round(self.node.commit), self.promised.round)
     }
 
-    /// Begins a round for the reads that wait, if none is in flight and the leader knows what is committed.
+    /// Begins a round of heartbeats for the waiting reads, if no round is in flight and the leader knows what
+    /// is committed.
     pub(crate) fn start_read_round(&mut self, out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leading(leader) = &mut self.state else { return };

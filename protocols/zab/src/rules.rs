@@ -19,8 +19,8 @@ pub trait Rules {
         leader.rank() >= own.rank()
     }
 
-    /// A promise not to follow earlier leaders is on disk before it is given (§V-A, phase 1: acceptedEpoch is
-    /// persistent).
+    /// A follower writes its promise not to follow earlier leaders to disk before it sends that promise
+    /// (§V-A, phase 1: acceptedEpoch is persistent).
     fn promise_is_durable() -> bool {
         true
     }
@@ -91,8 +91,9 @@ pub trait Rules {
         true
     }
 
-    /// Returns the first token for read requests: the random number `drawn` at each start. With a fixed first
-    /// token, a reply to a request from before a restart could match a new request.
+    /// Returns the first token (request id) for a follower's reads: `drawn`, a random number that is new at
+    /// each start. With a fixed first token, a reply to a request from before a restart could match a new
+    /// request.
     fn first_read_token(drawn: u64) -> u64 {
         drawn
     }

@@ -243,7 +243,8 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         state.flight.sort_unstable();
     }
 
-    /// Lets a node join. The lookup of its position, which changes nothing, happens at once.
+    /// Lets a node join. The lookup of its position changes no other node, so it runs to completion in this
+    /// step.
     fn join(&mut self, state: &State, at: usize, through: usize) -> Option<State> {
         let mut chord: Chord<R> = Chord::new(self.config(at), at as u64);
         let mut effects = Vec::new();
@@ -268,7 +269,8 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         Some(next)
     }
 
-    /// Lets a member fail, if the assumptions allow it.
+    /// Lets the member `at` fail, or leave in a graceful scenario. Returns `None` if that would break Zave's
+    /// assumptions.
     fn lose(&mut self, state: &State, at: usize) -> Option<State> {
         let mut next = State { losses: state.losses + 1, ..state.clone() };
         if self.scenario.graceful {

@@ -34,7 +34,7 @@ fn storm<R: Rules, const SUCCESSORS: usize>(seed: u64, changes: u64) -> World<R>
     let mut next = 0;
     let mut fresh = |world: &mut World<R>| {
         next += 1;
-        // Random positions, ascending addresses.
+        // Each new node gets a random position on the ring, and the next unused address.
         Peer { id: Id(world.random.next_u64()), node: NodeId(next) }
     };
     let mut first: Vec<_> = (0..6).map(|_| fresh(&mut world)).collect();

@@ -6,8 +6,8 @@ use crate::common::store::work;
 use crate::common::world::World;
 use quorate_commit::{Age, Outcome, Paper, Protocol, SiteId, Termination, TxnId};
 
-/// Counts the messages, the rounds until the client is told, and the rounds until all is forgotten, for one
-/// transaction with `n` participants other than the coordinator's site.
+/// Counts the messages, the rounds until the client learns the outcome, and the rounds until the transaction
+/// can be forgotten, for one transaction with `n` participants other than the coordinator's site.
 fn count(protocol: Protocol, n: u64) -> (usize, usize, usize) {
     let mut world: World<Paper> = World::new(n + 1, 1, crate::common::config);
     let txn = TxnId { epoch: 0, coordinator: SiteId(1), number: 1 };

@@ -35,7 +35,7 @@ fn storms(weather: Weather) {
     }
     println!("{weather:?}: {all:?}");
     let seeds = seeds as usize;
-    // Check that the storms really had faults and transactions.
+    // Check that the storms were not trivial: they produced enough commits, aborts and reads.
     assert!(all.committed > 5 * seeds && all.aborted > seeds && all.reads > seeds, "{all:?}");
 }
 
@@ -69,8 +69,8 @@ fn groups_in_three_phases() {
     storms(Weather::all(3, Protocol::ThreePhase(Termination::Quorum)));
 }
 
-/// Where silence means failure and no message is lost, Skeen's termination and the classical timeouts are
-/// correct.
+/// The `Skeen` and `Classical` terminations are correct if no message is lost or late, so that a site that
+/// does not answer has really failed.
 #[test]
 fn all_terminations_of_three_phases_with_site_failures_only() {
     for termination in [Termination::Classical, Termination::Skeen] {

@@ -40,7 +40,7 @@ broken_rules! {
         },
     }
     fn follower_commit(commit: Index, matched: Index) -> Index {
-        /// The leader's commit index is applied, whatever the slots hold.
+        /// A follower adopts the leader's commit index, even for slots that hold another ballot's value.
         AppliesUnmatched => commit,
     }
     fn counts_lost_entries() -> bool {

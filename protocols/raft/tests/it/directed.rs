@@ -1,4 +1,5 @@
-//! A follower must handle messages that no correct leader would send, or not in this order.
+//! Tests that feed a single node messages which a correct leader would never send, or would send in another
+//! order.
 
 use bytes::Bytes;
 use quorate_protocol::{
@@ -19,7 +20,7 @@ fn entry(index: u64, round: u64) -> Entry {
     Entry { id: id(index, round), kind: EntryKind::Command, data: Bytes::from_static(b"x") }
 }
 
-/// Creates node 3 of three, with a log of entries of these terms.
+/// Creates node 3 of a group of three, with one log entry for each of `terms`.
 fn follower<R: Rules>(terms: &[u64]) -> Raft<R> {
     let entries: Vec<Entry> = (1..).zip(terms).map(|(index, term)| entry(index, *term)).collect();
     let promised = Ballot { round: terms.last().copied().unwrap_or(0), node: NodeId(0) };

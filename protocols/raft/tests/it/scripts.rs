@@ -1,5 +1,5 @@
-//! Golden scripts. Rewrite what they record with `UPDATE_GOLDENFILES=1 cargo test -p quorate-raft scripts`,
-//! and review the difference.
+//! Golden-file tests of scripted scenarios. Update their recorded output with
+//! `UPDATE_GOLDENFILES=1 cargo test -p quorate-raft scripts`, and review the difference.
 
 use quorate_golden::{Detail, conform, each_script, run};
 

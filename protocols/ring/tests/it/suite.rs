@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use quorate_protocol::NodeId;
 use quorate_ring::{Jump, Key, Maglev, Node, Placement, Refused, Rendezvous, Ring, Zone};
 
-/// Enough keys to measure a share of 0.1 to within 0.01.
+/// The number of test keys: enough to measure a node's share of 10% to within one percentage point.
 const KEYS: u64 = 100_000;
 
 /// Returns the tolerance for a measured share: four standard errors of probability `p` over `KEYS` trials.

@@ -20,7 +20,8 @@ broken_rules! {
         PromisesInMemory => false,
     }
     fn may_extend(known: Option<Ballot>, prev: Ballot) -> bool {
-        /// ZOOKEEPER-1154: the leader's entry at the follower's last zxid is not compared.
+        /// ZOOKEEPER-1154: a follower keeps its last entry even if the leader's log has a different entry at
+        /// that index.
         KeepsOrphans => known.is_some(),
     }
     fn history_before_epoch() -> bool {

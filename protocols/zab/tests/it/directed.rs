@@ -1,4 +1,5 @@
-//! A node must handle messages that no correct leader would send, or not in this order.
+//! Tests that feed a single node messages which a correct leader would never send, or would send in another
+//! order.
 
 use bytes::Bytes;
 use quorate_protocol::{
@@ -19,8 +20,8 @@ fn entry(index: u64, round: u64) -> Entry {
     Entry { id: id(index, round), kind: EntryKind::Command, data: Bytes::from_static(b"x") }
 }
 
-/// Creates node 3 of three with one log entry for each of `epochs`. Its currentEpoch is the last of them. It
-/// has accepted the epoch `accepted` from node 1.
+/// Creates node 3 of a group of three, with one log entry for each of `epochs`. Its currentEpoch is the last
+/// of them. It has accepted the epoch `accepted` from node 1.
 fn follower<R: Rules>(epochs: &[u64], accepted: u64) -> Zab<R> {
     let entries: Vec<Entry> = (1..).zip(epochs).map(|(index, epoch)| entry(index, *epoch)).collect();
     let joined = ballot(epochs.last().copied().unwrap_or(0));
@@ -243,7 +244,7 @@ fn a_leader_that_contradicts_what_is_committed_is_a_violation() {
     assert!(zab.check().is_err() && zab.broken().is_some());
 }
 
-/// Returns the number of the last write requested, given `before` writes before these effects.
+/// Returns the number of the last write requested. `before` is the number of writes that preceded `effects`.
 fn last_write(effects: &Effects<Message>, before: u64) -> u64 {
     before + effects.iter().filter(|effect| matches!(effect, Effect::Write { .. })).count() as u64
 }

@@ -22,17 +22,17 @@ variant!(
     hears_first
 );
 variant!(
-    /// Joins as in the paper of 2001.
+    /// A joining node knows only one successor, as in the Chord paper of 2001.
     OriginalJoin,
     joins_whole
 );
 variant!(
-    /// Returns the predecessor as owner.
+    /// A lookup returns the key's predecessor as its owner, instead of its successor.
     PredecessorOwns,
     owner_is_successor
 );
 variant!(
-    /// Looks up by successors alone.
+    /// Lookups follow successors only, and use no fingers.
     WalksTheRing,
     uses_fingers
 );

@@ -42,7 +42,7 @@ impl<R: Rules> World<R> {
         }
     }
 
-    /// Returns fast settings for short tests: a node stabilises about every 30 ticks, and fixes a finger
+    /// Returns fast settings for short tests: a node stabilises about every 30 ticks, and refreshes a finger
     /// about every 10.
     pub fn config(own: Peer, successors: usize) -> Config {
         Config { timeout_ticks: 8, ..Config::new(own, successors) }

@@ -24,9 +24,9 @@ pub struct Ghost {
     /// not durable. A bug must then show in decisions, reads or data.
     pub blind: bool,
     pub begun: BTreeMap<TxnId, StartedTxn>,
-    /// The sites that sent a Yes.
+    /// For each transaction, the sites that sent a Yes vote.
     pub yes: BTreeMap<TxnId, BTreeSet<SiteId>>,
-    /// The first decision anywhere, and its site.
+    /// For each transaction, the first decision that any site made, and that site.
     pub decisions: BTreeMap<TxnId, (Decision, SiteId)>,
     /// The decisions of each site, as coordinator (`true` in the key) and as participant (`false`).
     pub at: BTreeMap<(SiteId, bool, TxnId), Decision>,

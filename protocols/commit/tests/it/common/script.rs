@@ -17,14 +17,14 @@ use super::world::{Packet, World};
 
 #[derive(Debug, goldenscript::Command)]
 pub enum Verb {
-    /// Create sites with replicas; the first replica of each drives.
+    /// Create sites with replicas. The first replica of each site is its driver.
     World {
         #[arg(key)]
         sites: u64,
         #[arg(key)]
         replicas: Option<usize>,
     },
-    /// A client starts a transaction; each work is a site and a payload.
+    /// A client starts a transaction. Each of `works` is a site's number, followed by that site's payload.
     Begin {
         txn: String,
         #[arg(pos, many)]
@@ -48,7 +48,7 @@ pub enum Verb {
     Keep {
         site: u64,
     },
-    /// Lose all proposals.
+    /// Discard the site's proposals that are not durable yet.
     Lose {
         site: u64,
     },

@@ -14,7 +14,7 @@ use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
     pub keys: BTreeMap<String, Vec<(Timestamp, String)>>,
-    /// Transactions carried out, in order.
+    /// The transactions committed in this store, in order.
     pub carried: Vec<TxnId>,
 }
 

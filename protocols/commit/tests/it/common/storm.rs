@@ -223,7 +223,8 @@ impl<R: Rules> Storm<R> {
         Ok(())
     }
 
-    /// Changes the driver; the previous one may not have noticed.
+    /// Makes a random replica the driver of its site. Sometimes the previous driver is not told, so two
+    /// drive.
     fn drive(&mut self, failures: bool) -> Result<(), String> {
         let id = self.any_site();
         let at = self.random.below(self.weather.replicas as u64) as usize;

@@ -1,5 +1,5 @@
 //! A small simulator of sites, driven by scripts or at random. A message stays in the network until it is
-//! delivered, a record is lost in a crash until it is durable, and time advances only by ticks.
+//! delivered, a crash loses the records that are not durable yet, and time advances only by ticks.
 //!
 //! A site is a [`SiteHost`]: a permanent log, and replicas that apply it. A process is a site with one
 //! replica; a group has several, of which any may drive, even two at once.
@@ -56,7 +56,7 @@ pub struct World<R> {
 }
 
 impl<R: Rules> World<R> {
-    /// Creates sites 1 to `sites` with replicas; the first replica of each drives.
+    /// Creates sites 1 to `sites`, each with `replicas` replicas, of which the first is the driver.
     pub fn new(sites: u64, replicas: usize, config: impl Fn(SiteId) -> Config) -> Self {
         let mut world = World {
             places: BTreeMap::new(),
@@ -199,7 +199,8 @@ impl<R: Rules> World<R> {
         Ok(())
     }
 
-    /// Lets a replica apply one more record. Returns false if the replica is down or has applied all.
+    /// Lets a replica apply one more record. Returns false if the replica is down or has applied the whole
+    /// log.
     pub fn apply(&mut self, id: SiteId, at: usize) -> Result<bool, String> {
         let place = self.places.get_mut(&id).expect("the site is there");
         let Some(replica) = place.replicas[at].as_mut() else { return Ok(false) };
