@@ -38,8 +38,8 @@ impl Appended {
 
 pub(crate) struct Tail<D: Disk> {
     open: Option<OpenPack<D>>,
-    /// The number of the last pack; `None` until the disk has been listed, because before that any name may
-    /// be in use.
+    /// The number of the newest pack. It is `None` until the disk's files have been listed, because before
+    /// that it is unknown which numbers are taken.
     last_pack: Option<u32>,
 }
 
@@ -47,7 +47,7 @@ struct OpenPack<D: Disk> {
     pack: Arc<Pack<D>>,
     next_slot: u32,
     next_offset: u32,
-    /// `next_offset` when the header was last written.
+    /// The value that `next_offset` had when the header was last written.
     checkpoint: u32,
     pending: BTreeMap<Key, (Location, Appended)>,
 }
@@ -86,8 +86,8 @@ impl<D: Disk> OpenPack<D> {
     }
 }
 
-/// The lock for syncing the open pack. Unlike with a mutex, a writer can stop waiting for it once another
-/// writer's sync has covered its block.
+/// The lock for syncing the open pack. It is not a plain mutex, so that a writer can stop waiting for it once
+/// another writer's sync has covered its block.
 #[derive(Default)]
 pub(crate) struct SyncTurn {
     is_taken: Mutex<bool>,
@@ -192,8 +192,8 @@ impl<D: Disk> Blocks<D> {
         let number = tail.last_pack.ok_or_else(unlisted)?.checked_add(1).ok_or(BlockError::Full)?;
         let name = PackName { cluster: self.cluster, number, slots: self.options.pack_blocks + 1 };
         let created = Pack::create(&self.disk, name);
-        // The number is used up if the pack was created or exists already. After any other failure, the next
-        // attempt uses the same name.
+        // The pack number is used up if the pack was created or exists already. After any other failure, the
+        // next attempt uses the same name.
         if created.as_ref().err().is_none_or(|error| error.kind() == io::ErrorKind::AlreadyExists) {
             tail.last_pack = Some(number);
         }

@@ -21,7 +21,7 @@ use crate::index::{Doubt, Index, Usage};
 use crate::notice::Notice;
 use crate::pack::Pack;
 
-/// The size of new packs. Existing packs are read regardless of these options.
+/// The size limits of new packs. Existing packs are read regardless of these options.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// The size of a pack, at most 1 GiB. A pack always accepts its first block.
@@ -36,7 +36,7 @@ impl Default for Options {
     }
 }
 
-/// The blocks on one disk. Methods block, and any number of threads may call them.
+/// The blocks on one disk. The methods do blocking I/O, and any number of threads may call them.
 pub struct Blocks<D: Disk> {
     pub(crate) disk: D,
     pub(crate) cluster: u64,
@@ -112,8 +112,8 @@ impl<D: Disk> Blocks<D> {
         self.index().doubts()
     }
 
-    /// Returns the keys from `from` on, in ascending order, including those in doubt. Never waits for the
-    /// disk.
+    /// Returns up to `limit` keys, starting at `from`, in ascending order. Blocks in doubt are included.
+    /// Never waits for the disk.
     pub fn keys(&self, from: Key, limit: usize) -> Vec<Key> {
         self.index().keys(from, limit)
     }
@@ -130,9 +130,9 @@ impl<D: Disk> Blocks<D> {
         Some((name.file(), start..start + u64::from(location.length)))
     }
 
-    /// Reads a range, clamped to the block; `None` if the key is unknown. A failure puts the block [in
-    /// doubt](crate#nothing-is-freed-on-a-guess), unless the process lacks descriptors or memory. A
-    /// successful read of the whole block clears the doubt.
+    /// Reads a byte range of a block, cut off at the block's end. Returns `None` if the key is unknown. A
+    /// failure puts the block [in doubt](crate#nothing-is-freed-on-a-guess), unless the process lacks
+    /// descriptors or memory. A successful read of the whole block clears the doubt.
     pub fn read(&self, key: Key, offset: u32, length: u32) -> Result<Option<Bytes>, BlockError> {
         loop {
             let Some((name, location)) = self.index().get(&key) else { return Ok(None) };
@@ -156,8 +156,8 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// Marks a block as sound again. `data` is the whole block, and has passed its check. A block that may be
-    /// in the page cache only is first rewritten and synced.
+    /// Clears the doubt about a block. `data` is the whole block, and has passed its check. A block that may
+    /// be in the page cache only is first rewritten and synced.
     fn end_doubt(&self, key: Key, name: PackName, location: Location, data: &Bytes) {
         let Some(doubt) = self.index().doubt(&key) else { return };
         if doubt == Doubt::Unsynced {

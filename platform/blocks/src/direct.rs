@@ -1,9 +1,9 @@
 //! A pack on the file system, whose large blocks bypass the page cache.
 //!
-//! Through the cache, uploads would evict the state files of all groups, and an fdatasync would write many
-//! megabytes at once while the log waits for the same disk. A scrub would verify memory instead of the disk.
-//! The price is that a large object comes from the disk each time it is read. Where the file system refuses
-//! direct I/O, the cache is used.
+//! If uploads went through the cache, they would evict the state files of all groups from it, and an
+//! fdatasync would write many megabytes at once while the log waits for the same disk. A scrub would verify
+//! memory instead of the disk. The price is that a large object comes from the disk each time it is read.
+//! Where the file system refuses direct I/O, the cache is used.
 //!
 //! A sync also fails if the file has been unlinked: data written to it would be lost when the process ends.
 

@@ -31,7 +31,7 @@ pub type DiskBlocks = Blocks<Directory>;
 
 impl DiskBlocks {
     /// Opens the store in a folder. Locks the folder now if it exists, and otherwise at the first write.
-    /// Writes fail with [`BlockError::Full`] unless [`has_room`].
+    /// Writes fail with [`BlockError::Full`] while [`has_room`] returns false.
     pub fn open_directory(path: &Path, cluster: u64) -> Result<Self, BlockError> {
         let blocks = Self::unloaded_directory(path, cluster);
         blocks.load()?;
@@ -67,7 +67,7 @@ impl DiskBlocks {
     }
 }
 
-/// A folder that is created and locked with its first file.
+/// A folder that is created and locked when its first file is written.
 #[derive(Clone, Debug)]
 pub struct Directory {
     path: PathBuf,
@@ -132,7 +132,7 @@ impl Directory {
         self.created().and_then(probe).map_err(|error| self.error(error))
     }
 
-    /// Returns the folder, locked, if it exists.
+    /// Returns the folder if it exists, and locks it against other processes.
     fn found(&self) -> io::Result<Option<RealDisk>> {
         let mut known = lock(&self.disk);
         if known.is_none() && self.path.try_exists()? {

@@ -16,7 +16,7 @@ pub(crate) const PAGE_BYTES: u32 = 4096;
 pub(crate) const MAX_PACK_BYTES: u32 = 1 << 30;
 pub(crate) const MAX_SLOTS: u32 = 1 << 16;
 
-/// The beginning of a pack's name in every version.
+/// The prefix of a pack's file name, in every version of the format.
 pub(crate) const PREFIX: &str = "pack-v";
 
 pub(crate) type Checksums = [u32; MAX_BLOCK_BYTES / PIECE_BYTES];
@@ -81,7 +81,8 @@ pub(crate) enum Slot {
     /// The block is gone, but may still take space.
     Removed,
     Free,
-    /// The slots before `durable` are durable with their data. A closed pack has no later slots in use.
+    /// The pack's header. All slots before slot number `durable` are durable, and so are their blocks. In a
+    /// closed pack, no later slot is in use.
     Header {
         durable: u32,
         closed: bool,

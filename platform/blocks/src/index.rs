@@ -142,8 +142,8 @@ impl Index {
         self.packs.values().any(|pack| pack.is_pinned)
     }
 
-    /// Forgets a pack that is known to have no blocks. Returns true to the one caller that must then delete
-    /// it.
+    /// Removes a pack from the index if it is known to have no blocks. Returns true if this call removed it;
+    /// the caller must then delete the file.
     pub fn remove_pack_if_empty(&mut self, number: u32) -> bool {
         matches!(self.packs.get(&number), Some(PackEntry { blocks: 0, is_pinned: false, .. }))
             && self.packs.remove(&number).is_some()

@@ -8,8 +8,8 @@
 //! A pack is a file named `pack-v1-CLUSTER-NUMBER-SLOTS`: the version of the format, then three hexadecimal
 //! numbers. Everything needed to read a pack is in its name, so no damaged byte costs more than one block.
 //! The file begins with a table of SLOTS slots of 128 bytes. The blocks follow, each at a multiple of 4 KiB.
-//! Table and data are apart, so opening reads only the tables, and nothing in a user's data can pass for a
-//! slot. Integers are little-endian, checksums CRC-32C.
+//! The table is separate from the data, so opening reads only the tables, and nothing in a user's data can
+//! pass for a slot. Integers are little-endian, checksums CRC-32C.
 //!
 //! | bytes | field of a slot |
 //! |---|---|

@@ -57,8 +57,8 @@ impl<D: Disk> Pack<D> {
         self.file.write_at(&[Bytes::copy_from_slice(&content.encode(&self.name, slot))], slot_offset(slot))
     }
 
-    /// Reads a range, clamped to the block, and verifies the checksum of each 64 KiB piece that it touches. A
-    /// failed check is `InvalidData`.
+    /// Reads a byte range of a block, cut off at the block's end, and verifies the checksum of each 64 KiB
+    /// piece that it touches. A mismatch is returned as an `InvalidData` error.
     pub fn read(&self, key: &Key, location: Location, offset: u32, length: u32) -> io::Result<Bytes> {
         let end = offset.saturating_add(length).min(location.length) as usize;
         let start = offset as usize;

@@ -46,7 +46,7 @@ impl<D: Disk> Blocks<D> {
             None => (pack_names(&self.disk, self.cluster)?, false),
         };
         let (last_pack, left_out) = (names.last().map_or(0, |name| name.number), unloaded.insert(Vec::new()));
-        // Newest first: of two copies, the newer one has replaced the other.
+        // Load the newest pack first: if a block has two copies, the newer one has replaced the older.
         for name in names.into_iter().rev() {
             match self.load_pack(name) {
                 Ok(blocks) if is_retry => self.note(name, Finding::Loaded { blocks }),

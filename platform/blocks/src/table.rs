@@ -9,10 +9,11 @@ use quorate_wal::{Disk, DiskFile};
 use crate::format::{Key, Location, SLOT_BYTES, Slot};
 use crate::pack::{Pack, slot_offset};
 
-/// The slots in a sector, which is the unit in which a disk fails.
+/// The number of slots in a sector. A disk fails in units of whole sectors.
 const SECTOR_SLOTS: usize = 512 / SLOT_BYTES;
 
-/// After this many sectors in a row have failed, the rest is not tried: each can take seconds.
+/// After this many unreadable sectors in a row, the rest of the table is skipped: each failed read can take
+/// seconds.
 const MAX_FAILED_SECTORS: usize = 32;
 
 type SlotBytes = [u8; SLOT_BYTES];
@@ -23,7 +24,7 @@ pub(crate) struct Table {
     /// The first slot that is not known to be durable.
     pub durable: u32,
     pub is_closed: bool,
-    /// The slot after the last that was used.
+    /// The number of the last used slot, plus one.
     pub end: u32,
     /// The blocks, newest first.
     pub blocks: Vec<(Key, Location)>,

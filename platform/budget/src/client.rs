@@ -20,8 +20,8 @@ pub enum Standing {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// A transfer ends when it has fallen this far behind a rate of `least_bytes_per_second`. So a transfer
-    /// that moves no bytes ends after exactly this time.
+    /// A transfer is aborted when it lags by this much time behind the minimum rate,
+    /// `least_bytes_per_second`. So a transfer that moves no bytes is aborted after exactly this time.
     pub stall: Duration,
     pub least_bytes_per_second: u32,
     /// An unauthenticated client whose transfer is this far behind the minimum rate counts as stalled. It may
@@ -48,7 +48,8 @@ impl Default for Timeouts {
     }
 }
 
-/// A handle to the state of one connection. See the [module](self). The default value belongs to no port.
+/// A handle to the state of one connection. See the [module](self). `Client::default()` does not count
+/// against any port's limits.
 #[derive(Clone, Debug)]
 pub struct Client(Arc<Shared>);
 

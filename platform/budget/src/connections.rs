@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 use crate::Usage;
 use crate::client::{Client, Timeouts};
 
-/// How often a waiting connection looks for another to evict.
+/// How often a connection that waits for admission looks for another connection to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(50);
 
 /// An authenticated client's connection may be evicted only while there are fewer unauthenticated connections
@@ -116,7 +116,7 @@ impl Connections {
         Some(Slot { connections: Arc::clone(self), number, client })
     }
 
-    /// Sets the limit. Connections above it are evicted by the same rules as for new connections.
+    /// Sets the limit. Excess connections are evicted by the same rules as when a new connection needs room.
     pub fn set_limit(&self, limit: usize) {
         let mut state = self.state.lock();
         state.limit = limit;

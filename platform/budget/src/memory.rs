@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::Usage;
 use crate::client::{Client, Standing};
 
-/// How often a request that waits looks for holders that have stalled.
+/// How often a request that waits for memory looks for stalled lease holders to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Unauthenticated clients together get a budget's size divided by this number.

@@ -21,12 +21,13 @@ pub struct FileSettings {
     /// Domains for virtual-hosted requests: the host `BUCKET.DOMAIN` addresses that bucket. They are in lower
     /// case, without ports.
     pub s3_domains: Vec<String>,
-    /// The id and the secret of an access key that may do everything, and is not stored. No flag sets it.
+    /// The id and the secret of an access key that has all permissions. The key is not stored in the cluster.
+    /// No flag sets it.
     pub s3_root_key: Option<(String, String)>,
     pub limits: RequestLimits,
 }
 
-/// The time and the memory that requests may take.
+/// Limits on the time and the memory that requests may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestLimits {
     /// How long transfers at the S3 ports may go on when the member is stopped.
@@ -47,7 +48,7 @@ impl Default for RequestLimits {
     }
 }
 
-/// Leaves out the secret.
+/// Omits the secret of `s3_root_key`.
 impl fmt::Debug for FileSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FileSettings")

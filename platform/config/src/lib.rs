@@ -59,7 +59,7 @@ pub const DEFAULT_MAX_REQUEST_BYTES: usize = 1_572_864;
 /// to be useful.
 pub const MAX_DRIFT_PERCENT: u8 = 50;
 
-/// The most that framing adds to a request in the log.
+/// The maximum number of bytes that framing adds to a request in the log.
 const RECORD_OVERHEAD_BYTES: u64 = 64 << 10;
 
 /// The largest request that fits into one message between members.
@@ -124,7 +124,7 @@ pub struct Config {
     pub listen_metrics_urls: Vec<Url>,
     /// Measure how long each RPC takes.
     pub has_extensive_metrics: bool,
-    /// Applying a batch of entries for longer than this is logged.
+    /// A warning is logged if applying a batch of entries takes longer than this.
     pub warning_apply_duration: Duration,
     /// The CORS origins whose pages may read the answers to plain HTTP. Empty allows all.
     pub cors: Vec<String>,
@@ -180,7 +180,8 @@ pub struct Config {
     /// Serve the console, which needs the API as JSON.
     pub enable_console: bool,
     pub max_learners: u32,
-    /// The voter with the highest priority should lead. 0 for no preference.
+    /// This member's priority in elections: the voter with the highest priority should lead. 0 means no
+    /// preference.
     pub election_priority: u8,
     /// Enables read leases, assuming that the clocks of two members drift apart by at most this percentage.
     /// Must be the same on all members.

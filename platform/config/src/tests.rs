@@ -55,7 +55,7 @@ fn quorums(config: &mut Config, write: Option<u32>, election: Option<u32>) {
     (config.protocol, config.write_quorum, config.election_quorum) = (Protocol::Paxos, write, election);
 }
 
-/// An invalid setting, and the text of its refusal.
+/// Each row has a function that makes one setting invalid, and the phrases that the error must contain.
 const REFUSALS: &[(Spoil, &[&str])] = &[
     (|c| c.name.clear(), &["--name is empty"]),
     (|c| c.data_dir = "".into(), &["--data-dir is empty"]),

@@ -86,7 +86,7 @@ impl Url {
         self.scheme
     }
 
-    /// Returns true if there is TLS on its connections.
+    /// Returns true if connections to this URL use TLS.
     pub fn is_secure(&self) -> bool {
         matches!(self.scheme, Scheme::Https | Scheme::Unixs)
     }

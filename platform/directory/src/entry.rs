@@ -35,8 +35,8 @@ pub struct DirectoryEntry {
     /// The id of the group. It is never reused, even after this group is deleted: old leases
     /// and log entries must not reappear in a new group of the same name.
     pub id: u32,
-    /// The group's initial members. Only they may start with an empty store, and only before they have
-    /// promised anything in the group. All other members must receive a snapshot.
+    /// The group's initial members. Only they may start with an empty store, and only before they have made a
+    /// promise (cast a vote) in the group. All other members must receive a snapshot.
     pub founders: Vec<u64>,
     /// The number of founders that must accept a write; 0 for a majority.
     pub write_quorum: u32,
@@ -47,7 +47,7 @@ pub struct DirectoryEntry {
     pub joining: Vec<u64>,
     /// The members outside `replicas` that may still have a replica.
     pub leaving: Vec<u64>,
-    /// A counter that rises with every move. It is 0 below level 5.
+    /// A counter that rises with every move. It stays 0 while the cluster's level is below 5.
     pub generation: u64,
 }
 

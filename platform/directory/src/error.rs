@@ -4,7 +4,7 @@ use core::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Error {
-    /// A keyspace's name is not a valid label of a host name.
+    /// A keyspace's name is not a valid DNS label.
     BadName,
     Exists,
     NotFound,

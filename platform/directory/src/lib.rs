@@ -44,7 +44,7 @@ pub const DEFAULT_KEYSPACE: &str = "default";
 /// The maximum number of keyspaces besides the default one.
 pub const MAX_KEYSPACES: usize = 10_000;
 
-/// A label of a host name has at most this many bytes.
+/// The maximum length of a keyspace's name, which is that of a DNS label.
 const MAX_NAME_BYTES: usize = 63;
 
 /// The id of the first group.
@@ -456,8 +456,7 @@ fn founders(wanted: &[u64], voters: &[u64]) -> Vec<u64> {
     if chosen.is_empty() { voters.to_vec() } else { chosen }
 }
 
-/// Checks that a keyspace's name is a valid label of a host name: lower-case letters, digits, and inner
-/// hyphens.
+/// Checks that a keyspace's name is a valid DNS label: lower-case letters, digits, and inner hyphens.
 fn validate_name(name: &str) -> Result<(), Error> {
     let is_label = (1..=MAX_NAME_BYTES).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')

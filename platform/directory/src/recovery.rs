@@ -21,7 +21,7 @@ pub struct Rebuild {
 }
 
 impl Rebuild {
-    /// Returns the order for a replica whose log ends at `last`.
+    /// Returns the order to rebuild a group from the replica on `member`, whose log ends at index `last`.
     pub fn after(member: u64, last: u64) -> Self {
         Rebuild { member, index: (last / INDEX_STEP + 1).saturating_mul(INDEX_STEP) }
     }
@@ -34,7 +34,7 @@ pub struct Recovery {
     /// The members that are declared lost. Unlike other former members, they may not even vote on their own
     /// removal from a group: together they could continue a group that has been rebuilt without them.
     pub lost: BTreeSet<u64>,
-    /// The latest order for each group, by its id.
+    /// The latest order to rebuild each group, by group id.
     pub rebuilds: BTreeMap<u32, Rebuild>,
 }
 

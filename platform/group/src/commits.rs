@@ -56,7 +56,7 @@ impl<R: Rules> Commits<R> {
         self.carry_out(state, effects, context)
     }
 
-    /// Steps the driver with a message or a request.
+    /// Passes a message or a request to the driver of the commit protocol, and carries out its effects.
     pub fn step<S: Resource, O>(
         &mut self,
         state: &State<S>,

@@ -42,7 +42,8 @@ impl<S: Storage> Replicated for State<S> {
     }
 }
 
-/// Readings of the host's clocks. Timeouts count ticks; these are for durations and times that clients see.
+/// Readings of the host's clocks. They are for the durations and times that clients see. Timeouts are
+/// measured in ticks instead.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Now {
     /// Milliseconds since an arbitrary fixed moment. The value never decreases.

@@ -175,7 +175,7 @@ impl<K: Kind> Machine<K> {
         if self.is_established != self.has_applied_own(state) {
             self.on_role(state, &mut context);
         }
-        // Report changes before the answers, so that a client that has changed the members sees its change.
+        // Report changes before answering, so that a client sees its own membership change.
         self.report_changes(state, new_leader.is_some(), out);
         self.finish(context, out);
         out.extend(new_leader.map(Output::NewLeader));

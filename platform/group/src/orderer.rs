@@ -72,7 +72,7 @@ pub struct Orderer<C: Consensus> {
     proposals: VecDeque<Waiting>,
     reads: Reads,
     retention: Retention,
-    /// Entries up to here have been returned to be applied.
+    /// The entries up to this index have been handed to the host to be applied.
     applied: Index,
     checkpointed: Index,
     written: Seq,
@@ -118,7 +118,7 @@ impl<C: Consensus> Orderer<C> {
         &self.core
     }
 
-    /// Returns the last write that is known to be durable.
+    /// Returns the sequence number of the last write that is known to be durable.
     pub fn durable(&self) -> Seq {
         self.durable
     }

@@ -1,5 +1,5 @@
-//! Tests the assessment of a cluster, the guards and the recovery plan against what small clusters can really
-//! serve.
+//! Tests the assessment of a cluster, the guards and the recovery plan on small clusters, by comparing them
+//! with what those clusters can really serve.
 
 use std::sync::Arc;
 
@@ -254,7 +254,8 @@ fn new_replicas_of_a_volume_count_only_when_they_have_its_blocks() {
     assert_eq!(names(cluster.0.against_stop(&[1, 2])), ["0"]);
 }
 
-/// A block that only members 1 and 2 have is unreadable without them, however many replicas are to stay.
+/// A block that only members 1 and 2 have is unreadable without them, even if the volume is shrinking to
+/// member 3 alone.
 #[test]
 fn a_volume_that_shrinks_needs_a_majority_of_its_earlier_replicas() {
     let mut cluster = Cluster::of(3);

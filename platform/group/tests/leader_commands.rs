@@ -61,7 +61,8 @@ impl<C: Consensus> Group<C> {
         }
     }
 
-    /// The leader begins a transfer, and then gets a command of its own and one of a client.
+    /// Makes the leader begin a leadership transfer, and then proposes a leader command and a client's
+    /// command.
     fn propose_during_transfer(&mut self, leader: usize) {
         let round = self.replicas[leader].core().status().promised.round;
         self.step(leader, Event::Transfer(VOTERS[(leader + 1) % 3]).into());

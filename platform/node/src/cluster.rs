@@ -172,7 +172,7 @@ impl Cluster {
         self.services.read().iter().find(|(own, _)| *own == kind).map(|(_, service)| Arc::clone(service))
     }
 
-    /// Returns the host of a group, if a replica of it runs here and has this type.
+    /// Returns the host of a group, if a replica of the group runs here and its host has the type `H`.
     pub fn host<H: Any + Send + Sync>(&self, group: GroupId) -> Option<Arc<H>> {
         Arc::clone(self.hosts.read().get(&group)?).downcast().ok()
     }

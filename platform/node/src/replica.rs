@@ -205,7 +205,8 @@ impl Replica {
         self.machine().inspect(|machine| machine.fail_requests());
     }
 
-    /// Returns true if an entry is not applied here yet, but is close enough to be applied soon.
+    /// Returns true if the entry with this index is not applied here yet, but is close enough to be applied
+    /// soon.
     pub fn is_ahead(&self, entry: u64) -> bool {
         let applied = self.applied.load(Ordering::SeqCst);
         entry > applied && entry - applied <= MAX_LAG

@@ -69,7 +69,7 @@ impl BlockId {
         BlockId { index: self.index.saturating_add(1), ..self }
     }
 
-    /// Returns the least id after all blocks of this block's owner in its volume.
+    /// Returns the smallest id that sorts after all blocks with this block's volume and owner.
     pub(crate) fn after_owner(self) -> Option<BlockId> {
         match self.bucket.checked_add(1) {
             Some(owner) => Some(BlockId { bucket: owner, ..BlockId::first_of(self.volume) }),

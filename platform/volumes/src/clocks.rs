@@ -84,7 +84,7 @@ pub struct Clocks {
     bases: Bases,
     voters: usize,
     last: Option<Round>,
-    /// The voters whose clocks were far off after the last round.
+    /// The voters whose clocks differed from the cluster's time by more than `TOLERANCE_MS` when last read.
     far_off: BTreeSet<u64>,
 }
 
@@ -105,7 +105,8 @@ pub enum Finding {
 }
 
 impl Clocks {
-    /// Records the clocks that were `read` in a round that ends `now`, and returns the changes worth logging.
+    /// Records the result of one attempt to read the voters' clocks, which ends at `now`, and returns the
+    /// changes worth logging.
     pub fn record(&mut self, voters: &[u64], read: &Bases, now: Now) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.jump_ms(now).map(|by_ms| Finding::Jumped { by_ms }));
         self.bases.extend(read);
@@ -125,7 +126,8 @@ impl Clocks {
         findings
     }
 
-    /// Returns true if a majority has answered in the last round, and no clock is far off.
+    /// Returns true if a majority answered when the clocks were last read, and all clocks are within the
+    /// tolerance.
     pub fn is_calm(&self) -> bool {
         self.last.is_some_and(|last| last.has_majority) && self.far_off.is_empty()
     }

@@ -26,7 +26,7 @@ pub enum Error {
     /// The answer was lost: the change may have been made, or may still be.
     OutcomeUnknown,
     NotAllUpgraded,
-    /// Between members only: the member that was asked has no such replica or block.
+    /// The member that was asked has no such replica or block. Used only in requests between members.
     NotHere,
     /// A block fails its checksum, or a record in the state of an owner cannot be decoded.
     Damaged,

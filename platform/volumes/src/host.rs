@@ -23,7 +23,8 @@ pub type Task<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// A request in flight: see [`Host::call`].
 pub type Call = Task<'static, Result<Response, Error>>;
 
-/// Whether a member's disks for records and for blocks have free space. They may be the same disk.
+/// Whether there is free space on a member's disk for records (its log and state files), and on its disk for
+/// blocks. The two may be the same disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FreeSpace {
     pub for_records: bool,
@@ -61,7 +62,8 @@ pub enum Severity {
     Error,
 }
 
-/// A member's clock, disk, connections and directory. Every task ends in bounded time.
+/// A member's clock, disk, connections and directory. Every `Task` that a method returns ends in bounded
+/// time.
 pub trait Host: Send + Sync {
     /// Returns this member's id.
     fn member(&self) -> u64;

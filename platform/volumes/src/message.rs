@@ -106,7 +106,7 @@ pub struct Report {
     pub swept: u64,
     /// Blocks that failed their checksum.
     pub damaged: u64,
-    /// Rounds of repair that have begun, and those that have ended.
+    /// The number of rounds of repair that have begun. `repairs_ended` counts those that have ended.
     pub repairs_begun: u64,
     pub repairs_ended: u64,
     /// Blocks verified by the scrub that was asked for last.
@@ -125,8 +125,8 @@ pub struct Health {
     pub disk_failure: Option<String>,
     /// Some of the owners that did not answer the member's last round of repair.
     pub silent_owners: Vec<String>,
-    /// Members that this member's uploads have skipped, and that have not been told yet. Their counts of
-    /// missing blocks are too low.
+    /// The members that have missed blocks of this member's uploads, and have not been told yet. They report
+    /// too few missing blocks.
     pub left_out: Vec<u64>,
     /// How far the member's clock is ahead of the cluster's time; 0 if that is not known.
     pub clock_offset_ms: i64,

@@ -12,8 +12,8 @@ use crate::host::Task;
 /// [fenced](BlobId::is_fenced) and not listed. It raises its epoch once per
 /// [`sweep_ms`](crate::Options::sweep_ms).
 ///
-/// Every task is linearizable and ends in bounded time. It fails with [`Error::NoSuchOwner`] only if the
-/// group has been deleted.
+/// Every `Task` that a method returns is linearizable and ends in bounded time. It fails with
+/// [`Error::NoSuchOwner`] only if the group has been deleted.
 pub trait Owner: Send + Sync {
     /// Returns the group's id in the directory. The id must not change once the group has answered a
     /// request of this handle.

@@ -40,7 +40,7 @@ pub struct MemberState {
     /// The current attempts to remove this member from the cluster: attempt id to deadline. Until the last
     /// deadline, this member confirms no blocks to other members.
     pub(crate) removals: BTreeMap<u64, u64>,
-    /// Members with a full disk, and when they said so.
+    /// The members that have announced a full disk, each with the time of its announcement.
     pub(crate) full: BTreeMap<u64, (FreeSpace, u64)>,
     pub(crate) peers: BTreeMap<u64, Peer>,
     pub(crate) clocks: Clocks,
@@ -50,7 +50,7 @@ pub struct MemberState {
     pub(crate) first_volumes: Signal,
 }
 
-/// Wakes one task.
+/// A flag for which one task can wait. Setting it wakes that task.
 #[derive(Debug, Default)]
 pub(crate) struct Signal {
     pub is_set: bool,

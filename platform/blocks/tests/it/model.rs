@@ -1,4 +1,5 @@
-//! Seeded sequences of operations against a model, with a fault at each operation of the disk in turn.
+//! Checks seeded random sequences of operations against a model, and injects a fault at each disk operation
+//! in turn.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -134,8 +134,8 @@ pub fn tolerance<'a>(groups: impl IntoIterator<Item = &'a Health>) -> Option<usi
 struct Assessor<'a> {
     survey: &'a Survey,
     gone: &'a [u64],
-    /// The members that uploads have skipped, and that do not know it yet. Their counts of missing blocks are
-    /// too low.
+    /// The members that have missed blocks of an upload and have not been told yet. They report too few
+    /// missing blocks.
     left_out: Vec<u64>,
 }
 
@@ -172,8 +172,8 @@ impl Assessor<'_> {
         let all: BTreeMap<u64, &ReplicaReport> = self.survey.answers.keys().filter_map(reported).collect();
         let mut left = all.clone();
         left.retain(|member, _| !self.gone.contains(member));
-        // The next leader will have the longest log among the replicas that are left. But before the others
-        // are gone, they may pass on a later membership. So both memberships need a quorum.
+        // The next leader will be the remaining replica with the longest log. But the members in `gone` may
+        // still replicate a later membership before they stop. So require a quorum in both memberships.
         let [Some(next), Some(latest)] =
             [&left, &all].map(|replicas| replicas.values().max_by_key(|replica| replica.last).copied())
         else {
@@ -188,7 +188,8 @@ impl Assessor<'_> {
             |node: NodeId| can_vote(node) && !all.values().any(|replica| replica.lagging.contains(&node));
         let failure = match tolerance_of(&can_vote) {
             None => Some(State::NoQuorum),
-            // A leader that is only assumed to be gone still counts: the quorum would elect another.
+            // A leader in `gone` still counts as a leader: if it stopped, the remaining quorum would elect
+            // another.
             Some(_) => (!all.values().any(|replica| replica.is_leader)).then_some(State::NoLeader),
         };
         let mut voters = next.membership.nodes();

@@ -12,10 +12,11 @@ use quorate_kv::GroupKind;
 use super::assessment::{Health, State, Survey};
 use crate::{FIRST_GROUP, GroupId};
 
-/// The number of groups that a refusal names.
+/// The maximum number of groups that are named in the message of a refused command.
 const MAX_NAMED: usize = 10;
 
-/// Lists groups for a refusal. Volumes are only counted, since their names mean nothing to users.
+/// Formats a list of groups for the message of a refused command. Volumes are only counted, since their names
+/// mean nothing to users.
 pub fn names<'a>(groups: impl Iterator<Item = (GroupKind, &'a str)>) -> String {
     let (volumes, named): (Vec<_>, Vec<_>) = groups.partition(|(kind, _)| *kind == GroupKind::Volume);
     let name = |(kind, name): &(GroupKind, &str)| format!("{} {name}", kind.noun());
@@ -33,7 +34,7 @@ pub fn names<'a>(groups: impl Iterator<Item = (GroupKind, &'a str)>) -> String {
 
 impl Survey {
     /// Returns the groups and volumes that would have no quorum if these members were stopped together. That
-    /// includes groups of these members which have no quorum even now.
+    /// includes groups that have a replica on one of these members and already lack a quorum.
     pub fn against_stop(&self, members: &[u64]) -> Vec<Health> {
         let mut groups = self.assess(members);
         groups
@@ -42,7 +43,7 @@ impl Survey {
     }
 
     /// Returns the groups that could not commit the removal of a member, and the volumes whose blocks might
-    /// be lost with it. The first group is left to etcd's own check.
+    /// be lost with it. The first group is not checked here: etcd's rules for membership changes cover it.
     ///
     /// A running member hands its blocks over, and votes for some seconds after its removal. That is enough
     /// for a cluster of two to shrink. In a larger cluster it is not: a group keeps its voters until the
@@ -76,8 +77,8 @@ impl Survey {
     }
 
     /// Returns the groups and volumes that would lose a replica if a member were drained, because no running
-    /// member could take the replica over. A group with a replica on every voter always loses one, so it need
-    /// only keep a majority.
+    /// member could take the replica over. A group that is meant to be on every voter always loses a replica,
+    /// so it is returned only if its other replicas would lack a current majority.
     pub fn against_drain(&self, member: u64) -> Vec<Health> {
         let others = |members: &[u64]| members.iter().filter(|id| **id != member).count();
         let is_place = |id: &u64| !self.directory.is_drained(*id) && self.answers.contains_key(id);
@@ -97,8 +98,9 @@ impl Survey {
         groups
     }
 
-    /// Returns the keyspace if at least half of the members in `to` are voters of it without a current
-    /// replica. New members that are down do no harm: they become voters only once they have caught up.
+    /// Returns the keyspace if it is unsafe to move it to the members `to`: at least half of them are already
+    /// its voters, but have no up-to-date replica. New members that are down do no harm: they become voters
+    /// only once they have caught up.
     pub fn against_move(&self, keyspace: &str, to: &[u64]) -> Vec<Health> {
         let mut groups = self.assessed(|kind, name| kind == GroupKind::Keyspace && name == keyspace);
         groups
@@ -107,7 +109,8 @@ impl Survey {
     }
 
     /// Returns those of the selected groups and volumes that cannot safely shrink to this number of replicas.
-    /// Placement decides which replicas stay, and it may keep the absent ones, so all must be current.
+    /// The placement algorithm chooses the replicas that stay, and may choose ones that are down or lagging.
+    /// So all replicas must be up to date.
     pub fn against_shrinking(
         &self,
         replicas: usize,

@@ -24,8 +24,8 @@ pub enum Obstacle {
     Running(u64),
     /// This member is not declared lost, and has not reported.
     Silent(u64),
-    /// This member should have a replica of a group without a majority, but does not run it. That replica may
-    /// be the most advanced, or the only one left.
+    /// A group has lost its majority, and this member should have a replica of it, but is not running one.
+    /// That replica may be the most advanced, or the only one left.
     Idle(u64),
 }
 
@@ -116,8 +116,9 @@ impl Survey {
         entry.replicas.iter().chain(&entry.leaving).all(has_nothing)
     }
 
-    /// Returns `None` if the group can elect a leader. If the group must be rebuilt, also adds to `lost`
-    /// those of its members that have been removed from the cluster.
+    /// Returns what the recovery does with a group, or `None` if the group can still elect a leader. If the
+    /// group must be rebuilt, also adds to `lost` those of its members that have been removed from the
+    /// cluster.
     fn fate_of_group(&self, entry: &DirectoryEntry, lost: &mut BTreeSet<u64>) -> Option<Fate> {
         let holders = entry.replicas.iter().chain(&entry.leaving);
         let reported = |member: &u64| Some((*member, self.report(*member)?.replicas.get(&entry.id)?));
@@ -128,7 +129,8 @@ impl Survey {
         let can_be_elected = |candidate: &&ReplicaReport| {
             let grants = |NodeId(voter)| match left.get(&voter) {
                 Some(replica) => replica.progress() <= candidate.progress(),
-                // A replica that lacks descriptors or threads to start has no report, but will vote.
+                // A replica that waits for descriptors or threads to start has no report, but will vote
+                // later.
                 None => {
                     self.report(voter).is_some() && entry.is_held_by(voter) && !entry.joining.contains(&voter)
                 }
@@ -143,8 +145,9 @@ impl Survey {
         Some(Fate::Rebuilt(Rebuild::after(member, best.last.index.0)))
     }
 
-    /// Returns `None` if a majority of the volume's replicas is left, since every acknowledged block is on a
-    /// majority. A minority can lack the blocks of uploads that it has missed.
+    /// Returns the damage to a volume. Returns `None` if a majority of its replicas is left: every
+    /// acknowledged block is on a majority, so one of them has it. A minority can lack the blocks of uploads
+    /// that it has missed.
     fn fate_of_volume(&self, entry: &DirectoryEntry) -> Option<Fate> {
         let holders = entry.replicas.iter().chain(&entry.leaving).filter(|id| !entry.joining.contains(id));
         let left: Vec<_> = holders.clone().filter_map(|member| self.report(*member)).collect();

@@ -23,7 +23,7 @@ use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId, Recovered};
 
 use crate::GroupId;
 
-/// The log of a deleted group is reset to this entry. The group's id is never reused.
+/// The deletion mark: the log of a deleted group is reset to this entry id. The group's id is never reused.
 pub const DELETED: LogId = LogId { ballot: Ballot { round: 0, node: NodeId(0) }, index: Index(1 << 62) };
 
 /// The data of a group that a starting member finds on its disk.
@@ -199,8 +199,8 @@ impl Replicas {
     }
 
     /// Returns the directory change that marks completed moves as settled, or `None` if no move is complete.
-    /// The change may be applied late, and more than once. `settled` returns a group's
-    /// [`Orderer::settled`](crate::Orderer::settled).
+    /// The change may be applied late, and more than once. The callback `settled` returns the result of
+    /// [`Orderer::settled`](crate::Orderer::settled) for a group.
     pub fn settled(&self, settled: impl Fn(GroupId) -> Option<u64>) -> Option<DirectoryChange> {
         let complete = self.groups.iter().filter_map(|(&id, replica)| match replica {
             Replica::Running(group, since) if !group.is_settled() && settled(id)? >= since.0 => Some(group),

@@ -94,7 +94,7 @@ impl ReplicaReport {
 pub struct BlocksReport {
     /// The number of blocks that the member should have but lacks. It is a lower bound unless `is_counted`.
     pub missing: u64,
-    /// The members that this member's uploads have skipped, and that do not know it yet.
+    /// The members that have missed blocks of this member's uploads, and have not been told yet.
     pub left_out: Vec<u64>,
     pub is_counted: bool,
     /// False if the disk has failed.
@@ -102,7 +102,7 @@ pub struct BlocksReport {
     pub is_full: bool,
 }
 
-/// The space of a file system; 0 if it is not known.
+/// The used and the free space of a file system. Both are 0 if they are not known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskSpace {
     pub used_bytes: u64,

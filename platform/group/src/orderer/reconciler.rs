@@ -75,7 +75,7 @@ impl Reconciler {
         has_reached && (!self.target.is_moving || self.settled().is_some())
     }
 
-    /// Returns the version of the target, if its move has settled.
+    /// Returns the target's version if the move to that target has settled.
     pub fn settled(&self) -> Option<u64> {
         self.leadership.as_ref()?.settled.filter(|version| *version == self.target.version)
     }

@@ -14,7 +14,7 @@ pub(crate) struct Retention {
     /// The index and size of each retained entry: the latest applied ones that fit into both limits.
     kept: VecDeque<(Index, usize)>,
     bytes: usize,
-    /// Entries up to here may be compacted.
+    /// The log may be compacted up to this index.
     floor: Index,
 }
 

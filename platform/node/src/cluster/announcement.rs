@@ -48,7 +48,7 @@ pub async fn run(cluster: Arc<Cluster>) {
             Ok(Applied { outcome: Ok(_), .. }) => break,
             _ if node.removal.is_known() => return,
             Ok(_) if cluster.first.is_stopping() => return,
-            // This member is not in the table, which may be stale.
+            // This member is not in the members table. The table may be stale, so try again.
             Ok(_) => report_failure("cannot join the cluster yet: it does not know this member"),
             Err(error) if cluster.first.is_stopping() => {
                 return tracing::info!("stopped before serving: {error}");

@@ -113,7 +113,8 @@ impl Cluster {
     /// Returns the histories of the members that answer in time, by id.
     pub async fn histories(self: &Arc<Self>) -> BTreeMap<u64, History> {
         let ask = |member: u64| {
-            // An RPC must not be dropped early, so it runs in a task that continues after the timeout.
+            // An RPC's future must not be dropped before it completes (see `Rpc::call`), so it runs in a task
+            // that continues after the timeout.
             let answer = self.node.runtime.spawn(Arc::clone(self).ask_history(member));
             async move { Some((member, timeout(ANSWER_TIMEOUT, answer).await.ok()?.ok()??)) }
         };

@@ -107,7 +107,7 @@ impl Cluster {
         Ok(self.wait_reconciled(false).await?)
     }
 
-    /// Promotes members that returned after they lost their disk and have caught up.
+    /// Promotes to voters the members that rejoined after losing their disk, if they have caught up.
     async fn promote_returning(&self) {
         let table = self.first.view.table();
         for member in table.iter().filter(|member| member.is_learner && member.is_returning) {

@@ -17,8 +17,8 @@ use crate::node::identity::Identity;
 /// The cluster level that introduced recoveries.
 pub(super) const LEVEL: u32 = 6;
 
-/// How long a plan waits for a majority of the first group. It is shorter than the clients' timeout, so that
-/// they learn why the request has failed.
+/// How long `plan_recovery` waits for a majority of the first group. It is shorter than the clients' timeout,
+/// so that they learn why the request has failed.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +63,8 @@ impl Cluster {
             Obstacle::Silent(member) => NotRecovered::Silent(name(member)),
             Obstacle::Idle(member) => NotRecovered::Idle(name(member)),
         })?;
-        // The survey does not ask former members, and may have missed one that is starting.
+        // Check that no lost member is running. The survey does not ask former members, and may have missed a
+        // member that is just starting.
         let peers = &self.node.peers;
         let is_running = |id: &&u64| peers.is_connected(NodeId(**id)) && !peers.is_silent(NodeId(**id));
         plan.lost.iter().find(is_running).map_or(Ok(()), |id| Err(NotRecovered::Running(name(*id))))?;
@@ -89,7 +90,8 @@ impl Cluster {
         if !last.recovery().is_empty() {
             self.commit(last.recovery()).await?;
         }
-        // Take the volumes from the first plan: by the second, the lost members had left the directory.
+        // Take the affected volumes from the first plan. When the second plan was made, the lost members had
+        // already left the directory, so it does not show which volumes they held.
         plan.affected.retain(|group| !group.kind.has_consensus());
         plan.affected.splice(..0, last.affected.into_iter().filter(|group| group.kind.has_consensus()));
         Ok(plan)

@@ -66,7 +66,8 @@ pub(super) struct Surveys {
     running: tokio::sync::Mutex<()>,
     /// The last survey, and when it began.
     last: Mutex<Option<(Instant, Arc<Assessed>)>>,
-    /// Held while the file systems are asked for their space, so that one which hangs blocks only one thread.
+    /// Held while the file systems are asked for their space, so that a hung file system blocks only one
+    /// thread.
     measuring: Arc<tokio::sync::Mutex<()>>,
     /// The space of the data directory and of the blocks, as last measured.
     disks: Mutex<[DiskSpace; 2]>,
@@ -118,7 +119,8 @@ impl Cluster {
     async fn ask_all(self: &Arc<Self>) -> Survey {
         let mut survey = self.without_answers();
         let ask = |member: u64| {
-            // An RPC must not be dropped early, so it runs in a task that continues after the timeout.
+            // An RPC's future must not be dropped before it completes (see `Rpc::call`), so it runs in a task
+            // that continues after the timeout.
             let answer = self.node.runtime.spawn(Arc::clone(self).ask(member));
             async move { Some((member, timeout(REPORT_TIMEOUT, answer).await.ok()?.ok()??)) }
         };
@@ -127,7 +129,8 @@ impl Cluster {
         survey
     }
 
-    /// Returns `None` if the member is down, and `Some(None)` if its release is too old to send reports.
+    /// Asks a member for its report. Returns `None` if the member is down, and `Some(None)` if its release is
+    /// too old to send reports.
     async fn ask(self: Arc<Self>, member: u64) -> Option<Option<MemberReport>> {
         if member == self.member() {
             return self.own_report().await.map(Some);

@@ -64,7 +64,7 @@ pub trait GroupHandle: Send + Sync {
     /// meanwhile.
     fn answer(&self, ask: PeerRequest) -> PeerResponse;
 
-    /// Returns the members according to the entries applied here.
+    /// Returns the list of members, as of the last entry applied on this member.
     fn roster(&self) -> Roster;
 
     /// Merges the list of members that a peer has sent into this member's view.

@@ -34,7 +34,7 @@ use super::scrubbing::Scrubber;
 /// commit was durable.
 const IDLE: Duration = Duration::from_millis(10);
 
-/// A commit takes no further writes once it exceeds this many bytes.
+/// No further writes are added to a commit (a batch with one fdatasync) once it exceeds this many bytes.
 const MAX_COMMIT_BYTES: usize = 16 << 20;
 
 /// An idle group may keep this many of the newest segments from being reused. If it still needs an older
@@ -43,7 +43,7 @@ const MAX_PINNED_SEGMENTS: usize = 4;
 
 #[derive(Default)]
 struct Pending {
-    /// The last write in the frame being filled.
+    /// The sequence number of the group's last write in the frame that is being filled.
     written: Option<Seq>,
     outbox: Outbox<GroupMessage>,
     /// The group has been asked for its entries, to rewrite them, and has not answered yet.
@@ -121,7 +121,7 @@ impl LogWriter {
             LogInput::Leave { group, kept } => {
                 let promises = self.wal.start_over(group)?;
                 self.pending.remove(&group);
-                // No receiver waits when the member is stopping.
+                // Sending fails only if the member is stopping, and then the answer is not needed.
                 let _ = kept.send(promises);
             }
             LogInput::Restart { group, id } => self.reset(group, id)?,

@@ -30,7 +30,8 @@ pub struct Metrics {
     pub proposals_failed: Counter,
     /// Reads whose linearizability could not be confirmed.
     pub reads_failed: Counter,
-    /// The count and the sum of `wal_fsync`, which the histogram does not expose.
+    /// The number of fdatasyncs of the log and, in `wal_sync_us`, their total time. The histogram `wal_fsync`
+    /// does not expose these.
     pub wal_syncs: AtomicU64,
     pub wal_sync_us: AtomicU64,
     /// Bytes written to the log.

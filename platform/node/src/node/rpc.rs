@@ -99,7 +99,7 @@ struct Connection {
     task: AbortHandle,
 }
 
-/// The link to a member for one class of requests.
+/// The tunnel to a member for one interface prefix and one class of requests, bulk or small.
 struct Link {
     turns: Semaphore,
     connection: tokio::sync::Mutex<Option<Arc<Connection>>>,

@@ -72,8 +72,9 @@ impl ThreadBudget {
         self.is_near_limit.store(spare < BATCH, Ordering::Relaxed);
     }
 
-    /// Returns true if the last measurement found spare threads for only a few more replicas. New groups are
-    /// then refused, so that these threads remain for the groups that are already being created.
+    /// Returns true if, at the last measurement, the spare threads were enough for only a few more replicas.
+    /// New groups are then refused, so that these threads remain for the groups that are already being
+    /// created.
     pub fn is_near_limit(&self) -> bool {
         self.is_near_limit.load(Ordering::Relaxed)
     }

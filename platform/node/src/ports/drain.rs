@@ -39,7 +39,7 @@ impl DrainGuard {
         self.slot.as_ref().map_or_else(Client::default, |slot| slot.client().clone())
     }
 
-    /// Completes when draining begins, so that the holder of this guard must close.
+    /// Completes when draining begins. The holder of this guard must then close its port or connection.
     pub async fn closing(&mut self) {
         // An error means that the `Drain` is gone.
         let _ = self.closing.wait_for(|&closing| closing).await;

@@ -172,8 +172,8 @@ impl Accepting {
         if self.frontend.waits_for_readiness() {
             tokio::select! {
                 () = self.node.readiness.wait() => {}
-                // The member stops before it was ready. Nothing that the waiting clients have sent
-                // has been read.
+                // The member is stopping before it became ready. No request of a waiting client has been
+                // read, so the port can just be dropped.
                 () = open.closing() => return,
             }
         }
@@ -204,7 +204,7 @@ impl Accepting {
     }
 
     fn serve(&self, port: &Port, socket: Socket, slot: Option<Slot>) {
-        // Without a slot the connection is closed.
+        // A connection that got no slot is closed, by dropping its socket.
         if let Some(slot) = slot {
             tokio::spawn(connect(
                 Arc::clone(&self.frontend),

@@ -28,7 +28,7 @@ use super::socket::Socket;
 /// How long a client may take for its handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a client that is refused may take to close its connection, and how much it may still send.
+/// How long a refused client may take to close its connection. `CLOSE_BYTES` limits what it may still send.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const CLOSE_BYTES: u64 = 64 << 10;
 
@@ -70,7 +70,7 @@ pub struct Handshakes {
     server: quorate_tls::Server,
     /// Whether the common name of a client's certificate counts as the client's user name.
     names_users: bool,
-    /// `Some` until this is dropped.
+    /// The runtime of the handshake threads. It is an `Option` only so that `drop` can take it.
     runtime: Option<Runtime>,
     open: Mutex<OpenHandshakes>,
     logged: Mutex<Option<Instant>>,

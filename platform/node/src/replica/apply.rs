@@ -37,7 +37,8 @@ type StateOf<H> = <<H as KindHost>::Kind as Kind>::State;
 type InputOf<H> = <<H as KindHost>::Kind as Kind>::Input;
 type OutputOf<H> = <<H as KindHost>::Kind as Kind>::Output;
 
-/// The server's side of a kind of group, which serves its clients.
+/// The host of a kind's machine in the server. It carries out the machine's outputs, and serves the group's
+/// clients.
 pub trait KindHost: Sized + Send + Sync + 'static {
     type Kind: Kind<State: Replicated<Storage = Store>, Input: Send, Output: Send>;
 

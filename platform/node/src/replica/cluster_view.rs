@@ -94,7 +94,7 @@ impl ClusterView {
         self.known.write().applied = membership.clone();
     }
 
-    /// Sets the members table and the target, unless a later target is known.
+    /// Sets the members table and the target, unless the current target has a higher version.
     pub fn set_target(&self, table: &Arc<Members>, target: Target) {
         let mut known = self.known.write();
         if known.target.version <= target.version {

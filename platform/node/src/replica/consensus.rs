@@ -37,8 +37,8 @@ pub trait Core: Consensus<Message: Send + 'static> + Send + 'static {}
 
 impl<C: Consensus<Message: Send + 'static> + Send + 'static> Core for C {}
 
-/// Whether the core is waiting for a log write or a round of reads. The run that handles the completion also
-/// processes all inputs queued until then.
+/// Whether the core is waiting for a log write or a round of reads. When that completes, the core runs and
+/// also processes all inputs queued until then.
 #[derive(Debug, Default)]
 pub struct InProgress {
     pub write: AtomicBool,
@@ -217,9 +217,9 @@ impl<C: Core> Driver<C> {
         }
     }
 
-    /// Tells the core about a staged snapshot, and drops the snapshot unless the core sends it. Checking for
-    /// the leader role instead would be wrong: under Zab, a candidate synchronises its followers before it
-    /// is the leader.
+    /// Tells the core that a snapshot is ready for a peer, and drops the snapshot unless the core sends it.
+    /// Dropping it whenever this replica is not the leader would be wrong: under Zab, a candidate
+    /// synchronises its followers before it is the leader.
     fn offer_image(&mut self, to: NodeId, ready: Input<C::Message>) {
         self.orderer.step(ready, &mut self.outputs);
         let sends_it = |output: &Output<C::Message>| match output {

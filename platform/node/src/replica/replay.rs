@@ -17,7 +17,7 @@ pub enum ReplayError {
     Entry(#[from] UnknownEntry),
 }
 
-/// A token that only a [`Replay`] returns, so a service cannot skip running it.
+/// Proof that a [`Replay`] has run. Only a replay can create this value, so a service cannot skip the replay.
 pub struct Replayed(());
 
 pub type ReplayResult = Result<Replayed, ReplayError>;

@@ -374,8 +374,8 @@ impl Folder {
         self.failure.lock().is_some()
     }
 
-    /// Returns true if the folder was not in its place at the last check, so that none of its blocks can be
-    /// relied on.
+    /// Returns true if the last check found the folder removed, emptied or replaced, so that none of its
+    /// blocks can be relied on.
     pub fn is_gone(&self) -> bool {
         self.is_gone.load(Ordering::Relaxed)
     }

@@ -50,7 +50,8 @@ impl From<CallError> for Error {
     }
 }
 
-/// Converts the error of a request that has certainly had no effect.
+/// Converts a `RequestError` to the volumes' error type. Use it only if the request has certainly had no
+/// effect.
 pub fn unavailable(error: RequestError) -> Error {
     if error == RequestError::Overloaded { Error::Overloaded } else { Error::Unavailable }
 }

@@ -42,7 +42,8 @@ impl Volumes {
                 self.hint_after_moves(&volumes, &mut generations);
                 let up: Vec<u64> = self.host.members().voters().filter(|id| self.is_alive(*id)).collect();
                 self.report_free_space(&up);
-                // A change in any of these may have left something to repair, or may make a repair possible.
+                // A change in the volumes, the live members or this member's disk may call for a repair, or
+                // allow one.
                 let now = (volumes, up, self.free_space_of(own), self.host.disk().failure.is_some());
                 if seen.replace(now.clone()) != Some(now) {
                     self.compare(None);

@@ -1,5 +1,5 @@
-//! Reads a range of blobs: from this member's disk if it has the blocks, otherwise from a replica of
-//! their volume.
+//! Reads a byte range from a sequence of blobs: from this member's disk if it has the blocks, otherwise from
+//! a replica of their volume.
 //!
 //! If a read from one member fails, the same bytes are requested from the others. Blobs never change, so
 //! every member returns the same bytes. A download that takes long asks the members to keep its blobs, in
@@ -29,7 +29,8 @@ struct Section {
 pub struct Download {
     volumes: Volumes,
     owner: u32,
-    /// The blobs that have not been requested completely yet. `range` counts from the beginning of the first.
+    /// The blobs that have not been requested completely yet. `range` is relative to the start of the first
+    /// of them.
     blobs: VecDeque<Blob>,
     range: Range<u64>,
     asked: VecDeque<(Section, u64, Call)>,

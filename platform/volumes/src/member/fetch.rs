@@ -36,7 +36,7 @@ impl Volumes {
     /// Some blocks are still missing, or some owners do not answer. The text gives the reason.
     pub(super) async fn fill(&self, rounds: &mut Rounds, answering: Vec<OwnerHandle>) -> Result<(), String> {
         let volumes: Vec<u32> = rounds.volumes.keys().copied().collect();
-        // Count first, so that the operator can see the progress.
+        // Count the missing blocks before fetching any, so that the operator can see the progress.
         let lacking = self.count_missing(rounds, answering, &volumes).await;
         let (before, begun_ms) = (self.publish_count(rounds), self.now_ms());
         let is_news = !lacking.is_empty() && self.can_write() && rounds.fetch_failed != before;
@@ -65,7 +65,7 @@ impl Volumes {
         self.obstacle(rounds, missing).map_or(Ok(()), Err)
     }
 
-    /// Counts the missing blocks, and returns the owners that have any.
+    /// Counts the blocks that this member lacks, and returns the owners of those blocks.
     async fn count_missing(
         &self,
         rounds: &mut Rounds,

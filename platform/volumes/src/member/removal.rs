@@ -138,7 +138,8 @@ impl Volumes {
         Ok(())
     }
 
-    /// Has a majority of the remaining replicas confirm that they hold these blocks of one volume.
+    /// Makes sure that a majority of the volume's remaining replicas holds `blocks`, by sending each replica
+    /// the blocks that it lacks.
     async fn secure(&self, volume: &DirectoryEntry, blocks: &[BlockId]) -> Result<(), Error> {
         let mut staying: Vec<u64> =
             volume.replicas.iter().copied().filter(|member| *member != self.host.member()).collect();

@@ -46,8 +46,8 @@ pub(super) struct Known {
     /// unknown, which it always is below cluster level 6.
     changes: Option<(u64, u32)>,
     epoch: u32,
-    /// This disk has no garbage of the owner, and nothing that could become garbage unless the owner or the
-    /// disk changes.
+    /// True if none of the owner's blocks on this disk is garbage, and none can become garbage until the
+    /// owner or the disk changes.
     is_clean: bool,
     /// This disk has all the owner's blocks that belong here.
     pub is_filled: bool,

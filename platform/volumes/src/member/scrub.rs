@@ -54,7 +54,7 @@ impl Volumes {
         self.state(|state| state.scrub.is_set)
     }
 
-    /// Scrubs a volume from `position` to its last block, which ends the turn, or until a full scrub is
+    /// Scrubs a volume from `position` to its last block, which ends the turn. Stops early if a full scrub is
     /// requested.
     async fn scrub_slowly(&self, volume: u32, position: &mut ScrubPosition) {
         if position.next.volume != volume {

@@ -173,7 +173,7 @@ impl<O: Owner> Writer<O> {
             match self.owner.reserve(id).await {
                 Ok(()) => self.fenced_since_ms = now,
                 Err(error @ (Error::UploadExpired | Error::NoSuchOwner)) => return Err(error),
-                // The upload has not expired yet, so retry after a tenth of the usual interval.
+                // The upload is not known to have expired, so retry after a tenth of the renewal interval.
                 Err(_) => self.fenced_since_ms += self.volumes.options.sweep_ms / 30,
             }
         }

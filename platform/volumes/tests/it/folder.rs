@@ -30,7 +30,7 @@ fn restart() -> Facts<'static> {
     }
 }
 
-/// Asserts the refusal, and that only the consent to adopt overrides it.
+/// Asserts that the folder is refused, even with `Consent::replace_lost`, but accepted with `Consent::adopt`.
 #[track_caller]
 fn assert_refused(facts: Facts<'_>, refusal: Refusal) {
     assert_eq!(judge(&facts), Verdict::Refuse(refusal));

@@ -111,7 +111,7 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     }
 }
 
-/// Passes packets to `take` until the connection ends or `take` breaks off.
+/// Passes packets to `take` until the connection ends or `take` returns `Break`.
 fn for_each_packet(
     socket: &mut Stream,
     mut decoder: FrameDecoder,

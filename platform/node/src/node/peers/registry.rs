@@ -25,7 +25,8 @@ use crate::node::descriptors::Slots;
 use crate::node::groups::{FIRST_GROUP, GroupId, Groups};
 use crate::node::level::Level;
 
-/// The token of a packet outside a request-response pair: a notification, or a members list sent unasked.
+/// The token (request id) of a packet that is not part of a request-response pair: a notification, or a
+/// roster that the peer has not asked for.
 pub const UNREQUESTED: u64 = 0;
 
 /// The identity that this member announces in a handshake.
@@ -259,7 +260,7 @@ impl Peers {
         answer.ok()?.ok()
     }
 
-    /// Sends a question whose answer does not matter.
+    /// Sends a request as a notification, which gets no answer.
     pub fn notify(&self, group: GroupId, to: NodeId, ask: &PeerRequest) {
         self.send_question(group, to, UNREQUESTED, ask);
     }
@@ -296,7 +297,7 @@ impl Peers {
         }
     }
 
-    /// Records the answer to a ping. `token` is that of the [`ping`](Self::ping).
+    /// Records the answer to a ping. `token` is the timestamp that [`ping`](Self::ping) has sent.
     pub(super) fn take_pong(&self, from: NodeId, token: u64) {
         let taken = self.started.elapsed().saturating_sub(Duration::from_nanos(token));
         if let Some(link) = self.links.read().get(&from) {

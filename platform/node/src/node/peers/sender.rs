@@ -185,7 +185,7 @@ pub fn dial(peers: &Peers, to: NodeId, addresses: &[String]) -> io::Result<Strea
     Err(last)
 }
 
-/// Exchanges hellos on a dialled socket. `host` is as in
+/// Exchanges hellos (the handshake frames) on a socket that this member has dialled. For `host`, see
 /// [`PeerTls::connect`](super::stream::PeerTls::connect).
 fn shake_hands(peers: &Peers, to: NodeId, socket: TcpStream, host: Option<&str>) -> io::Result<Stream> {
     socket.set_nodelay(true)?;

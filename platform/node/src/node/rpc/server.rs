@@ -22,7 +22,8 @@ pub(super) struct Accepted {
     reply: Task<'static, io::Result<Frame>>,
 }
 
-/// Decodes a request, given with its token. Returns `None` if it belongs to another interface.
+/// Decodes a request, given its token (request id) and its bytes. Returns `None` if the request belongs to
+/// another interface.
 type Handler = Box<dyn Fn(u64, &Bytes) -> Option<Accepted> + Send + Sync>;
 
 pub(super) type Handlers = RwLock<Vec<Handler>>;
