@@ -88,7 +88,7 @@ pub struct Permission {
 pub struct User {
     /// The hash of the password. `None` for a user without a password, who is identified by a certificate.
     pub password: Option<Secret>,
-    /// The auth revision that set the password.
+    /// The value of `Auth::revision` at which the password was set.
     pub password_revision: u64,
     pub roles: BTreeSet<Arc<str>>,
     read: KeySet,
@@ -114,7 +114,7 @@ pub struct Auth {
     enabled: bool,
     revision: u64,
     users: BTreeMap<Arc<str>, Arc<User>>,
-    /// Permissions ascend by range, and no range occurs twice in a role.
+    /// Each role's permissions, sorted by key range. No range occurs twice in a role.
     roles: BTreeMap<Arc<str>, Arc<Vec<Permission>>>,
 }
 

@@ -69,7 +69,8 @@ pub struct Range {
     pub min_create_revision: i64,
     /// Omit keys created after this revision.
     pub max_create_revision: i64,
-    /// The *host* may serve the read without a quorum round. The state machine ignores this flag.
+    /// If true, the host may serve the read from its own replica, without asking a quorum. The state machine
+    /// ignores this flag.
     pub serializable: bool,
 }
 
@@ -111,8 +112,8 @@ pub enum CompareResult {
 
 /// The compared field, with its operand.
 ///
-/// In etcd's message the operand is separate from the target; if the two do not match, the operand is zero or
-/// empty. The decoder applies that rule, so they are one value here.
+/// etcd's message names the field and gives the operand separately. An operand that is meant for another
+/// field counts as zero or empty. The decoder applies that rule, so field and operand are one value here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CompareTarget {
     /// The number of puts since the key was created; 0 for a missing key.
@@ -125,7 +126,7 @@ pub enum CompareTarget {
     Value(Bytes),
     /// The attached lease; 0 for none or a missing key.
     Lease(LeaseId),
-    /// An unknown target. The comparison behaves as if field and operand were equal.
+    /// A field that this release does not know. The comparison behaves as if field and operand were equal.
     Unknown,
 }
 
@@ -146,7 +147,7 @@ pub enum Op {
     DeleteRange(DeleteRange),
     /// A nested transaction. Its conditions see the state as it was before the outermost transaction began.
     Txn(Txn),
-    /// An operation without content: refused by validation.
+    /// An operation in which the client has set no request. Validation refuses it.
     Empty,
 }
 
@@ -233,7 +234,7 @@ pub enum Command {
     /// A change of users and roles, boxed because it is large and rare.
     Auth(Box<AuthChange>),
     Alarm(AlarmChange),
-    /// Begins a downgrade to this version, or ends the one in progress.
+    /// Begins a downgrade to this version. `None` ends the downgrade in progress.
     Downgrade(Option<String>),
     /// A change of the directory. It occurs only in the first group.
     Keyspace(DirectoryChange),

@@ -6,15 +6,15 @@ use core::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Error {
     EmptyKey,
-    /// `ignore_value` or `ignore_lease` on a missing key, or an operation without content.
+    /// A put sets `ignore_value` or `ignore_lease` for a missing key, or a transaction has an `Op::Empty`.
     KeyNotFound,
-    /// `ignore_value` together with a value.
+    /// A put sets `ignore_value`, but also gives a value.
     ValueProvided,
-    /// `ignore_lease` together with a lease.
+    /// A put sets `ignore_lease`, but also gives a lease.
     LeaseProvided,
     /// More operations in a transaction than allowed.
     TooManyOps,
-    /// A key changed twice in a transaction in a way etcd refuses.
+    /// A transaction changes the same key twice, in a way that etcd refuses.
     DuplicateKey,
     /// The revision has been compacted.
     Compacted,
@@ -31,7 +31,7 @@ pub enum Error {
     MemberExists,
     /// The list of peer URLs is empty, or one of the URLs is empty.
     BadMemberUrls,
-    /// Another member has the peer URL.
+    /// Another member already uses this peer URL.
     PeerUrlExists,
     /// The maximum number of learners is reached.
     TooManyLearners,
@@ -65,7 +65,7 @@ pub enum Error {
     BadKeyspaceName,
     KeyspaceExists,
     KeyspaceNotFound,
-    /// Another keyspace has the port.
+    /// Another keyspace already uses this port.
     KeyspacePortTaken,
     TooManyKeyspaces,
     /// A keyspace has its only complete replica on this member.

@@ -1,8 +1,8 @@
 //! The encoding of commands, and of the tables that a state stores and members exchange.
 //!
 //! Logs and checkpoints contain these bytes, so a layout never changes: a new variant gets a new tag. The
-//! tests of `quorate-keyspace` and `quorate-storage` compare them with recorded ones. Passwords occur as
-//! hashes only.
+//! tests of `quorate-keyspace` and `quorate-storage` compare the encodings with recorded bytes. Passwords
+//! occur as hashes only.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -76,7 +76,7 @@ fn decode_nested<T: Decode>(input: &mut Reader) -> Result<T, Malformed> {
     input.nested(MAX_TXN_DEPTH - 1, Malformed("transaction: nested more than 64 deep"))
 }
 
-// The results of a transaction. They have a layout because a keyspace stores them.
+// The results of a transaction. They need an encoding because a keyspace stores them.
 
 layout!(struct TxnOutcome { succeeded, responses });
 layout!(struct OpOutcome { revision, outcome });

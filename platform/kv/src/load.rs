@@ -13,8 +13,8 @@ use crate::record::{LeaseId, Record, Revision};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Load {
     Records {
-        /// The revision of the last record before these. The default value starts a new load, and discards
-        /// the records of an unfinished one.
+        /// The revision of the last record that was loaded before `records`. `Revision::default()` starts a
+        /// new load, and discards the records of an unfinished one.
         after: Revision,
         /// The records, in ascending order of revision.
         records: Vec<(Revision, Record)>,
@@ -28,10 +28,10 @@ pub struct Loaded {
     /// The [`Checksum`](crate::Checksum) of all records.
     pub checksum: u32,
     pub revision: i64,
-    /// The revision of the last compaction; -1 for none, here and in the next field.
+    /// The revision of the last compaction; -1 if there was none.
     pub compact_revision: i64,
-    /// The last compaction that was physically complete in the snapshot: its superseded records are not
-    /// among the loaded ones.
+    /// The revision of the last compaction whose records had all been removed when the snapshot was taken, so
+    /// that they are not loaded; -1 if there was none.
     pub finished_compaction: i64,
     /// The leases with their granted time to live in seconds, ascending by id.
     pub leases: Vec<(LeaseId, i64)>,

@@ -1,7 +1,7 @@
 //! Cluster-wide maintenance state, which operators and members set: alarms, and a downgrade in progress.
 //!
-//! This state is replicated, so that every member reports the same. It changes nothing in this state machine:
-//! hosts refuse the requests that an alarm forbids before they propose them.
+//! This state is replicated, so that all members report the same alarms. It does not affect how commands are
+//! applied: hosts refuse the requests that an alarm forbids before they propose them.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

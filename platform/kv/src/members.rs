@@ -12,8 +12,8 @@
 //! member that lost its disk a new id, so that it starts afresh.
 //!
 //! Invariants:
-//! 1. Members ascend by id; no id is 0, and none occurs twice or is also among the removed.
-//! 2. A removed id never returns.
+//! 1. Members are sorted by id. No id is 0, occurs twice, or is also among the removed ids.
+//! 2. A removed id is never used again.
 //! 3. Once the table has a voter, it always has at least one.
 //! 4. A refused change leaves the table as it was.
 
@@ -65,7 +65,7 @@ impl Members {
     }
 
     /// Builds a table from these members, in ascending order, and these removed ids. Returns `None` if the
-    /// ids do not ascend strictly, or if one is 0 or also among the removed.
+    /// ids do not ascend strictly, or if one is 0 or also in `removed`.
     pub fn from_parts(list: Vec<Member>, removed: BTreeSet<u64>) -> Option<Self> {
         let ascending = list.windows(2).all(|pair| pair[0].id < pair[1].id);
         let sound = list.iter().all(|member| member.id != 0 && !removed.contains(&member.id));
@@ -240,8 +240,8 @@ impl Members {
         (voters().count(), voters().filter(|member| member.is_started()).count())
     }
 
-    /// Returns true if the started voters still form a quorum after adding a voter that has not started.
-    /// Always true for growth from one to two voters.
+    /// Returns true if the started voters still form a quorum after adding a voter that has not started. As
+    /// an exception, a single voter that has started may always get a second one.
     fn may_add_voter(&self) -> bool {
         let (voters, started) = self.count(None);
         (voters, started) == (1, 1) || started > voters.div_ceil(2)

@@ -1,6 +1,6 @@
 //! A [`Storage`] in memory, for tests and the simulator.
 //!
-//! A clone is a checkpoint.
+//! To take a checkpoint, clone the storage.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -49,7 +49,7 @@ impl Record {
     }
 }
 
-/// A change, for watchers.
+/// A change of one key, as watchers receive it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     pub revision: Revision,

@@ -1,4 +1,5 @@
-//! A range of keys, resolved from etcd's convention (`docs/etcd/reference.md`, Key ranges).
+//! A *span* is a range of keys whose end is an enum, instead of the special values that etcd uses for it
+//! (`docs/etcd/reference.md`, Key ranges).
 
 use crate::command::KeyRange;
 

@@ -9,14 +9,14 @@
 //! over time.
 //!
 //! Invariants, see [`State::check`]:
-//! 1. The index contains exactly the key and revision of every record in the storage; the fields it stores of
-//!    the newest version (creation, version, lease) are those of its record.
+//! 1. The index contains exactly the key and revision of every record in the storage; for each key, its
+//!    copies of `create_revision`, `version` and `lease` equal those in the key's newest record.
 //! 2. A live key with a lease is in the key set of that lease only; the lease exists.
 //! 3. `meta.revision` is the main revision of the newest change ever (1 if none); no record is newer.
 //! 4. A refused command changes only the applied index and ballot: all checks come before the first change,
 //!    permissions first.
 //! 5. The progress of a compaction's physical removal is invisible to reads, digests and hashes.
-//! 6. Records of an unfinished [load](crate::Load) of a snapshot are in the storage only while the store is
+//! 6. The storage has records of an unfinished [load](crate::Load) of a snapshot only while the store is
 //!    otherwise empty. No read finds them.
 //!
 //! Caveats. Commands should have passed [`crate::validate`]; those that have not are executed anyway, without
@@ -147,7 +147,8 @@ impl<S: Storage> State<S> {
         Applied { revision: self.meta.revision, outcome, events: change.events }
     }
 
-    /// Stores [`Meta::transactions`]. Call it before each checkpoint.
+    /// Stores the encoded state of transactions across keyspaces in [`Meta::transactions`]. Call it before
+    /// each checkpoint.
     pub fn set_transactions(&mut self, encoded: Bytes) {
         if encoded != self.meta.transactions {
             self.meta.transactions = encoded;
@@ -155,7 +156,7 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// Skips log entry `index`, which has no command.
+    /// Marks log entry `index` as applied, without executing a command.
     ///
     /// # Panics
     /// As [`State::apply`].

@@ -24,7 +24,7 @@ use quorate_directory::Directory;
 pub struct Meta {
     /// Index of the last applied log entry.
     pub applied_index: u64,
-    /// That entry's ballot: round, then node.
+    /// The ballot of the last applied entry: the round, and the id of the leader in that round.
     pub applied_ballot: (u64, u64),
     /// The store's main revision; 1 when empty.
     pub revision: i64,
@@ -33,20 +33,20 @@ pub struct Meta {
     /// The last compaction whose records have been removed; less than `compact_revision` while one is in
     /// progress.
     pub finished_compaction: i64,
-    /// The members table. It is shared, because it rarely changes and the metadata is copied for every
+    /// The members table. It is in an `Arc` because it rarely changes and the metadata is copied for every
     /// command.
     pub members: Arc<Members>,
     /// The last applied configuration of the consensus protocol, encoded; empty before the first. It is
     /// opaque here, and stored so that checkpoints and snapshots include their membership.
     pub membership: Bytes,
-    /// Users and roles; shared like the members.
+    /// Users and roles. They are in an `Arc` so that the metadata is cheap to copy.
     pub auth: Arc<Auth>,
     /// The alarms and a downgrade in progress; `None` if there are none, which is almost always.
     pub maintenance: Option<Arc<Maintenance>>,
     /// The directory of keyspaces; `None` if there has never been a keyspace.
     pub directory: Option<Arc<Directory>>,
-    /// This store's part in transactions across keyspaces, encoded, as of the last checkpoint; empty if it
-    /// never had any. It is opaque here.
+    /// The encoded state of the cross-keyspace transactions in which this store takes part, as of the last
+    /// checkpoint; empty if there never were any. This crate does not interpret it.
     pub transactions: Bytes,
     /// The cluster's level, once it was raised; otherwise 0. The host interprets it; this crate only uses it
     /// to start counting the moves of directory entries, from level 5 on.
@@ -56,8 +56,8 @@ pub struct Meta {
 impl Meta {
     /// Returns the metadata of an initial state with these members and this configuration.
     ///
-    /// It is at index 1 with ballot 0. No leader wrote that entry and no log contains it, so a member that
-    /// joins later with an empty log, which begins at 0, receives a snapshot of the state first.
+    /// Its applied index is 1, with ballot 0, although no leader wrote an entry 1 and no log contains one. A
+    /// member that joins later starts at index 0. As nobody can send it entry 1, it gets a snapshot first.
     pub fn founding(members: impl IntoIterator<Item = Member>, membership: Bytes) -> Meta {
         let members = Arc::new(Members::founding(members));
         Meta { applied_index: 1, members, membership, ..Meta::default() }
@@ -118,6 +118,6 @@ pub trait Storage {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     pub total: u64,
-    /// The part in use.
+    /// The part of `total` that holds data.
     pub in_use: u64,
 }

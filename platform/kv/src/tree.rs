@@ -14,9 +14,10 @@
 //!    an empty leaf;
 //! 3. a weight kept beside a child equals the sum of the weights below it.
 //!
-//! Nodes are filled to [`FANOUT`]. A split caused by an insertion at the end of a node leaves the old node
-//! full, so ascending keys pack densely. In exchange nodes may be small. A removal merges a node with its
-//! neighbour if both fit into one, or balances the two if the node has become very small.
+//! A node holds up to [`FANOUT`] entries or children. A split caused by an insertion at the end of a node
+//! leaves the old node full, so ascending keys pack densely. The price is that nodes may be less than half
+//! full. A removal merges a node with its neighbour if both fit into one, or balances the two if the node has
+//! become very small.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -49,7 +50,7 @@ impl Weight {
     }
 }
 
-/// A value with a weight.
+/// A value that says whether its key counts as live, and whether as stale.
 pub trait Weigh {
     fn weight(&self) -> Weight;
 }
@@ -382,8 +383,8 @@ impl<V: Weigh> Leaf<V> {
         self.values.insert(at, value);
     }
 
-    /// Splits off the entries from `at` on. The left half is shrunk to fit, because it gets no more entries
-    /// when keys are inserted in ascending order under a prefix.
+    /// Splits off the entries from `at` on. The left half releases its spare capacity, because it gets no
+    /// more entries when keys are inserted in ascending order under a prefix.
     fn split_off(&mut self, at: usize) -> Leaf<V> {
         let right = Leaf { keys: self.keys.split_off(at), values: self.values.split_off(at) };
         self.keys.shrink_to_fit();
@@ -398,13 +399,13 @@ impl<V: Weigh> Leaf<V> {
 }
 
 impl<V: Weigh> Inner<V> {
-    /// Returns the child that contains `key`, or would.
+    /// Returns the index of the child that contains `key`, or into which `key` would be inserted.
     fn child_of(&self, key: &[u8]) -> usize {
         self.bounds.partition_point(|bound| **bound <= *key)
     }
 
-    /// Inserts the right half of the child at `at`, which has split, and moves its weight over from the left
-    /// half. Returns this node's own split if it overflows.
+    /// Inserts the new right half of the child at `at`, which has split, and subtracts that half's weight
+    /// from the left half's. If this node overflows, it splits too, and its right half is returned.
     fn adopt(&mut self, at: usize, split: Split<V>) -> Option<Split<V>> {
         let weight = split.right.weight();
         self.weights[at].shift(weight, Weight::default());

@@ -86,9 +86,9 @@ enum Step {
     Put(u16, Cell),
     Change(u16, Cell),
     Remove(u16),
-    /// Put a whole run of ascending keys, which exercises the uneven split.
+    /// Put many consecutive keys in ascending order, which exercises the split at the end of a node.
     Run(u16, u16),
-    /// Remove a whole run, which exercises merging up to the root.
+    /// Remove many consecutive keys, which exercises merging up to the root.
     Clear(u16, u16),
 }
 

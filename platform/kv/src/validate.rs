@@ -190,12 +190,12 @@ impl<'a> Deletes<'a> {
     }
 }
 
-/// Returns the keys that a list of operations may change, unless they violate the duplicate rule
+/// Returns the keys that a list of operations may change, or an error if they change a key twice
 /// (`docs/etcd/reference.md`, Limits and duplicate keys).
 ///
-/// Puts in nested transactions are compared with the deletions of this level and of earlier nested
-/// transactions, not with those of later ones. The two branches of one nested transaction may put the same
-/// key, and one may delete what the other puts.
+/// Puts in nested transactions are compared with the deletions in `ops` itself and in earlier nested
+/// transactions, but not with those in later ones. The two branches of one nested transaction may put the
+/// same key, and one may delete what the other puts.
 fn footprint(ops: &[Op]) -> Result<Footprint<'_>, Error> {
     let mut seen = Footprint::default();
     for op in ops {

@@ -1,8 +1,8 @@
 //! The index entry of a key: the revisions of its versions, and the fields of the newest one.
 //!
 //! Nearly every key of a compacted store has exactly one version. So that one is inline, and the others are
-//! behind a pointer: 48 bytes for a key with one version. The newest version has all fields but the value, so
-//! a put does not read the previous record, and a listing of keys reads none.
+//! behind a pointer: 48 bytes for a key with one version. The entry has all fields of the newest record
+//! except the value. So neither a put nor a listing of keys has to read a record from the storage.
 //!
 //! Source: `docs/etcd/reference.md`, Revisions. A *generation* of a key runs from the put that created it to
 //! its tombstone; `create` and `version` belong to the newest generation and are meaningless if the newest
@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use crate::record::{LeaseId, Record, Revision};
 use crate::tree::{Weigh, Weight};
 
-/// The newest revision, for [`Versions::at`].
+/// The argument of [`Versions::at`] that stands for the newest revision.
 pub const LATEST: i64 = i64::MAX;
 
 /// One version of a key.
@@ -102,7 +102,7 @@ impl Versions {
         (self.create, self.version, self.lease) = (create, version, lease);
     }
 
-    /// Adds a record as it was stored.
+    /// Adds the version that a stored record describes: a put or a tombstone.
     pub fn add(&mut self, revision: Revision, record: &Record) {
         match record {
             Record::Put(kv) => self.put(revision, kv.create_revision, kv.version, kv.lease),
@@ -116,8 +116,9 @@ impl Versions {
 
     /// Returns the oldest versions that a compaction at `compact` removes, at most `most`, ascending.
     ///
-    /// That is everything older than the newest version at or before `compact`, and that one as well if it
-    /// is a tombstone, unless it stands exactly at `compact` (`docs/etcd/reference.md`, Compaction).
+    /// A compaction keeps the version that was current at revision `compact`, and removes all older ones. It
+    /// removes that version, too, if it is a tombstone from before `compact` (`docs/etcd/reference.md`,
+    /// Compaction).
     pub fn garbage(&self, compact: i64, most: usize) -> Vec<Revision> {
         let Some(newest) = self.at(compact) else { return Vec::new() };
         let end = match newest {

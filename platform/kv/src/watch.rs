@@ -7,8 +7,9 @@
 //!
 //! Terms. A *stream* carries many *watchers*. A watcher is *synced* when every relevant change up to the
 //! hub's published revision is in the outbox, and *lagging* otherwise: it started in the past, or its stream
-//! was full at a change. A lagging watcher's `next` is the first revision it has not received. Its changes
-//! from there on are read from history, batch by batch, until the watcher is synced again.
+//! was full when a change was published. A lagging watcher's `next` is the first revision it has not
+//! received. Its changes from there on are read from history, batch by batch, until the watcher is synced
+//! again.
 //!
 //! Guarantees for each watcher:
 //! 1. *ordered*: changes arrive by ascending revision;
@@ -16,12 +17,12 @@
 //! 3. *reliable*: no change is missing, unless the watcher is cancelled because of a compaction;
 //! 4. *atomic*: the changes of one revision are in one response (or one series of fragments);
 //! 5. *resumable*: a watcher created at a revision receives everything from it on;
-//! 6. *bookmarkable*: a progress message of revision R follows every change up to R.
+//! 6. *bookmarkable*: a progress message with revision R is sent only after all changes up to R.
 //!
 //! Bounds. A stream has a capacity in messages and in bytes. When either is reached, its watchers start to
 //! lag at their next change, without any cost to other streams. The host reports what the client has received
-//! ([`Hub::delivered`]). Responses to requests are always queued, so a host stops reading requests from a
-//! stream that [is full](Hub::is_full).
+//! ([`Hub::delivered`]). Responses to requests are queued even beyond the capacity, so the host must stop
+//! reading requests from a stream that [is full](Hub::is_full).
 //!
 //! The host has two obligations. It publishes changes before it responds to the commands that made them;
 //! otherwise a client could create a watch after its own write and still see the write. And it announces a
@@ -149,7 +150,8 @@ impl Hub {
 
     /// Creates a watcher. Returns its id, unless the request is refused.
     ///
-    /// `compact_revision` is the state's compact revision; an outdated value only delays the cancellation.
+    /// `compact_revision` is the state's compact revision; a watcher that starts before it is cancelled at
+    /// once. If the value is outdated, that watcher is cancelled later, when its history is read.
     pub fn create(&mut self, stream: StreamId, request: WatchCreate, compact_revision: i64) -> Option<i64> {
         let on = self.streams.get_mut(&stream)?;
         let reason = if Span::from(&request.range).is_empty() {
@@ -331,7 +333,7 @@ impl Hub {
         self.streams.get_mut(&who.stream)?.watchers.get_mut(&who.id)
     }
 
-    /// Removes a watcher from queue and index after it was taken from its stream.
+    /// Removes a watcher from `queue` and `interests`, after the caller has removed it from its stream.
     fn forget(&mut self, who: WatcherKey, watcher: &Watcher) {
         if let Status::Queued(ticket) = watcher.status {
             self.queue.remove(&ticket);
@@ -405,7 +407,8 @@ impl Hub {
     }
 }
 
-/// Returns the record before a change; `None` for a creation, or if it is compacted.
+/// Returns the key's record from before a change; `None` if the change created the key, or if that record has
+/// been compacted.
 fn before<S: Storage>(state: &State<S>, event: &Event) -> Option<KeyValue> {
     let main = event.revision.main;
     match &event.record {

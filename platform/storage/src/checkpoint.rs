@@ -40,7 +40,8 @@ pub struct Committed {
     durable: bool,
 }
 
-/// Values replaced by a finished checkpoint, to be freed.
+/// The frozen changes and the read handle that a finished checkpoint has replaced. Drop this value after the
+/// store's lock is released.
 pub struct Retired {
     pub(crate) _layer: Option<Arc<Layer>>,
     pub(crate) _reading: Reading,
@@ -51,8 +52,8 @@ impl Checkpoint {
         &self.layer.meta
     }
 
-    /// Writes the checkpoint atomically. A durable commit also makes earlier ones durable; one that is not
-    /// durable is lost in a crash.
+    /// Writes the checkpoint atomically. If `durable`, this commit and all earlier ones survive a crash.
+    /// Otherwise a crash may lose this commit.
     ///
     /// # Errors
     /// A disk error. The file still has the last durable checkpoint, but this process must end.
@@ -66,9 +67,9 @@ impl Checkpoint {
         self.db.portion.adapt(self.layer.bytes);
         let mut txn = self.db.engine.begin_write()?;
         txn.set_durability(if durable { Durability::Immediate } else { Durability::None })?;
-        // Two-phase commit costs one more fsync. Without it, redb could mistake a damaged commit for one
-        // interrupted by a crash and roll back to the previous one, although the log may no longer have the
-        // entries in between.
+        // redb's two-phase commit costs one more fsync. Without it, redb could mistake a damaged commit for
+        // one interrupted by a crash and roll back to the previous one, although the log may no longer have
+        // the entries in between.
         txn.set_two_phase_commit(durable);
         let mut tally = self.tally;
         self.write_records(&txn, &mut tally)?;
@@ -80,8 +81,8 @@ impl Checkpoint {
 
     fn write_records(&self, txn: &WriteTransaction, tally: &mut Tally) -> Result<(), redb::Error> {
         let mut table = txn.open_table(database::RECORDS)?;
-        // First delete the removed records, and any that a new record replaces. That happens when a bulk load
-        // was discarded and its revisions are used again.
+        // First delete the removed records, and any that a new record replaces. A record is replaced when the
+        // load of a snapshot was discarded, and its revisions are used again.
         let last = table.last()?.map(|(key, _)| layout::revision(key.value()));
         let is_stale = |(revision, record): &(&Revision, &Option<Record>)| {
             record.is_none() || last.is_some_and(|last| **revision <= last)
@@ -93,7 +94,7 @@ impl Checkpoint {
                 tally.remove(Kind::Record, key, layout::seal_of(value.value()), bytes);
             }
         }
-        // New records follow all others, so the engine can append them without searching.
+        // New records have the highest revisions, so redb can append them without searching.
         let mut cursor = table.upper_bound_mut(Bound::<u128>::Unbounded)?;
         let mut sealed = Vec::new();
         for (revision, record) in &self.layer.records {

@@ -10,7 +10,7 @@
 //! with until it is dropped. Reading through a handle takes no lock that a commit holds. The engine verifies
 //! its page checksums when a file is opened, not when a page is read, so everything stored has a checksum of
 //! its own, and the tally shows whether anything is missing. The engine is designed not to panic on a damaged
-//! file, and has not been seen to. Opening is guarded nevertheless, so that a panic there is reported as
+//! file, and no such panic is known. Opening is guarded nevertheless, so that a panic there is reported as
 //! damage and does not end the process: a panic hook that would end the process must call
 //! [`is_panic_expected`] first.
 
@@ -34,7 +34,7 @@ use crate::tally::{Kind, Tally};
 
 pub(crate) const RECORDS: TableDefinition<u128, &[u8]> = TableDefinition::new("records");
 pub(crate) const LEASES: TableDefinition<LeaseId, &[u8]> = TableDefinition::new("leases");
-/// The table's name is part of the file format.
+/// The table of metadata. Its name, `facts`, is part of the file format and must not change.
 pub(crate) const METADATA: TableDefinition<u128, &[u8]> = TableDefinition::new("facts");
 
 /// Keys of [`METADATA`].
@@ -46,8 +46,8 @@ const TALLY: u128 = 3;
 pub struct Options {
     /// The size of the page cache in bytes. It holds pages that were read, and pages that wait to be written.
     pub cache_bytes: usize,
-    /// Verify everything at opening: the checksums of all pages and records, and that none is missing. This
-    /// costs two more passes over the file, but reports damage at opening instead of at a later read.
+    /// If true, opening the file verifies the checksums of all pages and records, and that no record is
+    /// missing. This costs two more passes over the file, but reports damage at once, not at a later read.
     pub verify: bool,
     /// Called when a record that must exist cannot be read. The state machine cannot continue, so this must
     /// end the process (a test may panic).

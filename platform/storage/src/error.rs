@@ -1,8 +1,8 @@
 //! Errors of the state on disk.
 //!
-//! Errors at opening leave the disk unchanged. An error of a commit is final for the process: the engine
-//! refuses everything after a failed write, and the host must end, since a failed fsync has dropped pages
-//! that cannot be written again. A restart is then safe: the last durable checkpoint is intact.
+//! A failure to open the store leaves the disk unchanged. A failed commit is fatal for the process: the
+//! engine refuses everything after a failed write, and the host must end, since a failed fsync has dropped
+//! pages that cannot be written again. A restart is then safe: the last durable checkpoint is intact.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -56,7 +56,8 @@ pub enum StorageError {
 
 impl StorageError {
     /// Returns true if the data on disk is damaged, so that only another copy of the state helps: [set it
-    /// aside](crate::set_aside) and fetch one. Other errors can be resolved and retried.
+    /// aside](crate::set_aside) and fetch one. After any other error, the operator can remove the cause and
+    /// try again.
     pub fn is_damage(&self) -> bool {
         matches!(
             self,

@@ -79,7 +79,7 @@ fn checksum(name: &str) -> String {
     format!("{:08x}", crc32c::crc32c(name.as_bytes()))
 }
 
-/// Returns all files named like a generation: (number, complete, file).
+/// Returns all files named like a generation, each as its number, whether it is complete, and its path.
 fn list(dir: &Path) -> Result<Vec<(u64, bool, PathBuf)>, StorageError> {
     let failed = |error| StorageError::io("list", dir, error);
     let mut found = Vec::new();
@@ -104,12 +104,12 @@ pub(crate) fn next(dir: &Path) -> Result<u64, StorageError> {
     Ok(greatest.max(current(dir)?.unwrap_or(0)) + 1)
 }
 
-/// Makes a complete generation the current one, durably. The previous one stays until the next
-/// [`Store::open`](crate::Store::open), which may follow at once.
+/// Makes a complete generation the current one, durably. The previous generation's file stays until the next
+/// [`Store::open`](crate::Store::open), which the caller may run immediately.
 ///
 /// # Errors
-/// There is no such generation, or a disk error. The previous one is still current (or, if only the last
-/// fsync failed, either may be: both are complete).
+/// There is no such generation, or a disk error. The previous generation is then still current. If only the
+/// last fsync failed, either of the two may be current; both are complete.
 pub fn activate(dir: &Path, generation: u64) -> Result<(), StorageError> {
     let (current, file) = (current_path(dir), path(dir, generation));
     if !file.try_exists().map_err(|error| StorageError::io("open", &file, error))? {

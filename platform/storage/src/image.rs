@@ -47,7 +47,7 @@ const END: u8 = 4;
 pub enum ImageError {
     #[error("the stream does not hold an image")]
     Magic,
-    /// An image of another release.
+    /// The image has a format version that this release cannot read.
     #[error(
         "the image has format {found}, this release reads format {VERSION}: run the same release on all members"
     )]
@@ -60,7 +60,7 @@ pub enum ImageError {
     /// The stream ends too early, or continues after its end.
     #[error("the image is incomplete or goes on after its end")]
     Length,
-    /// The checksums match and the content is invalid: a bug of the sender.
+    /// The checksums match but the content is invalid, so the sender has a bug.
     #[error("{0}")]
     Malformed(#[from] Malformed),
 }

@@ -1,6 +1,6 @@
 //! Reads images from files and writes them to files, a block at a time.
 //!
-//! This module deletes only a file that it has written itself, and that was never installed.
+//! The only files that this module deletes are those that it has written and that were never installed.
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -273,7 +273,7 @@ impl ImageWriter {
 impl Drop for ImageWriter {
     fn drop(&mut self) {
         drop(self.db.take());
-        // After `finish` there is no such file. If deleting it fails now, the next open does it.
+        // `finish` has renamed the staging file, if it ran. Ignore a failure: the next open deletes the file.
         let _ = generation::remove(&self.staging);
     }
 }

@@ -137,8 +137,9 @@ pub(crate) fn take_record(key: u128, value: &[u8]) -> Result<Record, Malformed> 
     take_body(Bytes::copy_from_slice(unseal(key, value)?))
 }
 
-/// The optional parts of the metadata, after the members: a tag and its content, in ascending order of tags.
-/// A part not in use is left out, so that earlier releases can read the file.
+/// The tags of the metadata's optional parts. These parts follow the members, in ascending order of tags,
+/// each as its tag and its content. A part not in use is left out, so that earlier releases can read the
+/// file.
 const MAINTENANCE: u8 = 1;
 const AUTH: u8 = 2;
 const DIRECTORY: u8 = 3;

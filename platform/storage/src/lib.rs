@@ -1,8 +1,8 @@
 //! The state machine's storage on disk.
 //!
-//! The log is authoritative; this is a checkpoint of the state machine. A newer one replaces it every few
-//! seconds, after which the older part of the log may be removed. After a crash the last durable checkpoint
-//! is opened and the log replayed from its applied index on.
+//! The log is authoritative; this crate stores a checkpoint of the state machine. A newer one replaces it
+//! every few seconds, after which the older part of the log may be removed. After a crash the last durable
+//! checkpoint is opened and the log replayed from its applied index on.
 //!
 //! ```text
 //!   get, scan ──▶ pending ──▶ frozen ──▶ read handle          all of it behind &self, from many threads

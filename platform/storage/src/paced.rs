@@ -1,4 +1,4 @@
-//! The engine's file, made durable in small portions.
+//! A file backend for redb that syncs its writes in small portions.
 //!
 //! A checkpoint writes many megabytes. If they are left to the fsync at its end, they fill the
 //! device's queue, and the log's fdatasync, for which clients wait, queues behind them. So the file is

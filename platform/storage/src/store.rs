@@ -31,7 +31,7 @@ pub struct Store {
     options: Options,
 }
 
-/// See [`Store::view`].
+/// A read-only view of the state as of one checkpoint, returned by [`Store::view`].
 pub struct View {
     db: Arc<Db>,
     reading: Reading,
@@ -42,8 +42,8 @@ impl View {
         &self.reading.meta
     }
 
-    /// Returns all records in ascending order, except those beyond the state's revision, which belong to an
-    /// unfinished bulk load.
+    /// Returns all records in ascending order, except those beyond the state's revision, which belong to the
+    /// unfinished load of a snapshot.
     ///
     /// # Errors
     /// The file cannot be read, or a record is damaged.
@@ -210,8 +210,8 @@ impl Store {
         let Some(db) = Arc::get_mut(&mut self.db) else { return };
         let (options, reading) = (&self.options, &mut self.reading);
         let mut shrink = || {
-            // The engine moves pages only while there are no readers, so the read handle points to an empty
-            // state meanwhile.
+            // redb can move pages only while the file has no readers. So point the read handle to an empty
+            // database in memory until the file is compacted.
             let empty = Db::with_backend(&db.path, InMemoryBackend::new(), options)?;
             *reading = empty.reading()?;
             match db.engine.compact() {
@@ -318,7 +318,7 @@ impl Storage for Store {
     }
 }
 
-/// Merges two ascending sequences. If both have a key, the upper one's item wins.
+/// Merges two ascending sequences. If both have the same key, the item from `upper` wins.
 fn overlay<K: Ord, V>(
     upper: impl Iterator<Item = (K, V)>,
     lower: impl Iterator<Item = (K, V)>,

@@ -13,7 +13,7 @@ use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, BERReader};
 
 use crate::legacy;
 
-/// Tags of DER.
+/// The DER tags of the elements that this module looks for.
 const SEQUENCE: u8 = 0x30;
 const VERSION: u8 = 0xa0;
 const EXTENSIONS: u8 = 0xa3;
@@ -23,7 +23,7 @@ const GENERALIZED_TIME: u8 = 0x18;
 /// The DER encoding of the version field for version 3, the only version that may have extensions.
 const VERSION_3: [u8; 5] = [VERSION, 3, 2, 1, 2];
 
-/// X.520's attribute type of common names.
+/// The object identifier of the common name attribute (X.520).
 const COMMON_NAME: [u64; 4] = [2, 5, 4, 3];
 
 /// The fields of a certificate (RFC 5280, section 4.1), each as DER.
@@ -247,7 +247,7 @@ mod tests {
         }
     }
 
-    /// OpenSSL makes lists of version 1 by default; `webpki` reads only version 2.
+    /// OpenSSL makes revocation lists of version 1 by default; `webpki` reads only version 2.
     #[test]
     fn revocation_lists_of_version_1_are_read() {
         let pem = include_bytes!("../tests/data/openssl-v1.crl.pem");
@@ -273,7 +273,7 @@ mod tests {
         fn nothing_that_is_read_panics(noise in proptest::collection::vec(any::<u8>(), 0..200), at in 0..700usize) {
             let _ = revoked_serials(&noise);
             let _ = common_name(&CertificateDer::from(noise.as_slice()));
-            // A valid certificate with a damaged part gets further into the parser than noise does.
+            // A valid certificate with a damaged part gets further into the parser than random bytes do.
             let mut damaged = issued("a", &["b", "10.0.0.1"]).to_vec();
             let at = at % damaged.len();
             let end = damaged.len().min(at + noise.len() % 5 + 1);

@@ -56,7 +56,7 @@ impl Subject {
         }
         (params.not_before, params.not_after) = (self.valid_from, self.valid_until);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        // Members are servers and clients of each other.
+        // A member both accepts and opens peer connections, so its certificate must allow both uses.
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         Ok(params)

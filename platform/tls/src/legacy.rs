@@ -19,7 +19,7 @@ use crate::certificate::{Fields, elements, fields, is_current, malformed};
 /// The maximum number of certificates between a client's certificate and a trusted authority.
 const MAX_INTERMEDIATES: usize = 4;
 
-/// Extension types (RFC 5280, section 4.2.1).
+/// The object identifiers of certificate extensions (RFC 5280, section 4.2.1).
 const KEY_USAGE: [u64; 4] = [2, 5, 29, 15];
 const BASIC_CONSTRAINTS: [u64; 4] = [2, 5, 29, 19];
 const EXTENDED_KEY_USAGE: [u64; 4] = [2, 5, 29, 37];

@@ -45,7 +45,7 @@ impl<T> Renewed<T> {
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Self, TlsError> {
-        // Stamp the files before reading them, so that a change in between is detected the next time.
+        // Take the fingerprints before reading the files, so that the next check sees a change in between.
         let seen = files.iter().map(|path| stamp(path)).collect();
         let value = Arc::new(load()?);
         Ok(Renewed { files, load: Box::new(load), state: Mutex::new(State { seen, value }) })

@@ -1,9 +1,9 @@
 //! Checks the other side's certificate, in this order: an authority has signed it, it is not revoked, and
 //! its name is allowed.
 //!
-//! A certificate that is itself in the file of authorities is trusted directly, as in Go. This needs its own
-//! check, because `webpki` refuses the most common such certificate: a self-signed one that
-//! `openssl req -x509` marks as an authority.
+//! A certificate that is itself in the file of trusted authorities (the CA file) is trusted directly, as in
+//! Go. This needs its own check, because `webpki` refuses the most common such certificate: a self-signed one
+//! that `openssl req -x509` marks as an authority.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::settings::Allowed;
 /// The requirements on a certificate in addition to an authority's signature.
 #[derive(Debug)]
 pub(crate) struct Rules {
-    /// The certificates in the file of authorities.
+    /// The certificates in the trusted CA file.
     pub trusted: Vec<CertificateDer<'static>>,
     pub revoked: BTreeSet<Vec<u8>>,
     pub allowed: Allowed,
@@ -120,7 +120,7 @@ impl ClientCertVerifier for Clients {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         if self.rules.is_itself_trusted(leaf, now) {
-            // The certificate itself is in the file of authorities, so its signature need not be checked.
+            // The certificate itself is in the trusted CA file, so its signature need not be checked.
         } else if is_legacy(leaf) {
             legacy::verify_client(leaf, chain, &self.rules.trusted, &self.algorithms, now)?;
         } else {
@@ -136,7 +136,8 @@ impl ClientCertVerifier for Clients {
 /// Verifies servers' certificates.
 #[derive(Debug)]
 pub(crate) struct Servers {
-    /// `None` accepts any certificate whose key the server holds.
+    /// The verifier of the certificate chain. If `None`, any certificate is accepted, provided that the
+    /// server holds its private key.
     inner: Option<Arc<WebPkiServerVerifier>>,
     rules: Rules,
     algorithms: WebPkiSupportedAlgorithms,
@@ -172,7 +173,7 @@ impl ServerCertVerifier for Servers {
                 return Err(CertificateError::NotValidForName.into());
             }
         } else if is_legacy(leaf) {
-            // A certificate of version 1 names no host.
+            // An X.509 version 1 certificate has no alternative names, so it cannot match the host.
             return Err(CertificateError::NotValidForName.into());
         } else {
             inner.verify_server_cert(leaf, chain, name, ocsp, now)?;

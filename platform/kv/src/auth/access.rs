@@ -23,14 +23,14 @@ pub enum Principal {
     /// A member of the cluster. It may do everything.
     Node,
     User {
-        /// The user's name in UTF-8. Such a user might never have existed, or have been deleted.
+        /// The user's name in UTF-8. The user need not exist: it may have been deleted, or never created.
         name: Bytes,
-        /// The auth revision at which the user was identified.
+        /// The value of `Auth::revision` when the user was authenticated.
         revision: u64,
     },
-    /// A user of the cluster, in a keyspace that has no users of its own. Only the host can check the user's
-    /// rights, because another group stores them. Here the user has the rights of `Anonymous`, so that it is
-    /// never mistaken for a local user of the same name.
+    /// A user of the default keyspace who calls another keyspace. Only the host can check the user's rights,
+    /// because another group stores them. This crate treats the user as `Anonymous`, so that it is never
+    /// mistaken for a user of the called keyspace who has the same name.
     ClusterUser { name: Bytes, revision: u64 },
 }
 
@@ -151,8 +151,8 @@ impl Auth {
         }
     }
 
-    /// Checks the permissions that a command needs, except for the keys attached to leases, which depend on
-    /// the rest of the state.
+    /// Checks the permissions that a command needs. Permissions for the keys attached to a lease are not
+    /// checked here, because `Auth` does not know these keys.
     ///
     /// # Errors
     /// The errors of [`Auth::access`] and [`Auth::check_root`].

@@ -68,7 +68,7 @@ pub enum AuthChange {
 }
 
 impl AuthChange {
-    /// Returns true if no permission is needed.
+    /// Returns true if anyone may send this command, without any permission.
     pub fn is_for_all(&self) -> bool {
         matches!(self, AuthChange::Authenticate { .. })
     }

@@ -39,7 +39,7 @@ impl<S: Storage> State<S> {
         self.check_command_under(&self.meta.auth, principal, command)
     }
 
-    /// Like [`check_command`](Self::check_command), with other users and roles than the state's own.
+    /// Like [`check_command`](Self::check_command), but checks against `auth`, not the state's own users.
     ///
     /// # Errors
     /// The principal lacks a permission that the command needs.
@@ -70,7 +70,7 @@ impl<S: Storage> State<S> {
         self.check_lease_write_under(&self.meta.auth, principal, id)
     }
 
-    /// Like [`check_lease_write`](Self::check_lease_write), with other users and roles than the state's own.
+    /// Like [`check_lease_write`](Self::check_lease_write), but checks against `auth`, not the state's users.
     ///
     /// # Errors
     /// The principal may not write all of the lease's keys.
@@ -95,7 +95,7 @@ impl<S: Storage> State<S> {
         self.check_lease_read_under(&self.meta.auth, principal, id)
     }
 
-    /// Like [`check_lease_read`](Self::check_lease_read), with other users and roles than the state's own.
+    /// Like [`check_lease_read`](Self::check_lease_read), but checks against `auth`, not the state's users.
     ///
     /// # Errors
     /// The principal may not read all of the lease's keys.

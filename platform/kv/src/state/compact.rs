@@ -66,7 +66,7 @@ impl<S: Storage> State<S> {
     /// Removes up to `budget` compacted records, visiting no more than `budget` keys. Returns true if there
     /// is more to do.
     ///
-    /// The last step of a pass records the finished compaction in [`Meta`], also in the storage.
+    /// The last step of a pass records in [`Meta`] that the compaction is finished, and stores that `Meta`.
     pub fn compact_step(&mut self, budget: usize) -> bool {
         let Some(pass) = &self.compaction else { return false };
         let target = pass.target;
@@ -104,7 +104,7 @@ impl<S: Storage> State<S> {
                 garbage.keys.push((key.into(), revisions.len()));
                 garbage.revisions.extend(&revisions);
             }
-            // This key may have more garbage, and is visited again.
+            // If the budget ran out at this key, it may have more garbage, so the next step begins with it.
             let full = revisions.len() == left;
             if full {
                 garbage.cursor = Some(key.into());

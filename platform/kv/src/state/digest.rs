@@ -178,7 +178,7 @@ impl Fnv {
         self.raw(&number.to_le_bytes());
     }
 
-    /// Hashes bytes with their length, so that boundaries between values count.
+    /// Hashes bytes with their length, so that `ab`, `c` and `a`, `bc` give different hashes.
     fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as i64);
         self.raw(bytes);
@@ -198,8 +198,8 @@ impl Fnv {
         members.removed().iter().for_each(|id| self.number(*id as i64));
     }
 
-    /// Hashes users and roles. Adds nothing if there have never been any, so that digests from before this
-    /// feature stay valid.
+    /// Hashes users and roles. Adds nothing if there have never been any, so that such a state has the same
+    /// digest as in releases without authentication.
     fn auth(&mut self, auth: &Auth) {
         if *auth == Auth::default() {
             return;

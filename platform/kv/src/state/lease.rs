@@ -20,10 +20,10 @@ use crate::versions::Versions;
 /// The maximum time to live in seconds.
 pub const MAX_TTL: i64 = 9_000_000_000;
 
-/// Returns the time to live to grant for a request of `asked` seconds, with the minimum `least`.
+/// Returns the time to live that is granted if a client asks for `asked` seconds: no less than `least`.
 ///
 /// # Errors
-/// [`Error::LeaseTtlTooLarge`] beyond [`MAX_TTL`].
+/// [`Error::LeaseTtlTooLarge`] if `asked` exceeds [`MAX_TTL`].
 pub fn clamp_ttl(asked: i64, least: i64) -> Result<i64, Error> {
     if asked > MAX_TTL { Err(Error::LeaseTtlTooLarge) } else { Ok(asked.max(least)) }
 }

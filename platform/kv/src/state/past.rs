@@ -18,7 +18,7 @@ const NARROW: usize = 64;
 pub struct History {
     /// The changes, in order.
     pub events: Vec<Event>,
-    /// The first unread revision.
+    /// The first revision that was not read, at which the next call should continue.
     pub next: i64,
 }
 

@@ -1,13 +1,14 @@
 //! Reads of key ranges (`docs/etcd/reference.md`, Range).
 //!
 //! At the newest revision, the index has everything but the values. The number of keys in a range is the
-//! difference between the ranks of its two ends. Filtering and sorting read no record, unless the sort is by
-//! value. A page reads only the records that it returns.
+//! difference between the ranks of its two ends, where a rank is the number of smaller live keys. Filtering
+//! and sorting read no record, unless the sort is by value. A read with a limit fetches only the records that
+//! it returns.
 //!
 //! At an older revision, the count is either derived from the present count and the changes since that
 //! revision, or found by visiting the keys of the range.
 //!
-//! Ties of a sort, unspecified in etcd, are ordered by ascending key.
+//! Records that are equal in the sorted field are returned in ascending key order; etcd leaves this open.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -82,8 +83,8 @@ impl<S: Storage> State<S> {
         });
     }
 
-    /// Executes `query` at revision `at`, which is [`LATEST`] or readable. [`LATEST`] includes changes of the
-    /// running transaction.
+    /// Executes `query` at revision `at`, which must be [`LATEST`], or neither compacted nor in the future.
+    /// [`LATEST`] includes changes of the running transaction.
     pub(super) fn read(&self, query: &Range, at: i64) -> RangeOutcome {
         let span = Span::from(&query.range);
         let count = if at == LATEST { self.count_live(span) } else { self.count_at(span, at) } as i64;

@@ -32,7 +32,7 @@ fn branch(txn: &Txn, taken: bool) -> &[Op] {
     if taken { &txn.success } else { &txn.failure }
 }
 
-/// Returns true if a transaction does not have to go through the log: both branches have ranges only.
+/// Returns true if a transaction does not have to go through the log: both branches contain only reads.
 pub fn txn_is_read_only(txn: &Txn) -> bool {
     txn.success.iter().chain(&txn.failure).all(|op| matches!(op, Op::Range(_)))
 }
@@ -113,9 +113,9 @@ impl<S: Storage> State<S> {
         self.read(range, if newest { LATEST } else { range.revision })
     }
 
-    /// Checks the revision of a range in a transaction. Unlike outside a transaction, a negative revision is
-    /// compared with the compact revision, which is initially -1. So -1 reads the newest revision until the
-    /// first compaction, and anything below -1 always fails as compacted.
+    /// Checks the revision of a read in a transaction. Outside a transaction, any negative revision means the
+    /// newest. Here it is compared with the compact revision, which is initially -1. So -1 reads the newest
+    /// revision until the first compaction, and anything below -1 always fails as compacted.
     fn check_range(&self, range: &Range) -> Result<(), Error> {
         match range.revision {
             0 => Ok(()),

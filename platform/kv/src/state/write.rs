@@ -59,7 +59,7 @@ impl<S: Storage> State<S> {
         Ok(())
     }
 
-    /// Returns the newest record of a key, without its value, if it is live.
+    /// Returns the newest record of a key, without its value. Returns `None` if the key does not exist now.
     pub(super) fn head(&self, key: &[u8]) -> Option<Head> {
         self.index.get(key)?.head()
     }

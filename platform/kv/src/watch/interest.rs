@@ -21,7 +21,7 @@ use crate::span::{End, Span};
 pub struct Interests {
     single: BTreeMap<Bytes, BTreeSet<WatcherKey>>,
     ranges: Tree,
-    /// The number of ranges ever added: the source of priorities.
+    /// The number of ranges ever added. The priority of a new node is a hash of this counter.
     added: u64,
 }
 
@@ -32,7 +32,7 @@ struct Node {
     bounds: Bounds,
     watchers: BTreeSet<WatcherKey>,
     priority: u64,
-    /// The furthest end of this node and those below.
+    /// The greatest end of any range in this node's subtree, including its own range.
     furthest: Until,
     left: Tree,
     right: Tree,
@@ -80,7 +80,7 @@ fn scatter(number: u64) -> u64 {
 }
 
 impl Interests {
-    /// Adds a watcher of `range`. The range's bytes are kept.
+    /// Adds a watcher of `range`. The range's bytes are shared, not copied, so their buffer stays alive.
     pub fn add(&mut self, range: &KeyRange, who: WatcherKey) {
         match bounds(range) {
             None => {

@@ -9,11 +9,11 @@ use crate::record::{Event, KeyValue};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub u64);
 
-/// A watcher of one of the streams.
+/// Identifies a watcher by its stream and its id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WatcherKey {
     pub stream: StreamId,
-    /// Unique on its stream.
+    /// The watcher's id, which is unique within its stream.
     pub id: i64,
 }
 

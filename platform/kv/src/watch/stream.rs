@@ -11,11 +11,11 @@ use crate::record::{Event, Record};
 pub enum Status {
     /// The watcher is synced, or starts in the future.
     Synced,
-    /// Lagging, with its position in the queue.
+    /// The watcher lags, and has this key in the hub's catch-up queue.
     Queued(u64),
-    /// Lagging, and its stream is full.
+    /// The watcher lags, and waits for space in its stream.
     Blocked,
-    /// Cancelled because of a compaction; its id is still in use.
+    /// The watcher was cancelled because of a compaction; its id is still in use.
     Dead,
 }
 
@@ -82,12 +82,12 @@ fn compact(range: &KeyRange) -> KeyRange {
 #[derive(Clone, Debug)]
 pub struct Stream {
     pub watchers: BTreeMap<i64, Watcher>,
-    /// Watchers that wait for space.
+    /// The ids of the lagging watchers that wait for space in this stream.
     pub blocked: BTreeSet<i64>,
     next_id: i64,
     capacity: usize,
     capacity_bytes: usize,
-    /// The sizes of outstanding messages.
+    /// The size in bytes of each queued message that the client has not received yet.
     outstanding: VecDeque<usize>,
     outstanding_bytes: usize,
 }
@@ -105,7 +105,7 @@ impl Stream {
         }
     }
 
-    /// Returns the next free id, from the stream's counter on.
+    /// Returns the first unused watcher id from `next_id` on, and advances `next_id` past it.
     pub fn choose_id(&mut self) -> i64 {
         while self.watchers.contains_key(&self.next_id) {
             self.next_id += 1;

@@ -253,7 +253,7 @@ fn a_token_is_given_out_for_the_password_that_was_compared() {
     assert_eq!(anyone(&mut world, authenticate("u", revision + 2)), Err(Error::AuthNotEnabled));
 }
 
-/// Covers a permission that includes no key, and a second permission on the same range.
+/// A permission that covers no key is refused, and a second permission on the same range replaces the first.
 #[test]
 fn permissions_are_sound() {
     let mut world = World::new();

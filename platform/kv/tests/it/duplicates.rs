@@ -4,7 +4,7 @@ use crate::common::random;
 use proptest::prelude::*;
 use quorate_kv::*;
 
-/// The puts and deletions of a list of operations, as the duplicate rule sees them.
+/// The puts and deletions in a list of operations, which the check for duplicate keys compares.
 #[derive(Default)]
 struct Changes<'a> {
     puts: Vec<&'a [u8]>,

@@ -130,7 +130,7 @@ fn the_last_voter_stays() {
 #[test]
 fn a_quorum_of_started_voters_remains() {
     let lone = Members::founding([started(10, "a")]);
-    // A cluster may always grow from one voter to two, but to three only after the second has started.
+    // A single started voter may get a second voter, but a third only after the second has started.
     let two = with(lone, &[add(20, "b")]);
     assert_eq!(refused(&two, add(30, "c")), Error::NotEnoughStarted);
     assert_eq!(refused(&two, remove(10)), Error::NotEnoughStarted, "the one left has not started");

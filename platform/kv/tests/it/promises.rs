@@ -1,5 +1,5 @@
 //! The hub's six guarantees hold for any interleaving of writes, slow clients, compactions, catching up and
-//! snapshots. See the `watch` module, and `client` for the checks.
+//! snapshots. The `watch` module lists the guarantees, and the test module `client` checks them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,7 +14,7 @@ enum Step {
     /// Change some keys in one revision: put those with a value, delete the others.
     Write(Vec<(u8, Option<u8>)>),
     Publish(usize),
-    /// Compact this many revisions below the newest.
+    /// Compact at the newest revision minus this number.
     Compact(i64),
     Remove(usize),
     Open(u64, usize),

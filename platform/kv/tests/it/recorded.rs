@@ -1,6 +1,7 @@
-//! Answers of etcd 3.4.23 and 3.5.1, as far as the state machine decides them. Assertions give the numbers of
-//! the rows; a letter after a number marks a related case. Each block runs in order, and the first begins
-//! with an empty store. r is the revision in the header.
+//! Compares the state machine with answers recorded from etcd 3.4.23 and 3.5.1, as far as it decides them.
+//! Each assertion names its row in the tables below; a letter after a number marks a related case. The rows
+//! of each table run in order, and the first table begins with an empty store. r is the revision in the
+//! header.
 //!
 //! # Keys
 //!
@@ -57,7 +58,7 @@
 //!
 //! # Compactions
 //!
-//! At r=22.
+//! These rows begin at revision 22.
 //!
 //! | row | request | answer |
 //! |---|---|---|
@@ -89,7 +90,7 @@ fn page(limit: i64) -> Range {
     Range { limit, ..get("p/", "p0") }
 }
 
-/// Runs rows 1 to 15.
+/// Runs rows 1 to 15 of the table at the top of this file.
 fn kv_block() -> Store {
     let mut store = Store::new();
     assert_eq!(store.state.revision(), 1);

@@ -1,5 +1,6 @@
-//! Answers of etcd 3.4.23 and 3.5.1 on one watch stream, at revision 28, compacted at 5, and related rules.
-//! Assertions give the numbers of the rows. r is the revision in the header.
+//! Compares the hub with answers recorded from etcd 3.4.23 and 3.5.1 on one watch stream, and tests related
+//! rules. The store begins at revision 28, compacted at 5. Each assertion names its row in the table below. r
+//! is the revision in the header.
 //!
 //! | row | request | answer |
 //! |---|---|---|
@@ -28,7 +29,7 @@ struct Watching {
 }
 
 impl Watching {
-    /// Creates the state in which the rows begin: at revision 28, compacted at 5.
+    /// Creates the state in which the recorded requests begin: at revision 28, compacted at 5.
     fn new() -> Self {
         let mut store = Store::new();
         for revision in 2..=28 {
@@ -105,7 +106,7 @@ fn change(key: &str, put: bool, revision: i64) -> (String, bool, i64) {
     (key.into(), put, revision)
 }
 
-/// Runs rows 70 to 72, which end at revision 32.
+/// Runs rows 70 to 72 of the table at the top of this file. They end at revision 32.
 fn first_rows() -> Watching {
     let mut on = Watching::new();
     assert_eq!(on.create(watch("w/", "w0")), [created(0, 28)], "70");

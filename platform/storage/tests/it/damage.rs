@@ -128,7 +128,7 @@ fn a_truncated_or_extended_file_is_detected_or_complete() {
     }
 }
 
-/// Repeats the checks with real files, including the pointer file.
+/// Damages the files of a store on a real file system, including the file `CURRENT`.
 #[test]
 fn damage_of_real_files_is_detected() {
     let home = tempfile::tempdir().unwrap();
@@ -167,8 +167,8 @@ fn damage_of_real_files_is_detected() {
     assert!(Store::open(&dir, &options()).err().is_some_and(|error| error.is_damage()), "missing");
 }
 
-/// A crash between naming a new generation and deleting the old one leaves both. No flipped bit in `CURRENT`
-/// selects the old one.
+/// A crash between activating a new generation and deleting the old one leaves both files. Whichever bit of
+/// `CURRENT` is then flipped, the store must not open the old generation.
 #[test]
 fn a_flipped_bit_does_not_select_another_generation() {
     let home = tempfile::tempdir().unwrap();

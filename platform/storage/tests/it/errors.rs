@@ -1,5 +1,5 @@
 //! Errors that ordinary damage does not cause: files and images with valid checksums and invalid content, and
-//! directories with obstructing files.
+//! directories in which a file or folder is in the way of one that the store needs.
 
 use std::fs;
 use std::io::ErrorKind;

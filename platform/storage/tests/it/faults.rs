@@ -199,7 +199,8 @@ fn a_file_shrinks_unless_it_is_read() {
     assert_eq!(contents(&restarted), expected);
 }
 
-/// The disk fails at each write in turn, and then keeps all, none or every second one of the unsynced writes.
+/// Each run makes a later write of `shrink` fail. Then the power is cut, and the disk keeps all unsynced
+/// writes, none of them, or every second one.
 #[test]
 fn a_file_that_fails_to_shrink_loses_nothing() {
     for after in 0.. {

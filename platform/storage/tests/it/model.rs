@@ -23,7 +23,7 @@ enum Step {
     Finish,
     /// A graceful stop and a restart.
     Reopen,
-    /// The power fails; the bits say which unsynced writes had reached the disk.
+    /// A power failure. The number is a bit mask of the unsynced writes that had reached the disk.
     PowerCut(u64),
     /// A scan that begins at this position among the records, and stops after this many.
     Scan(usize, usize),

@@ -12,7 +12,7 @@ struct Watched {
     request: WatchCreate,
     /// Every relevant change up to this revision was received.
     covered: i64,
-    /// Cancelled because of a compaction; the id is not free yet.
+    /// True if the watcher was cancelled because of a compaction. Its id is still in use.
     dead: bool,
 }
 

@@ -1,5 +1,5 @@
-//! A simple model of the members table: an unordered list and a history of each id, with etcd's conditions
-//! written like its own functions, by counting.
+//! A simple model of the members table: an unordered list and a history of each id, with the quorum checks
+//! written as in etcd's source, by counting members.
 
 use quorate_kv::*;
 

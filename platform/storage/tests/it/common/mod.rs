@@ -221,7 +221,7 @@ pub fn names(dir: &Path) -> Vec<String> {
     names
 }
 
-/// Returns a block with a good checksum.
+/// Returns a block of an image, with a valid checksum.
 pub fn block(kind: u8, sequence: u32, payload: &[u8]) -> Bytes {
     let mut out = b"Qi\x02".to_vec();
     out.push(kind);
