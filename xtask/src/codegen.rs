@@ -9,7 +9,7 @@ pub fn write() -> Result<(), String> {
     run(&[])
 }
 
-/// Fails if the committed code is not as generated.
+/// Fails if the committed code differs from what the generator produces now.
 pub fn check() -> Result<(), String> {
     run(&["--check"])
 }

@@ -18,16 +18,16 @@ const TARGET: &str = "wasm32-unknown-unknown";
 /// The folder in which the page is built, separate from Cargo's own output.
 const OUTPUT: &str = "target/lab-page";
 
-/// The parts of the page: each folder in the repository, and its name in the page.
+/// The folders that are copied into the output: each one's path in the repository, and its name there.
 const FOLDERS: [(&str, &str); 2] = [("web/lab", "lab"), ("web/style", "style")];
 
-/// The path at which the page expects the WebAssembly module. It is not committed; the tests in `web/tests`
-/// use it there, too.
+/// The path at which the page expects the WebAssembly module. The tests in `web/tests` load it from the same
+/// path. The file is not committed.
 const MODULE: &str = "web/lab/lab.wasm";
 
 const PORT: u16 = 8931;
 
-/// Builds the page, and serves it until Ctrl-C, unless told not to.
+/// Builds the page, and serves it until Ctrl-C. With `--build`, it only builds the page.
 ///
 /// # Errors
 /// A build or the server fails. For a missing prerequisite, the message says how to get it.
@@ -74,7 +74,7 @@ fn build() -> Result<(), String> {
     fs::write(page.join("index.html"), start).map_err(|error| format!("cannot write {OUTPUT}: {error}"))
 }
 
-/// Returns true if the compiler has the standard library for the browser.
+/// Returns true if the standard library for the WebAssembly target is installed.
 fn has_target() -> bool {
     let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let output = Command::new(rustc).args(["--print", "target-libdir", "--target", TARGET]).output();

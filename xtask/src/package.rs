@@ -46,7 +46,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "share/fish/vendor_completions.d/quorate.fish"),
 ];
 
-/// Builds both packages of the binary that Cargo builds with this profile.
+/// Builds the binary with this Cargo profile, and packs it as an archive and as a Debian package.
 ///
 /// # Errors
 /// A step fails. If a program is missing, the message names it.

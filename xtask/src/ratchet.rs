@@ -35,7 +35,7 @@ const FUNCTION_LINES: usize = 60;
 pub enum Item {
     /// A file, by path.
     File(String),
-    /// A function, by path and name. Of several with one name in a file the longest counts.
+    /// A function, by path and name. If a file has several functions with that name, the longest counts.
     Function(String, String),
     /// The count of all statements of the form `let (a, b) = (x, y);`.
     Tuples,

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Paths that are not checked: build output, history, and files that a generator or a tool wrote.
+/// Paths that are not checked: build output, Git's data, and files that a generator or a tool wrote.
 const UNREAD: [&str; 5] =
     ["target", ".git", "compute/target", "services/etcd/api/src/generated", "web/node_modules"];
 
@@ -21,7 +21,7 @@ const LOCKS: &str = "Cargo.lock";
 /// The input of the checks.
 #[derive(Debug, Default)]
 pub struct Tree {
-    /// Text by path relative to the root.
+    /// The text of each file, by its path relative to the root.
     texts: BTreeMap<String, String>,
     /// Every path, directories too.
     paths: BTreeSet<String>,

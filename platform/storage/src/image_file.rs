@@ -273,7 +273,7 @@ impl ImageWriter {
 impl Drop for ImageWriter {
     fn drop(&mut self) {
         drop(self.db.take());
-        // `finish` has renamed the staging file, if it ran. Ignore a failure: the next open deletes the file.
+        // Ignore errors: either `finish` has renamed the staging file, or the next open deletes it.
         let _ = generation::remove(&self.staging);
     }
 }

@@ -80,7 +80,7 @@ pub enum WalError {
         offset: u64,
         /// The sequence number of the frame that should be there.
         sequence: u64,
-        /// The defect, and why it is not a torn tail.
+        /// What is wrong with the frame, and why it cannot be a last write that a crash has interrupted.
         why: String,
     },
     /// Entries that no other member has are damaged, or the device fails to read them. Nothing was changed.
@@ -98,7 +98,7 @@ pub enum WalError {
          --replace-lost-disk (docs/operate/troubleshooting.md, \"A lost disk\")"
     )]
     Superblock { file: String, why: String },
-    /// Another release wrote the log. Nothing was changed.
+    /// The log has a level that this release does not support. Nothing was changed.
     #[error(
         "{file} is of level {found}, this release can do level {known} and the one before: start the node with the release that \
          wrote it, or with the next one after that (docs/operate/upgrading.md)"
@@ -123,7 +123,7 @@ pub enum WalError {
         /// The value in the configuration.
         wanted: String,
     },
-    /// The caller's identity cannot be stored. Nothing was changed.
+    /// The protocol's name is empty, or too long for the superblock. Nothing was changed.
     #[error("the protocol name {protocol:?} must have 1 to 64 bytes")]
     ProtocolName { protocol: String },
     /// The caller tried to append operations that recovery would be unable to read back. This is a bug of the
@@ -148,8 +148,8 @@ impl WalError {
         }
     }
 
-    /// Converts the error of a sync. A full disk gets its own variant here too: with delayed allocation it
-    /// may show only now.
+    /// Converts the error of a sync. As for a write, a full disk becomes `NoSpace`: a file system with
+    /// delayed allocation may report it only at the sync.
     pub(crate) fn sync(file: String, error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => WalError::NoSpace { file },

@@ -43,7 +43,7 @@ pub enum Kind {
     /// The first frame of a segment.
     Start,
     Operations,
-    /// Proves that the frame before it was durable.
+    /// A frame without payload at the end of the log. It proves that the frame before it was durable.
     Seal,
     /// A valid frame of a kind that this version does not know.
     Unknown(u32),

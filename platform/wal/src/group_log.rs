@@ -8,7 +8,7 @@
 //! 1. `base.index <= last`, and `held_before_damage` never decreases.
 //! 2. The entries have indexes from `base.index + 1` to `last`, without holes in an appended log. Each entry
 //!    is the last one written at its index.
-//! 3. `held` is the entries' high-water mark. Only a [`WriteOp::Truncate`] of a log ending there lowers it.
+//! 3. `held` is the entries' high-water mark. Only a truncation of a log that still reaches `held` lowers it.
 //!
 //! Every frame carries a summary of these states. After a *gap* (lost frames), recovery must know which
 //! earlier entries a lost frame may have replaced. An appended log drops those entries; see
@@ -37,7 +37,7 @@ pub enum Form {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupLog {
     pub promised: Ballot,
-    /// The ballot of the leader whose history the replica adopted last.
+    /// The ballot of the last leader whose log this replica has adopted.
     pub joined: Ballot,
     /// The last entry that was purged or is covered by a snapshot.
     pub base: LogId,
@@ -47,7 +47,7 @@ pub struct GroupLog {
     /// ones. In a put log, the greatest ballot and, independently, the greatest index that it ever had.
     pub held: LogId,
     pub form: Form,
-    /// In a put log, `held` when damage was last found or the log was last reset to an earlier index; else 0.
+    /// What `held` was when a put log was last found damaged or reset to an earlier index. Otherwise zero.
     pub held_before_damage: LogId,
     /// The sequence number of the last frame that replaced or removed entries. If a recovery removed them, it
     /// is the first frame after the recovery. In a put log, every frame that put entries counts.
@@ -55,7 +55,7 @@ pub struct GroupLog {
     /// The lowest index at which entries were replaced or removed in this segment. In a start frame's
     /// summary, it refers to the previous segment.
     pub lowest_truncated: Index,
-    /// Set when a recovery truncates this log: the sequence number of the first lost frame of the last gap.
+    /// If a recovery has truncated this log: the sequence number at which its last run of lost frames began.
     pub unchanged_since: u64,
     /// The sequence number of the last frame that reset the log.
     pub last_reset: u64,
@@ -95,7 +95,7 @@ pub enum Change {
         first: Index,
         held: LogId,
     },
-    /// A truncation, with the ballots of the entry at `last` and of the log's last entry, if known.
+    /// A truncation to `last`. `ballots` has the ballots of the new and of the old last entry, if known.
     Truncate {
         last: Index,
         ballots: Option<(Ballot, Ballot)>,
@@ -138,7 +138,7 @@ impl Change {
     }
 }
 
-/// Returns the greater of two ids by (round, index).
+/// Returns the greater of two ids, comparing their rounds first and then their indexes.
 fn later(a: LogId, b: LogId) -> LogId {
     if rank(b) > rank(a) { b } else { a }
 }
@@ -152,7 +152,7 @@ pub fn join(a: LogId, b: LogId) -> LogId {
     LogId { ballot: a.ballot.max(b.ballot), index: a.index.max(b.index) }
 }
 
-/// Returns true if neither ballot nor index of `b` is greater than that of `a`.
+/// Returns true if both the ballot and the index of `a` are at least those of `b`.
 fn covers(a: LogId, b: LogId) -> bool {
     join(a, b) == a
 }
@@ -284,7 +284,7 @@ impl GroupLog {
         }
     }
 
-    /// Records a new base. Purged or snapshotted entries count as held, if the log ever held any.
+    /// Counts the entries up to the new base `id` as held, if this is an appended log that ever had entries.
     fn record_base(&mut self, id: LogId) {
         if self.form == Form::Appended && self.held != LogId::default() {
             self.held = later(self.held, id);
@@ -334,7 +334,7 @@ impl GroupLog {
         some.then_some(LogId { index: self.last, ..self.held })
     }
 
-    /// Returns true if a recovery has recorded this possible loss.
+    /// Returns true if `held_before_damage` covers `possible_loss`, so a recovery has recorded it already.
     pub fn has_recorded(&self, possible_loss: LogId) -> bool {
         covers(self.held_before_damage, possible_loss)
     }
@@ -355,8 +355,8 @@ impl GroupLog {
             + has(self.last_reset > 0, 8)
     }
 
-    /// Returns true if this state, from a summary, agrees with `read`, the replay of the earlier frames,
-    /// except for entries that a recovery dropped. If `held_is_uncertain`, `read.held` may be too great.
+    /// Returns true if `self` (from a summary) agrees with `read` (from replaying the frames before it),
+    /// apart from entries that a recovery dropped. If `held_is_uncertain`, `read.held` may be too great.
     pub fn may_follow(&self, read: &GroupLog, held_is_uncertain: bool) -> bool {
         let fewer = self.last <= read.last || self.last == self.base.index;
         let held = match self.form {
@@ -371,7 +371,7 @@ impl GroupLog {
     }
 }
 
-/// Flags of the optional fields; the low two bits are the form.
+/// Bits of the encoding's flag byte that say which optional fields follow. Its low two bits are the `Form`.
 const HAS_JOINED: u8 = 4;
 const HAS_LOST: u8 = 8;
 const HAS_RESET: u8 = 16;
@@ -439,7 +439,7 @@ impl Decode for GroupLog {
     }
 }
 
-/// The first entry of each ballot in an appended log, for finding the last ballot after a truncation.
+/// The first entry of each ballot in an appended log. It gives the last entry's ballot after a truncation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BallotStarts {
     /// The first entry of each ballot. The earliest of them may be purged.

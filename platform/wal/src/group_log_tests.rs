@@ -46,8 +46,8 @@ fn held_never_decreases_without_truncation() {
     assert_eq!(held, expected);
 }
 
-/// Zab, seed 612639: a log that had lost many entries was being refilled when a synchronisation truncated it.
-/// From then on the log reported that it had never held more, so its member could have helped elect a leader
+/// Regression (Zab, seed 612639): a replica was fetching many lost entries when the leader truncated its log.
+/// From then on, `held` no longer covered the lost entries, so its member could have helped elect a leader
 /// that lacked a committed entry.
 #[test]
 fn truncation_lowers_held_only_for_entries_the_log_has() {

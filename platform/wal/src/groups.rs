@@ -23,8 +23,8 @@ const SUMMARY_GROUPS: usize = 64;
 /// The state of the groups before a frame.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// A sequence number: the summary covers every group changed by that frame or a later one. 0 means that
-    /// it covers all groups.
+    /// The summary covers every group that was changed by the frame with this sequence number, or by a later
+    /// one. 0 means that it covers all groups.
     pub since: u64,
     pub logs: GroupLogs,
 }

@@ -2,8 +2,8 @@
 //!
 //! One log serves all consensus groups of a member. The operations that the cores request ([`WriteOp`]) are
 //! buffered by [`Wal::append`] and made durable by [`Wal::commit`]: everything buffered becomes *one* frame,
-//! with one vectored write and one fdatasync (group commit). The rest of this crate is about recovery: to
-//! find exactly what had been acknowledged before a crash, and to report it when that is impossible.
+//! with one vectored write and one fdatasync (group commit). The rest of this crate is about recovery, which
+//! finds exactly what had been acknowledged before a crash, or reports that it cannot.
 //!
 //! # Files
 //!
@@ -44,10 +44,11 @@
 //!   written together with a seal and synced before anything follows it.
 //! - *Operations* carry, until the payload ends: group (u32), count (u32), that many [`WriteOp`]s. A count of
 //!   0 announces that the group's next operations write its whole log again ([`Wal::rewrite`]).
-//! - *Seal* has no payload, and the sequence number the next frame will have; that frame overwrites it.
+//! - *Seal* has no payload. It carries the sequence number of the next frame, which will overwrite it.
 //!
-//! The *summary* describes the state of the groups just before the frame: first a sequence number (u64) and a
-//! count (u32), then per group
+//! The *summary* describes the state of the groups just before the frame. A group's log is either *appended*
+//! (Raft, Zab) or *put* slot by slot (Paxos), and a *gap* is a run of lost frames. The summary has a sequence
+//! number (u64) and a count (u32), and then for each group:
 //!
 //! | bytes | field |
 //! |---|---|
@@ -69,12 +70,12 @@
 //!
 //! # Several groups
 //!
-//! A segment can be reused once no group needs an entry in it. Segments are retired from the oldest on,
-//! so one idle group with a few entries in an old segment would keep everything that the others have
-//! written since. [`Wal::groups_pinning`] lists such groups, and [`Wal::rewrite`] writes their logs again
-//! into the current segment. Promises and bases are repeated by every start frame and pin nothing. If the
-//! summary of a start frame is damaged, recovery needs the previous segment instead, so the two segments
-//! are retired together.
+//! A segment can be reused once no group needs an entry in it. Segments are retired from the oldest on, so
+//! one idle group with a few entries in an old segment would keep everything that the others have written
+//! since. [`Wal::groups_pinning`] lists such groups, and [`Wal::rewrite`] writes their logs again into the
+//! current segment. Promises and bases keep no segment in use, because every start frame repeats them. If the
+//! summary of a start frame is damaged, recovery needs the previous segment instead, so the two segments are
+//! retired together.
 //!
 //! # Torn or damaged
 //!
@@ -127,8 +128,8 @@
 //! counts as damage of the frames that touch it.
 //!
 //! A replica that appends ([`WriteOp::Append`]) always gets a *prefix* of the log it had. Entries from before
-//! the gap are kept as far as no lost frame can have replaced them, according to the summary. This estimate
-//! is conservative, so the replica may fetch entries that were in fact intact. Entries from after the gap are
+//! the gap are kept if the summary shows that no lost frame can have replaced them. This estimate is
+//! conservative, so the replica may fetch entries that were in fact intact. Entries from after the gap are
 //! useless without the entries before them, unless the caller of [`Wal::open_at`] has a state machine that is
 //! past the gap; then the log begins after that position.
 //!
@@ -148,27 +149,27 @@
 //! - the device cannot read the place where the log seems to end, and there is no seal.
 //!
 //! A single damaged place (a bit, a sector, a frame) can cause only the last of these cases, and only if it
-//! is an unreadable sector exactly where the next frame would go. Valid frames that contradict each other, as
-//! in a log put together from two, are refused as well; no disk causes that. A damaged superblock copy is
-//! replaced from the other.
+//! is an unreadable sector exactly where the next frame would go. A log is also refused if its valid frames
+//! contradict each other, as when the files of two logs were mixed; no disk fault causes that. A damaged
+//! superblock copy is replaced from the other.
 //!
 //! # Logs of slots
 //!
 //! A replica that writes its entries slot by slot ([`WriteOp::Put`], Paxos) has other needs. Nothing is
 //! truncated: each slot contains what an acceptor has accepted there, and holes are normal. An entry that was
 //! read was really accepted, even if a later entry of the same slot is lost; at worst it is outdated. So
-//! after damage all readable entries are returned, and [`Recovered::held`], which is zero otherwise, is the
-//! greatest ballot and the greatest index that lost frames can have put, independently of each other. Beyond
-//! that index and that ballot, the entries read are complete. Until every slot up to that index is chosen, or
+//! after damage all readable entries are returned. [`Recovered::held`] is zero without damage; with damage,
+//! it has the greatest ballot and, independently, the greatest index that the lost frames can have put. No
+//! entry with a greater index or a greater ballot is lost. Until every slot up to that index is chosen, or
 //! accepted again at that ballot or a later one, the replica must promise nothing. Promise, joined ballot and
 //! base are exact, as always.
 //!
-//! These two values come from the summary *after* the gap, so every start that reads around the same damage
-//! gets the same ones, whatever has been put since. They are recorded with the rest of the recovery's result
-//! and never decrease: later starts return them after the entries have been fetched, after the segment is
-//! gone, and when the sector has become readable again (then newer entries appear, all of them within these
-//! values). A lost frame does not affect a group if it cannot have put any of the group's entries, or if
-//! those entries are purged.
+//! The ballot and the index in `held` come from the summary *after* the gap, so every start that reads around
+//! the same damage gets the same ones, whatever has been put since. They are recorded with the rest of the
+//! recovery's result and never decrease: later starts return them after the entries have been fetched, after
+//! the segment is gone, and when the sector has become readable again (then newer entries appear, all of them
+//! within these values). A lost frame does not affect a group if it cannot have put any of the group's
+//! entries, or if those entries are purged.
 //!
 //! Entries at or before the caller's `applied` ([`Wal::open_at`]) are dropped where a lost frame may have
 //! overwritten their slots: another value may have been chosen there, and a replica never compares applied

@@ -59,8 +59,8 @@ pub enum Injection {
     /// The operation succeeds.
     #[default]
     Pass,
-    /// The operation fails with an input/output error and has no effect (for a failed sync, see
-    /// [`MemoryDisk::crash`]: its sectors may be lost even after a later sync).
+    /// The operation fails with an input/output error and has no effect on the file. If it is a sync,
+    /// [`MemoryDisk::crash`] may lose its sectors even after a later sync has succeeded.
     IoError,
     /// The operation fails because the disk is full.
     NoSpace,
@@ -101,8 +101,8 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Asks the hook for the outcome of an operation. Returns `Err` if it fails outright, or else the
-    /// injection, which the caller must carry out.
+    /// Asks the hook for the outcome of an operation. Returns `Err` if the operation fails outright, or else
+    /// the injection, which the caller must carry out.
     pub(crate) fn judge(&mut self, operation: Operation, file: &str, offset: u64) -> io::Result<Injection> {
         if self.halted {
             return Err(io::Error::other("the power is off"));
@@ -255,8 +255,8 @@ impl MemoryDisk {
         self.lock().used_bytes()
     }
 
-    /// Cuts the power and switches it on again. `pick(n)` must return a number below `n`. Hook and capacity
-    /// stay.
+    /// Cuts the power and switches it on again. `pick(n)` must return a number below `n`. The hook and the
+    /// capacity limit stay in force.
     pub fn crash(&self, mut pick: impl FnMut(u64) -> u64) {
         let mut state = self.lock();
         state.life += 1;
@@ -294,8 +294,8 @@ impl MemoryDisk {
         state.inodes.get_mut(&id).is_some_and(|inode| inode.spoil(offsets))
     }
 
-    /// Returns all files with their lengths in bytes, in ascending order, as places to damage. Does not call
-    /// the hook.
+    /// Returns the name and the length in bytes of each file, sorted by name, so that a test can choose a
+    /// place to damage. Does not call the hook.
     pub fn sizes(&self) -> Vec<(String, u64)> {
         let state = self.lock();
         let size = |id| state.inodes.get(id).map_or(0, Inode::size);

@@ -22,7 +22,8 @@ pub(crate) struct Inode {
     /// For each sector written since the last sync: its earlier contents, oldest first. The first is its
     /// content at that sync. The current content is not included.
     unsynced: BTreeMap<u64, Vec<Sector>>,
-    /// After a failed sync: these sectors look clean, but the disk still has the old content.
+    /// The sectors that a failed sync did not write, each with the old content that the disk still has. They
+    /// look clean, so a later sync skips them.
     dropped: BTreeMap<u64, Sector>,
     /// Sectors that cannot be read until they are written again.
     unreadable: BTreeSet<u64>,
@@ -99,7 +100,7 @@ impl Inode {
             self.holes.remove(&number);
             let before = self.sector(number);
             let past = self.unsynced.entry(number).or_default();
-            // Written again after a failed sync: the disk may still have the content from before that sync.
+            // If a failed sync dropped this sector, the disk may still have its content from before that.
             past.extend(self.dropped.remove(&number));
             past.push(before);
         }

@@ -41,7 +41,7 @@ struct State<D: Disk> {
     prepared: Option<Prepared<D>>,
     /// Number and length of the segments no longer needed, oldest first.
     retired: VecDeque<(u64, u64)>,
-    /// A failure after which the files may differ from this state; returned to every caller.
+    /// An error after which the files may no longer match this `State`. Every later call returns it.
     failed: Option<WalError>,
     counts: Counts,
 }

@@ -148,7 +148,7 @@ impl Disk for RealDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for item in std::fs::read_dir(&*self.path)? {
-            // Names that are not UTF-8 are not ours.
+            // Skip names that are not UTF-8: the log never creates such files.
             names.extend(item?.file_name().into_string().ok());
         }
         names.sort_unstable();

@@ -39,9 +39,9 @@ pub struct RecoveredLog<D: Disk> {
 }
 
 impl<D: Disk> RecoveredLog<D> {
-    /// Fails if entries were lost to damage. This is for a log that no other member has a copy of: its
-    /// replica would wait for the entries forever. Besides, a read error may be transient, and the seal that
-    /// recovery writes next would make the loss permanent.
+    /// Fails if entries were lost to damage. Call it if no other member has a copy of the log, because the
+    /// replica would then wait for the entries forever. Besides, a read error may be transient, and the seal
+    /// that recovery writes next would make the loss permanent.
     pub fn refuse_losses(&self) -> Result<(), WalError> {
         match self.damage.iter().find(|damage| damage.why.contains(UNREADABLE)).or(self.damage.first()) {
             Some(Damage { file, offset, .. }) if !self.missing.is_empty() => {

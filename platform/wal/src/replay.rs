@@ -25,8 +25,8 @@ pub struct Missing {
     /// The last entry the log had. Entries that could be read between `first` and `last` are unusable without
     /// the others, and are fetched as well.
     pub last: Index,
-    /// True for a log written slot by slot: it is unknown which slots from `first` to `last` had entries that
-    /// cannot be read. Entries that were read are kept, and may be older than the lost ones.
+    /// True for a log written slot by slot. In such a log, any of the slots from `first` to `last` may have
+    /// lost an entry. Entries that were read are kept, and may be older than the lost ones.
     pub stale: bool,
 }
 
@@ -85,10 +85,10 @@ pub struct Replay {
     pub log: GroupLog,
     entries: BTreeMap<Index, Entry>,
     possible_loss: PossibleLoss,
-    /// The part of `possible_loss` that no later summary has recorded.
+    /// The part of `possible_loss` that is newly found: no later summary shows that a recovery recorded it.
     new: PossibleLoss,
-    /// A truncation could not lower `log.held`, because the ballots of the entries involved were not read. So
-    /// `log.held` may be too great.
+    /// True if a truncation could not lower `log.held`, because the ballots of the entries involved were not
+    /// read. So `log.held` may be too great.
     held_is_uncertain: bool,
 }
 
@@ -191,7 +191,7 @@ impl Replay {
         }
     }
 
-    /// Returns the index of the last entry that follows the base without a hole.
+    /// Returns the index at which the run of consecutive entries after the base ends.
     fn dense_end(&self) -> Index {
         let base = self.log.base.index.0;
         let dense = self.entries.keys().zip(1..).take_while(|(index, at)| index.0 == base + at);

@@ -18,7 +18,7 @@ use crate::walk::{FrameParts, read_frame};
 pub struct Cursor {
     segment: u64,
     offset: u64,
-    /// The expected frame number; 0 if unknown.
+    /// The sequence number that the next frame should have; 0 if unknown.
     sequence: u64,
     /// The segment and offset at which the expected frame should have been, if it was not found there.
     gap: Option<(u64, u64)>,

@@ -71,7 +71,7 @@ impl Segment {
                     active.record_entry(group, last);
                 }
             }
-            // The older entries are removed or rewritten, whatever their index.
+            // The change removes or rewrites all of the group's entries, so no segment has any that it needs.
             Change::Reset(_) | Change::Rewrite => newest_first.for_each(|segment| {
                 segment.highest.remove(&group);
             }),
@@ -104,7 +104,7 @@ impl Extent {
         number <= self.newest || self.doubtful
     }
 
-    /// Returns the later segments that the log may extend to.
+    /// Returns the numbers of the existing segments after `segment` in which the log may continue.
     pub fn after(&self, segment: u64) -> impl Iterator<Item = &u64> {
         let reach = if self.doubtful { u64::MAX } else { self.newest.saturating_add(1) };
         self.numbers.iter().filter(move |number| **number > segment && **number <= reach)

@@ -1,10 +1,10 @@
 //! The identity of the log, in two copies that are rewritten in turn.
 //!
 //! A copy is one sector, so after a crash it has either its old or its new content. If a copy is lost
-//! nevertheless, the newest segment that the other copy names is at most one behind. A copy is first created
-//! under a temporary name and renamed once durable, so an unreadable copy is always damage. Both are
-//! unreadable only after two faults, and then the log is not opened. A copy is overwritten only while the
-//! other one is valid.
+//! nevertheless, the other copy names the newest segment or the one before it. A copy is first created under
+//! a temporary name and renamed once durable, so an unreadable copy is always damage. Both are unreadable
+//! only after two faults, and then the log is not opened. A copy is overwritten only while the other one is
+//! valid.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -38,7 +38,8 @@ const FILES: [&str; 2] = ["superblock-b", "superblock-a"];
 pub struct Identity {
     pub cluster: u64,
     pub node: u64,
-    /// The consensus protocol, 1 to 64 bytes: each has its own meaning of promises and entries.
+    /// The name of the consensus protocol, 1 to 64 bytes. It is part of the identity because promises and
+    /// entries mean something different in each protocol.
     pub protocol: String,
 }
 
@@ -123,7 +124,7 @@ pub struct Superblock<D> {
     disk: D,
     current: Copy,
     exists: [bool; 2],
-    /// A copy was lost, so `newest` may be one too low.
+    /// True if one of the two copies is lost, so that `newest` may be too low by one.
     pub doubtful: bool,
     pub damage: Option<Damage>,
 }

@@ -92,7 +92,7 @@ pub struct Wal<D: Disk> {
     pub(crate) tip: Tip,
     sealed: bool,
     pub(crate) pending: GroupLogs,
-    /// For each group, the first entry of each ballot, as of `pending`.
+    /// For each group, the first entry of each ballot, including entries that are not durable yet.
     pub(crate) ballots: BTreeMap<GroupId, BallotStarts>,
     pub(crate) durable: GroupLogs,
     pub(crate) changes: Vec<(GroupId, Change)>,
@@ -139,8 +139,8 @@ impl<D: Disk> Wal<D> {
         Self::open_copy(disk, options, identity, applied, false)
     }
 
-    /// Like [`open_at`](Self::open_at). If `is_only_copy` (no other member has the entries), it fails with
-    /// [`WalError::Unreadable`] rather than give up entries that are damaged or cannot be read.
+    /// Opens the log like [`open_at`](Self::open_at). If `is_only_copy` (no other member has the entries), it
+    /// fails with [`WalError::Unreadable`] rather than give up entries that are damaged or cannot be read.
     pub fn open_copy(
         disk: D,
         options: Options,
@@ -191,7 +191,7 @@ impl<D: Disk> Wal<D> {
         if fresh {
             wal.start_segment()?;
         }
-        // Save the superblock in either case. In an existing log, the newer copy may be in the page cache
+        // Save the superblock, new log or not. In an existing log, the newer copy may be in the page cache
         // only. In a new log, the older copy still says that the log is being created.
         wal.superblock.save(wal.tip.segment)?;
         wal.retire();
@@ -471,7 +471,7 @@ impl<D: Disk> Wal<D> {
         self.superblock.save(tip.segment)
     }
 
-    /// Retires the oldest segments, unless a group or the next segment needs them. The current segment stays.
+    /// Frees the oldest segments for reuse, unless a group or recovery needs them. The current segment stays.
     fn retire(&mut self) {
         while let Some(count) = (1..self.segments.len()).find(|next| !self.segments[*next].needs_previous)
             && self.segments.range(..count).all(|oldest| oldest.needed_by(&self.durable).next().is_none())

@@ -9,7 +9,7 @@
 //! 3. If there is no such place, [`Walk::check_end`] decides whether this is the end of the log or whether
 //!    more had been durable. In the second case, the lost content is unknown, so the log is refused.
 //!
-//! Valid frames that contradict each other are not caused by a disk, and are refused as well.
+//! A log whose valid frames contradict each other is refused as well: no disk fault causes that.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -67,13 +67,13 @@ pub struct Walk<'a, D: Disk> {
     salt: u32,
     extent: &'a Extent,
     window: Window<D::File>,
-    /// There is a seal at the tip.
+    /// True if the frame at the tip is a seal.
     sealed: bool,
-    /// The lost frames before the tip, until the next summary has been applied.
+    /// The lost frames just before the tip. It is reset to `None` once the next summary has been applied.
     gap: Option<Gap>,
-    /// The first frame of the last gap.
+    /// The sequence number of the first frame in the most recent run of lost frames.
     lost: Option<u64>,
-    /// The tip's segment has been cut short.
+    /// The damage to report if the file of the tip's segment is shorter than its start frame says.
     short: Option<Damage>,
     pub tip: Tip,
     /// The offset of the last frame read in the tip's segment, or the tip's own offset if none was read.
@@ -393,7 +393,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         Ok(())
     }
 
-    /// Returns the error for a valid header that is not the next frame's.
+    /// Returns the error for a frame that has a valid header, but does not continue the frames before it.
     fn out_of_order(&self, sequence: u64) -> WalError {
         let why = match sequence == self.tip.sequence {
             true => "the frame that comes next follows another frame than the one before it".to_owned(),
@@ -449,7 +449,8 @@ struct Search {
     sequence: u64,
     /// The summary searched for must cover all changes since the frame with this sequence number.
     since: u64,
-    /// The first later frame found whose summary is unreadable or misses changes since frame `since`.
+    /// The first frame that the search had to skip, because its summary is unreadable or does not cover all
+    /// changes since frame `since`. It still proves that the frames before it were durable.
     witness: Option<Witness>,
 }
 

@@ -8,8 +8,8 @@
 //!
 //! The header has its own checksum, so that a damaged length is detected before the decoder waits for that
 //! many bytes. TCP's checksum misses about one damaged segment in 2^16, and a damaged consensus message can
-//! lose data; hence the second checksum. The header's layout never changes: the [`Hello`](crate::Hello) in
-//! the first frame has the version, so every version can read it.
+//! lose data; so the payload has a checksum, too. The header's layout never changes: the
+//! [`Hello`](crate::Hello) in the first frame has the version, so every version can read it.
 //!
 //! Encoding returns segments for a vectored write without copying large values; decoding returns slices of
 //! the read buffer. A slice keeps its whole read buffer alive, so copy small parts that are stored for long.
@@ -37,16 +37,16 @@ pub enum Kind {
     Message = 2,
     /// A part of a snapshot.
     SnapshotChunk = 3,
-    /// A question to the member.
+    /// A request to the receiving member.
     Request = 4,
     Response = 5,
     /// Asks for a pong.
     Ping = 6,
     /// The answer to a ping, with its token.
     Pong = 7,
-    /// The rest of the connection carries clients' calls.
+    /// The last frame on its connection, which then carries relayed client calls over HTTP/2.
     Tunnel = 8,
-    /// The rest of the connection carries requests of the object store. Needs level 5.
+    /// The rest of the connection carries requests of the object store. Needs cluster level 5.
     FileTunnel = 9,
 }
 

@@ -21,13 +21,13 @@ use bytes::Bytes;
 use quorate_protocol::codec::{Decode, Malformed, Reader, Writer};
 use quorate_protocol::{Levels, NodeId, layout};
 
-/// The first field of a hello of level 3.
+/// The number with which a hello begins in the old format of level 3, instead of the sender's levels.
 const WITHOUT_LEVELS: u32 = 3;
 
 /// The first packet in each direction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The sender's levels. `None` in a hello of level 3, which does not include them.
+    /// The range of levels that the sender supports. `None` in the old format of level 3, which omits it.
     pub levels: Option<Levels>,
     /// The name of the consensus protocol.
     pub protocol: String,
@@ -39,7 +39,7 @@ pub struct Hello {
     pub to: NodeId,
     /// A number that increases with every start of `from`.
     pub incarnation: u64,
-    /// `to` has been removed from the cluster, according to `from`.
+    /// True if the sender knows that the receiver has been removed from the cluster.
     pub removed: bool,
 }
 

@@ -22,7 +22,7 @@ pub enum PeerRequest {
     LeaseRemaining {
         id: i64,
     },
-    /// Asks for the member's release.
+    /// Asks for the member's version number.
     Probe,
     /// Asks for the members of the cluster.
     Members,
@@ -39,8 +39,8 @@ pub enum PeerRequest {
         /// The member's peer URLs, as a safeguard against mistakes, not as authentication.
         peer_urls: Vec<String>,
     },
-    /// The leader quiesces its group: no replica sends heartbeats until there is work. Ignored by a member
-    /// that does not have the same log.
+    /// Announces that the leader quiesces its group: no heartbeats are sent until there is work. A receiver
+    /// whose log differs from the leader's ignores this.
     Rest {
         leader: u64,
         round: u64,
@@ -65,9 +65,9 @@ pub enum PeerRequest {
     },
     /// Asks for the levels that the member supports. Releases of level 3 do not know the question.
     Levels,
-    /// Asks whether the member could start the replica of a new group. Needs level 6.
+    /// Asks whether the member has enough file descriptors and threads for one more replica. Needs level 6.
     Room,
-    /// Asks how far the member's log of the first group reaches. Needs level 6.
+    /// Asks how far the log of the member's replica of the first group reaches. Needs level 6.
     Progress,
     /// A question to a group other than the first. It cannot be nested.
     InGroup {
@@ -119,7 +119,8 @@ pub enum PeerResponse {
     Unsupported,
     /// The answer to [`PeerRequest::Members`].
     Members(Roster),
-    /// The answer to [`PeerRequest::InSync`], [`PeerRequest::Rest`] and [`PeerRequest::Commit`].
+    /// The answer to [`PeerRequest::InSync`]: `ready` is true if the learner has caught up. It also serves as
+    /// the acknowledgement of [`PeerRequest::Rest`] and [`PeerRequest::Commit`].
     InSync { ready: bool },
     /// The answer to [`PeerRequest::ReplaceLost`].
     Replaced {
@@ -146,7 +147,7 @@ pub enum PeerResponse {
     Progress {
         cluster: u64,
         member: u64,
-        /// The commit index if the log can have holes, and otherwise 0.
+        /// The commit index if the protocol's log can have holes (Paxos); 0 in the other protocols.
         chosen: u64,
         /// The round of the last entry's ballot (in Raft, its term).
         round: u64,
@@ -164,9 +165,10 @@ pub enum PeerResponse {
 /// The hash of a member's data, for comparison with those of others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateHash {
-    /// The last entry that was applied when the hash was begun.
+    /// The index of the last applied entry when hashing began.
     pub applied: u64,
-    /// The last revision at that time. The hash covers no later revisions, and none after the requested one.
+    /// The store's revision when hashing began. The hash covers the revisions up to this one or up to the
+    /// requested one, whichever is lower.
     pub revision: i64,
     pub compact_revision: i64,
     /// The hash, as etcd's `HashKV` computes it.

@@ -134,7 +134,7 @@ proptest! {
         prop_assert_eq!(read, packets);
     }
 
-    /// A flipped bit anywhere is an error (or a wait for bytes that never come), never another packet.
+    /// A flipped bit anywhere in a frame makes decoding fail; it never yields another packet.
     #[test]
     fn a_flipped_bit_is_detected(packet in packet(), at: prop::sample::Index, bit in 0u32..8) {
         let mut stream = packet.encode().unwrap().concat();

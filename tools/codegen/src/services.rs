@@ -6,8 +6,8 @@ use std::sync::mpsc::Sender;
 use heck::ToSnakeCase;
 use prost_build::{Method, Service, ServiceGenerator};
 
-/// Collects the services instead of generating their code within prost, whose formatter would spread each row
-/// of a table over many lines.
+/// Collects the services from `prost`, so that their code can be generated outside it. The formatter of
+/// `prost` would spread each row of a generated table over many lines.
 pub struct Collector(pub Sender<Service>);
 
 impl ServiceGenerator for Collector {

@@ -54,7 +54,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Args, String> {
             "--version" => parsed.version = true,
             "--include_imports" => parsed.imports = true,
             "--include_source_info" => parsed.source_info = true,
-            // Optional fields are always allowed here.
+            // Accept and ignore this flag: `protox` always allows optional fields.
             "--experimental_allow_proto3_optional" => {}
             _ => {
                 if let Some(dir) = arg.strip_prefix("--proto_path=").or(arg.strip_prefix("-I")) {

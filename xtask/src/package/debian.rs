@@ -9,7 +9,7 @@ use super::{VERSION, copy, write};
 use crate::cargo::capture;
 use crate::tree::root;
 
-/// Debian's packages of the shared libraries that the binary may need.
+/// The shared libraries that the binary may need, each with the Debian package that provides it.
 const LIBRARIES: [(&str, &str); 4] =
     [("libc.so", "libc6"), ("libm.so", "libc6"), ("ld-linux", "libc6"), ("libgcc_s.so", "libgcc-s1")];
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The environment variable that tells the tests where to record a skip.
 pub const FILE_VARIABLE: &str = "QUORATE_TEST_SKIPS";
 
-/// Maximum number of tests that are named for one reason.
+/// The maximum number of test names that the summary lists under each reason for skipping.
 const NAMED_TESTS: usize = 5;
 
 /// Returns the skipped tests grouped by reason. Each line of `records` has a test, a tab and a reason.

@@ -1,4 +1,5 @@
-//! No crate has more than [`CRATE_LINES`] lines, so that a reader can know it and a change compiles quickly.
+//! No crate has more than [`CRATE_LINES`] lines, so that one person can understand all of it and a change
+//! compiles quickly.
 //!
 //! All lines of the Rust files below `src` count, except those of generated code and of modules that are
 //! declared with `#[cfg(test)]`.
@@ -42,7 +43,7 @@ fn lines(tree: &Tree, source: &str) -> usize {
     files.iter().map(|(_, lines)| lines).sum()
 }
 
-/// Returns the folder that holds the children of a file's module, with a final slash.
+/// Returns the folder that holds the submodules of the module in the file `path`, with a final slash.
 fn module_of(path: &str) -> String {
     let root = ["/lib.rs", "/main.rs", "/mod.rs"].iter().find_map(|name| path.strip_suffix(name));
     format!("{}/", root.unwrap_or(path.trim_end_matches(".rs")))

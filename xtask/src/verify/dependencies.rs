@@ -136,7 +136,7 @@ const EXPORTING: &str = "web";
 /// Libraries that pure crates may use.
 const PURE_LIBRARIES: [&str; 1] = ["bytes"];
 
-/// The protocols' packages, and the only files outside them that may name them.
+/// The crate of each consensus protocol, with the only files outside that crate that may use it.
 const PROTOCOLS: [(&str, &[&str]); 3] = [
     (
         "raft",
@@ -242,7 +242,7 @@ pub(super) fn dependencies(manifest: &str, mut each: impl FnMut(usize, &str, &st
     }
 }
 
-/// Reports the attributes that a crate's root must have and lacks.
+/// Reports each required attribute, such as `#![no_std]`, that is missing from a crate's `lib.rs`.
 fn attributes(tree: &Tree, Package { folder, name: package, .. }: Package<'_>) -> Vec<Finding> {
     let library = format!("{folder}/src/lib.rs");
     let Some(text) = tree.text(&library) else { return Vec::new() };

@@ -1,8 +1,8 @@
 //! Imports inside a crate form layers, not cycles.
 //!
-//! There are three rules. An import cycle has at most [`LARGEST_CYCLE`] files. The folders of a crate's
-//! `src` form no cycle at all. The folders of the largest crates have an order ([`LAYERS`]), and
-//! imports point down it.
+//! There are three rules. An import cycle has at most [`LARGEST_CYCLE`] files. The folders of a crate's `src`
+//! form no cycle at all. In the largest crates, the folders are ordered in [`LAYERS`], and no folder may
+//! import a higher one.
 //!
 //! An import is a path that begins with `crate` or `super`, in a `use` declaration or in the code. It leads
 //! to the file that defines the item: re-exports are followed. Paths into a module's own children, and paths

@@ -50,8 +50,8 @@ fn phrases(path: &str, text: &str) -> Vec<Finding> {
     findings
 }
 
-/// A text as one line in lower case, so that a phrase is found across a line break. Code and idioms are left
-/// out.
+/// A file's prose, joined into one line in lower case, so that a phrase is found across a line break. Text in
+/// backticks and the `IDIOMS` are left out.
 struct Prose {
     text: String,
     /// The offset in `text` at which each line begins.

@@ -1,4 +1,4 @@
-//! Comments and the prose of documents are no wider than the code, which rustfmt does not check.
+//! Comments and the prose of documents must keep to the code's line width. rustfmt does not check them.
 //!
 //! Table rows and code blocks cannot be wrapped, and are exempt. So is a line that is a single word or link.
 

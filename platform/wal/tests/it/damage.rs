@@ -47,7 +47,8 @@ fn promises_and_held_survive_any_run_of_lost_frames() {
     assert!(whole > 10 && less > 50, "{whole} {less}");
 }
 
-/// Returns the start of each frame: the sectors with a header of their segment's generation.
+/// Returns the file and the offset of each frame. It looks for sectors that begin with a frame header whose
+/// generation field equals the segment's number.
 fn frames(disk: &MemoryDisk) -> Vec<(String, u64)> {
     let mut frames = Vec::new();
     for (file, content) in contents(disk) {

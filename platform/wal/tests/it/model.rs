@@ -1,7 +1,7 @@
-//! The log against a simple model, under every kind of crash.
+//! Compares the log with a simple model, under every kind of crash.
 //!
 //! After a crash, everything committed is there, and all or nothing of the one frame that may have been in
-//! flight. Recovered operations stay: a crash right after recovery loses none.
+//! flight. A second crash right after the recovery loses none of the recovered operations.
 
 use crate::common::*;
 use proptest::prelude::*;

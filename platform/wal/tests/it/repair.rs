@@ -20,7 +20,7 @@ struct World {
     /// The replicas' logs. `mine` excludes buffered operations, and `ahead` includes them.
     mine: Model,
     ahead: Model,
-    /// The source for lost entries.
+    /// The logs as the peers have them. The replicas fetch lost entries from here.
     peers: Model,
     /// Flipped bits: file, byte, bit, and the content of its sector after the flip.
     scars: Vec<(String, u64, u8, Vec<u8>)>,
@@ -247,7 +247,7 @@ impl World {
         self.reopen(false);
     }
 
-    /// Replaces the disk after damage that cannot be read around.
+    /// Replaces the disk after damage so severe that the log refuses to open.
     fn replace(&mut self) {
         self.refusals += 1;
         *self = World {
@@ -341,8 +341,8 @@ proptest! {
     }
 }
 
-/// Regression: recovery could read around some damage only with the help of an older segment, and lost
-/// entries once that segment was retired.
+/// Regression: recovery could get past some damage only with the help of an older segment, and lost entries
+/// once that segment was retired.
 #[test]
 fn a_segment_stays_while_the_next_one_cannot_be_read_without_it() {
     let mut world = World::new(9_374_038_932_031_079_266);

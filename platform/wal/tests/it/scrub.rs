@@ -3,7 +3,7 @@
 use crate::common::*;
 use quorate_wal::{Damage, Injection, MemoryDisk, Operation, Wal};
 
-/// Scrubs the whole log, and a little more, in steps of `step` bytes.
+/// Scrubs in steps of `step` bytes, often enough to cover the whole log at least once.
 fn round(wal: &mut Wal<MemoryDisk>, step: u64) -> Vec<Damage> {
     let calls = 2 + wal.size_bytes() / step + wal.segment_count() as u64;
     (0..calls).flat_map(|_| wal.scrub(step).unwrap()).collect()

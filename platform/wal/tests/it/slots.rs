@@ -90,7 +90,7 @@ fn a_log_has_one_form_at_a_time() {
 
 #[test]
 fn held_covers_lost_puts_permanently() {
-    // Each frame takes one sector. The start frame is in sector 0, and these follow from sector 1 on.
+    // Each frame takes one sector. The start frame is in sector 0, and `frames` follow from sector 1 on.
     let frames = [put(1, [1, 2, 3], 20), put(5, [2, 9], 20), put(3, [4], 20), joins(8, 7)];
     let (disk, model) = log(&frames);
     assert!(disk.flip(FIRST, 2 * 512 + 200, 0));

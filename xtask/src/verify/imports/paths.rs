@@ -90,7 +90,7 @@ impl<'a> Modules<'a> {
     }
 }
 
-/// Returns true if `path` leads to something below the module `own`. Every path leads below the crate's root.
+/// Returns true if `path` names something inside the module `own`. For the crate's root, every path does.
 fn is_child(path: &[String], own: &[String]) -> bool {
     path.len() > own.len() && path.starts_with(own)
 }

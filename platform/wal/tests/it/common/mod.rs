@@ -30,7 +30,7 @@ pub fn rank(id: LogId) -> (u64, Index) {
     (id.ballot.round, id.index)
 }
 
-/// Groups from this number on have logs of slots.
+/// Groups from this number on write their logs slot by slot, with `WriteOp::Put`, as Paxos does.
 pub const PUT: GroupId = 1000;
 
 pub fn is_put(group: GroupId) -> bool {
@@ -65,7 +65,7 @@ pub fn append(round: u64, indexes: std::ops::RangeInclusive<u64>, bytes: usize) 
     WriteOp::Append(entries(round, indexes, bytes))
 }
 
-/// Like `append`, for a log of slots.
+/// Like `append`, but returns a `WriteOp::Put` of these slots.
 pub fn put(round: u64, slots: impl IntoIterator<Item = u64>, bytes: usize) -> WriteOp {
     WriteOp::Put(entries(round, slots, bytes))
 }
@@ -197,8 +197,8 @@ pub fn brief(model: &Model) -> String {
     model.iter().map(group).collect()
 }
 
-/// Random choices, computed as `random % n`, unlike [`Random::below`]. The seeds of the regression tests
-/// reproduce their bugs only with this method.
+/// A source of random choices that computes `random % n`, which [`Random::below`] does not. The seeds of the
+/// regression tests reproduce their bugs only with this method.
 pub struct Choices(pub Random);
 
 impl Choices {
@@ -316,8 +316,8 @@ pub fn repair(
     outcome
 }
 
-/// Checks that recovery reads around the damage. Returns the reports, and how much of `durable` was
-/// recovered.
+/// Checks that recovery skips the damage and opens the log. Returns the damage reports, and how much of
+/// `durable` was recovered.
 pub fn around(disk: &MemoryDisk, durable: &Model) -> (String, Completeness) {
     let (wal, found) = open(disk).unwrap();
     let said = wal.damage().iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
