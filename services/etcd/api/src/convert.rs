@@ -1,8 +1,8 @@
 //! Converts messages to commands, and results to messages.
 //!
 //! Requests are converted with `From` and `TryFrom` ([`request`]), since they are self-contained. Responses
-//! are made by functions ([`response`]), since they also contain the answering member and the revision: see
-//! [`Answering`]. [`watch`] and [`lease`] have the rules of those two services.
+//! are built by plain functions ([`response`]), since they also contain the answering member and the
+//! revision: see [`Answering`]. [`watch`] and [`lease`] have the rules of those two services.
 //!
 //! Only values that commands cannot represent are checked here: unknown enum numbers. The state machine
 //! checks everything else (empty keys, duplicate keys, missing leases).

@@ -99,7 +99,7 @@ errors! {
     TooManyLearners: FailedPrecondition, "etcdserver: too many learner members in cluster";
     /// The peer belongs to another cluster.
     ClusterIdMismatch: FailedPrecondition, "etcdserver: cluster ID mismatch";
-    /// Learners do not serve this.
+    /// Learners do not serve this kind of request.
     NotSupportedForLearner: FailedPrecondition, "etcdserver: rpc not supported for learner";
     /// The leadership cannot go to that member.
     BadLeaderTransferee: FailedPrecondition, "etcdserver: bad leader transferee";
@@ -158,11 +158,12 @@ errors! {
     TooManyKeyspaces: FailedPrecondition, "quorate: too many keyspaces";
     LastReplica: FailedPrecondition, "quorate: the member has the only replica of a keyspace";
     KeyspaceUnreachable: Unavailable, "quorate: no member that has the keyspace can be reached";
-    /// Ends a watch stream that has watchers from before its keyspace was closed or got users of its own.
+    /// Ends a watch stream because its keyspace now checks callers against different users than when the
+    /// stream's watchers were created: the keyspace was closed, or got users of its own.
     KeyspaceClosed: Unavailable, "quorate: the keyspace now requires other users: watch again";
     NotEmpty: FailedPrecondition,
         "quorate: a snapshot is loaded into a keyspace that has never been written, and this one has been";
-    /// Records are missing, or two loads ran at the same time.
+    /// Loading a snapshot failed: records are missing, or two loads ran at the same time.
     LoadInterrupted: Aborted, "quorate: another load has begun, or the snapshot is damaged: load it again";
     /// The request concerns the whole cluster, but was sent to a keyspace other than the default one.
     OnlyDefaultKeyspace: FailedPrecondition, "quorate: only the default keyspace serves this";
@@ -180,10 +181,10 @@ errors! {
     Stopped: Unavailable, "etcdserver: server stopped";
     /// No answer within the request timeout; a write may still be committed.
     Timeout: Unavailable, "etcdserver: request timed out";
-    /// As [`Timeout`](Self::Timeout), when the leader was lost shortly before.
+    /// Like [`Timeout`](Self::Timeout), but the leader was lost shortly before.
     TimeoutLeaderFailure: Unavailable,
         "etcdserver: request timed out, possibly due to previous leader failure";
-    /// As [`Timeout`](Self::Timeout), when the member is cut off from the others.
+    /// Like [`Timeout`](Self::Timeout), but the member is cut off from the others.
     TimeoutConnectionLost: Unavailable,
         "etcdserver: request timed out, possibly due to connection lost";
     /// The entry was committed, or a read confirmed, but applying took too long.

@@ -2,7 +2,7 @@
 //!
 //! Two limits apply to a large write. `--max-request-bytes` (1.5 MiB) limits entries of the replicated log;
 //! larger ones are refused with [`ApiError::RequestTooLarge`]. The transport accepts 512 KiB more, and
-//! refuses larger messages before decoding them. The second error comes from the gRPC library, like those for
+//! refuses larger messages before decoding them. The latter error comes from the gRPC library, like those for
 //! unknown methods and services. Clients expect the codes and texts of Go's library, on which etcd is built:
 //!
 //! | refusal | what clients expect |

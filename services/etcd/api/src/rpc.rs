@@ -22,7 +22,7 @@ use tower::{Service, service_fn};
 use crate::limits::{in_etcds_words, unknown_path};
 use crate::proto::etcdserverpb as pb;
 
-/// The request of a method. No two methods of one `Kind` have the same type of request.
+/// A request type, which identifies its gRPC method: no two methods of one `Kind` share a request type.
 pub trait Rpc<Kind = Unary>: Message + Default + 'static {
     const PATH: &'static str;
     type Response: Message + Default + 'static;
@@ -135,7 +135,7 @@ impl Call {
 
 type UntypedHandler = Box<dyn FnOnce(Request<Bytes>) -> BoxFuture<RpcResult<Outgoing>> + Send>;
 
-/// Wraps a handler as the service of one call.
+/// Wraps a handler in a tower `Service` that may be called only once.
 fn once<Q, A, F: Future<Output = RpcResult<A>>>(
     handler: impl FnOnce(Q) -> F + Send,
 ) -> impl Service<Q, Response = Response<A>, Error = Status, Future = F> + Send {

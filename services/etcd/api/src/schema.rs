@@ -152,7 +152,7 @@ struct Declared {
 }
 
 impl Declared {
-    /// Adds these messages and enums, and those inside the messages.
+    /// Adds these messages and enums, including the types nested in the messages.
     fn add(&mut self, scope: &str, messages: Vec<descriptor::Message>, enums: Vec<descriptor::Enum>) {
         for declared in enums {
             let name = format!("{scope}.{}", declared.name);

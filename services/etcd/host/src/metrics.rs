@@ -60,7 +60,7 @@ impl Metrics {
         self.puts.get() + self.deletes.get()
     }
 
-    /// Counts the events of applied commands, given by revision.
+    /// Counts the events of applied commands. `batches` has the events of each revision.
     pub fn count_applied(&self, batches: &[(i64, Vec<Event>)]) {
         let all = batches.iter().flat_map(|(_, events)| events);
         let (mut puts, mut deletes) = (0, 0);

@@ -93,7 +93,7 @@ impl ServiceBuilder for EtcdBuilder {
 struct EtcdService {
     cluster: Arc<Cluster>,
     shared: Arc<Shared>,
-    /// `None` before the start and after the stop.
+    /// The keyspaces' own ports; `None` while the service is not running.
     ports: Mutex<Option<KeyspacePorts>>,
 }
 

@@ -74,7 +74,7 @@ impl From<Outgoing> for Output {
     }
 }
 
-/// The volatile part of a keyspace. See the [module](self).
+/// The part of a keyspace's replica that is neither replicated nor saved. See the [module](self).
 pub struct Executor<S> {
     pub lessor: Lessor,
     lease_grace_ms: u64,

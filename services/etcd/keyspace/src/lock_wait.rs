@@ -1,7 +1,7 @@
 //! How long a linearizable read waits for transactions across keyspaces.
 //!
-//! A transaction that has locked a key here may have been acknowledged already, so a read that was confirmed
-//! waits for its decision.
+//! A transaction that has locked a key here may have been acknowledged already, so a linearizable read must
+//! wait until this keyspace has applied that transaction's decision.
 //!
 //! A read of one key waits only for the transaction that held the key at the first check. A transaction that
 //! locks the key later was still undecided when the read began, and the key cannot change while it is locked.

@@ -5,8 +5,8 @@
 //! proposed since. Other members' proposals count once they are applied.
 //!
 //! A member whose quota is reached raises the alarm `NOSPACE`, and clears it once there is room again. The
-//! alarm is replicated: the whole group stops growing, and operators see why. The alarm of a member that no
-//! longer has a replica is cleared by the others.
+//! alarm is replicated: the whole group stops growing, and operators see why. If the member that raised an
+//! alarm no longer has a replica, the other members clear it.
 
 use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Load, Meta, Op, Record, Txn};
 use quorate_protocol::NodeId;

@@ -67,7 +67,8 @@ impl<S: Storage> Resource for Data<S> {
         self.events = applied.events;
         let responses = match applied.outcome {
             Ok(Outcome::Txn(outcome)) => outcome.responses,
-            // The host admits no operations that the store can refuse.
+            // This cannot happen: the host rejects any transaction with an operation that the store could
+            // refuse.
             _ => Vec::new(),
         };
         let mut out = Writer::new();

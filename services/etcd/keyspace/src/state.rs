@@ -3,8 +3,8 @@
 //! A prepared transaction holds locks on the keys that it reads and writes until the decision. Commands that
 //! touch those keys wait, in log order, and are executed with the entry that carries the decision,
 //! identically on every replica. They are not refused, because etcd's clients know no such error. The host
-//! must hold back reads ([`LockWait`](crate::LockWait)). A keyspace without such transactions pays one
-//! comparison for each command.
+//! must hold back reads ([`LockWait`](crate::LockWait)). In a keyspace without prepared transactions, all
+//! this costs one comparison per command.
 //!
 //! # Invariants
 //!

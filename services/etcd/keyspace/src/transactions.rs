@@ -22,7 +22,7 @@ use quorate_group::commits::Commits;
 use quorate_group::{Context, GroupId};
 use quorate_protocol::{NodeId, layout};
 
-/// The length of an epoch. Decisions are retained by epoch.
+/// The length of an epoch, a fixed span of wall-clock time. Old decisions are forgotten an epoch at a time.
 const EPOCH_US: u64 = 10_000_000;
 
 /// The number of epochs for which a decision is remembered.
@@ -87,7 +87,7 @@ pub enum Outgoing {
     Outcome(NodeId, TxnId, TxnResult),
 }
 
-/// A keyspace's driver of atomic commit, with the waiting clients of the transactions that it coordinates.
+/// Runs atomic commit for a keyspace, and tracks the clients that wait for the transactions it coordinates.
 pub(crate) struct Transactions {
     pub commits: Commits,
     clients: BTreeMap<TxnId, Client>,

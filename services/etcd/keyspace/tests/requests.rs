@@ -280,7 +280,8 @@ proptest! {
         let at = at.index(data.len());
         data[at] = byte;
         if let Ok(read) = decode_request(data.clone().into()) {
-            // Damage may yield a level that no release has, so encode at the highest possible level.
+            // The damaged command may need a level that no release has, so encode at the highest possible
+            // level.
             let any = u32::MAX;
             let again = encode_request_by(any, &read.principal, read.origin, read.request, &read.command).unwrap();
             prop_assert_eq!(&again[..], &data[..]);

@@ -14,7 +14,7 @@ use crate::{HASH_BYTES, SnapshotError};
 /// The greatest depth of a tree that is read; no file comes close.
 const MAX_DEPTH: usize = 32;
 
-/// The page sizes of existing systems.
+/// The page sizes that a file may have. bbolt uses the memory page size of the system that created it.
 const PAGE_SIZES: [u64; 7] = [1 << 10, 1 << 11, 1 << 12, 1 << 13, 1 << 14, 1 << 15, 1 << 16];
 
 pub struct Database {

@@ -26,7 +26,7 @@ use crate::{SnapshotError, access};
 /// The number of pages before the first tree: two meta pages.
 const FIRST_PAGE: u64 = 2;
 
-/// etcd's buckets, in their order.
+/// The names of etcd's bbolt buckets, in ascending order.
 const BUCKETS: [&str; 10] = [
     "alarm",
     "auth",

@@ -62,7 +62,7 @@ pub fn read(
     Ok(meta)
 }
 
-/// Reads the revisions, the compactions and the users.
+/// Reads the compaction revisions and the users. `last` is the revision of the snapshot's last record.
 pub(crate) fn read_meta(database: &mut Database, last: i64) -> Result<Meta, SnapshotError> {
     let (scheduled, finished) = compactions(database)?;
     let compact_revision = scheduled.max(finished);

@@ -1,4 +1,4 @@
-//! What a backup keeps of a bucket, and the steps that restore it. Backups contain these layouts.
+//! What a backup keeps of a bucket, and the steps that restore it. These types are encoded in backup files.
 
 use alloc::string::String;
 use alloc::vec::Vec;

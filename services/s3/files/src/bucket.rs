@@ -1,7 +1,7 @@
 //! A bucket as a [`Kind`] of group: its commands change records in the multi-version store, and queries read
 //! them.
 //!
-//! A command is one revision of the store, or none if it fails. So a condition and its write are one step,
+//! A command creates one revision of the store, or none if it fails. So a condition and its write are atomic,
 //! and a listing that is read at a revision shows each command whole or not at all.
 //!
 //! A record is removed or replaced only by a command whose conditions hold when it is applied. History is

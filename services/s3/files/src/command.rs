@@ -1,4 +1,5 @@
-//! The commands of a bucket, and their outcomes. The log contains these layouts.
+//! The commands of a bucket, and their outcomes. The commands are stored in the log in the encodings defined
+//! here.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -73,8 +74,8 @@ pub enum Operation {
         key: String,
         condition: Condition,
     },
-    /// Checks that the object is this version and has these tags, which can change without a new version.
-    /// Needs level 6.
+    /// Checks that the object still has this sequence and these tags. The tags are compared separately
+    /// because they can change without a new version. Needs level 6.
     CheckUnchanged {
         key: String,
         sequence: u64,
@@ -168,7 +169,7 @@ pub enum Command {
         upload: u64,
         now_ms: u64,
     },
-    /// Adds the next section of the records to the index of null versions, and to the count of bytes. Yields
+    /// Adds the next batch of records to the index of null versions, and to the count of bytes. Yields
     /// [`Outcome::Unfinished`] until both are complete. Needs level 6.
     BuildIndexes,
     /// Keeps the current revision readable for a backup, with its blobs. The hold ends after

@@ -128,8 +128,8 @@ impl From<quorate_volumes::Error> for Error {
     }
 }
 
-/// Converts an error for the volumes. They never ask about objects, so errors about objects become
-/// `UnexpectedResponse`.
+/// Converts to the error type of the volumes. The volumes never ask about objects, so errors about objects
+/// become `UnexpectedResponse`.
 impl From<Error> for quorate_volumes::Error {
     fn from(error: Error) -> Self {
         match error {

@@ -49,7 +49,7 @@ fn is_older(days: Option<u32>, since_ms: u64, now_ms: u64) -> bool {
 }
 
 impl Rule {
-    /// Returns true if the version expires, provided that it has the rule's tags.
+    /// Returns true if the version has expired under this rule. The caller must check the rule's tags.
     pub(crate) fn is_due(&self, key: &str, version: &Summary, rank: Rank, now_ms: u64) -> bool {
         let applies = self.is_enabled
             && key.starts_with(&self.prefix)

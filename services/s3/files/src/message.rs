@@ -66,8 +66,8 @@ pub enum Request {
 }
 
 impl Request {
-    /// Returns true if the request or its answer carries a block, behind which other requests should not
-    /// wait.
+    /// Returns true if the request or its answer carries a block. Other requests should not queue behind such
+    /// a large message.
     pub fn is_bulk(&self) -> bool {
         matches!(self, Request::Store { .. } | Request::Read { .. })
     }
@@ -123,7 +123,8 @@ layout!(enum Response "response: unknown kind" {
     11 => Health(health),
 });
 
-/// Implements the conversions between a message of the volumes and the same variants of a message here.
+/// Implements the conversions between a message enum of `quorate-volumes` and this crate's enum of the same
+/// name, for the variants that both have.
 macro_rules! conversions {
     ($Type:ident { $($Variant:ident $({ $($theirs:ident: $ours:ident),* })? $(($item:ident))?),* $(,)? }) => {
         impl From<volumes::$Type> for $Type {
@@ -136,7 +137,7 @@ macro_rules! conversions {
             }
         }
 
-        /// A message that concerns buckets is returned as the error.
+        /// Fails for a message that concerns buckets, and returns that message as the error.
         impl TryFrom<$Type> for volumes::$Type {
             type Error = $Type;
 

@@ -21,7 +21,7 @@ pub struct Summary {
     /// A number that is greater for this version than for every earlier version of the key.
     pub sequence: u64,
     pub size: u64,
-    /// The cluster's time when the version was proposed, since the Unix epoch.
+    /// The cluster's time when the version was proposed, in milliseconds since the Unix epoch.
     pub modified_ms: u64,
     /// The ETag, without quotes.
     pub etag: String,

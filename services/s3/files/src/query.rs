@@ -37,7 +37,7 @@ pub struct Page<T> {
     pub entries: Vec<(String, T)>,
     /// The folders, each including its delimiter.
     pub folders: Vec<String>,
-    /// If there is more: [`List::after`] and [`List::after_version`] of the next page.
+    /// The values of [`List::after`] and [`List::after_version`] for the next page, if there is one.
     pub next: Option<(String, Option<VersionId>)>,
     pub revision: i64,
 }

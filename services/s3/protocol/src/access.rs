@@ -67,7 +67,7 @@ impl Gate {
         Gate { files, keys, policies: Cache::default(), cors: Cache::default() }
     }
 
-    /// Returns the size up to which an object is written with one command.
+    /// Returns the maximum size of an object that is stored inline in its record, without blocks.
     pub fn inline_bytes(&self) -> usize {
         self.files.options().inline_bytes
     }

@@ -30,7 +30,7 @@ use crate::request::Kind;
 /// A body or an answer of at most this size needs no lease.
 pub const SMALL_BYTES: usize = 16 << 10;
 
-/// An upload's lease covers a signed chunk of this size. SDKs send no larger ones.
+/// The memory that an upload reserves for one signed `aws-chunked` chunk. SDKs send no larger chunks.
 pub const USUAL_CHUNK_BYTES: usize = 1 << 20;
 
 /// The most that the HTTP library reads from a connection at a time.
@@ -61,7 +61,7 @@ struct Leases {
     blocks: Vec<Lease>,
 }
 
-/// The needs of a request that is yet to be admitted, kept in its extensions.
+/// What admission needs to know to reserve memory for a request. It is kept in the request's extensions.
 #[derive(Clone)]
 pub struct Demand {
     pub kind: Kind,
@@ -161,7 +161,7 @@ impl Ticket {
         Ok(())
     }
 
-    /// Takes a lease on spare memory for blocks. Returns false if memory is short.
+    /// Reserves memory for blocks without waiting, if the budget has some to spare. Returns false otherwise.
     pub fn hold_spare_blocks(&self, bytes: usize) -> bool {
         let lease = self.0.memory.blocks.acquire_spare(self.client(), bytes);
         lease.map(|lease| self.0.leases.lock().blocks.push(lease)).is_some()

@@ -31,8 +31,8 @@ impl<T> Default for Cache<T> {
 }
 
 impl<T: Clone> Cache<T> {
-    /// Returns the cached value, or reads it. Errors are not cached, so a new item works as soon as it
-    /// exists.
+    /// Returns the cached value, or reads it. Errors are not cached, so a new access key, for example, can be
+    /// used as soon as it exists.
     pub async fn get<E, F>(&self, name: &str, read: impl FnOnce() -> F) -> Result<T, E>
     where
         F: Future<Output = Result<T, E>>,
@@ -41,7 +41,7 @@ impl<T: Clone> Cache<T> {
         match self.find(name, now) {
             Ok(value) => Ok(value),
             Err(generation) => {
-                // Boxed, so that the future of a hit stays small.
+                // Box the read, so that it does not enlarge this function's future for cache hits.
                 let value = Box::pin(read()).await?;
                 self.keep(name, value.clone(), now, generation);
                 Ok(value)

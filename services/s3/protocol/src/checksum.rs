@@ -205,7 +205,8 @@ impl Verifier {
         Ok(verifier)
     }
 
-    /// Requests this checksum, whether or not the client sends it. Must be called before any data is hashed.
+    /// Makes the verifier compute this checksum, even if the client sends none. Must be called before any
+    /// data is hashed.
     pub fn compute(&mut self, wanted: Algorithm) -> S3Result<()> {
         match self.hasher.get_or_insert_with(|| (wanted, Hasher::new(wanted))).0 {
             algorithm if algorithm == wanted => Ok(()),

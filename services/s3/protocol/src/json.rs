@@ -1,4 +1,4 @@
-//! Refuses JSON in which an object has a name twice. `serde_json` would keep the last value and drop the
+//! Refuses JSON in which an object has duplicate keys. `serde_json` would keep the last value and drop the
 //! others.
 
 use std::collections::HashSet;
@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde_core::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// Fails if an object has a name twice. Only the names of the currently open objects are kept in memory.
+/// Fails if a JSON object has duplicate keys. Only the keys of the objects being parsed are kept in memory.
 pub fn check_unique_names(text: &[u8]) -> Result<(), serde_json::Error> {
     serde_json::from_slice(text).map(|Unique| ())
 }

@@ -27,7 +27,7 @@ pub struct AccessKey {
     pub secret: String,
     /// A name for people to read; it need not be unique.
     pub name: String,
-    /// The creation time, since the Unix epoch.
+    /// The creation time, in milliseconds since the Unix epoch.
     pub created_ms: u64,
     pub grants: Vec<Grant>,
 }
@@ -44,7 +44,7 @@ pub struct Grant {
 pub enum Access {
     Read,
     Write,
-    /// Creates, deletes and configures buckets.
+    /// Also allows creating, deleting and configuring buckets.
     Admin,
 }
 

@@ -109,7 +109,7 @@ impl Operations {
         match call.extensions.remove::<(Kind, Target)>() {
             Some((Kind::Read, target)) => call.get_object(&target, is_head).await,
             Some((Kind::Put, target)) => call.put_object(&target, body).await,
-            // Boxed, so that the future of the two cases above stays small.
+            // Box the remaining cases, so that they do not enlarge the future for reads and puts.
             Some((Kind::PutPart, target)) => Box::pin(call.upload_part(&target, body)).await,
             Some((Kind::BeginUpload, target)) => Box::pin(call.create_multipart_upload(&target)).await,
             Some((Kind::Copy, target)) => Box::pin(call.copy_object(&target)).await,

@@ -25,7 +25,7 @@ const INERT_ACTIONS: [&str; 9] = [
     "s3:RestoreObject",
 ];
 
-/// The effect of a statement. A denial wins, so it compares as the greater.
+/// The effect of a statement. `Deny` overrides `Allow`, so it is ordered after `Allow`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
     Allow,
@@ -76,8 +76,8 @@ impl Policy {
         statements.map(|statement| Statement::parse(bucket, statement)).collect::<Result<_, _>>().map(Policy)
     }
 
-    /// Returns true if a statement allows the principal an action that needs this grant or a higher one, on
-    /// any resource.
+    /// Returns true if some statement allows the principal, on some resource, an action that needs the access
+    /// level `least` or higher.
     pub fn has_allowance(&self, principal: Option<&str>, least: crate::keys::Access) -> bool {
         self.0.iter().any(|statement| {
             statement.effect == Effect::Allow

@@ -40,7 +40,7 @@ pub fn sort_target(number: i32) -> Result<SortTarget, Error> {
 impl TryFrom<pb::RangeRequest> for Range {
     type Error = Error;
 
-    /// If both key and sort are invalid, the error is that of the key, as in etcd.
+    /// If the key is empty and the sort option is also invalid, the empty key is reported, as in etcd.
     fn try_from(request: pb::RangeRequest) -> Result<Range, Error> {
         let sort = sort_order(request.sort_order).and_then(|o| Ok((o, sort_target(request.sort_target)?)));
         let (sort_order, sort_target) =

@@ -1,8 +1,8 @@
 //! Converts results into response messages with their headers.
 //!
-//! A header names the member that *answers*, not the leader. Its revision is the store's when the request was
-//! carried out: for a write its own revision, for a range at an old revision still the current one. The
-//! exceptions are those of etcd:
+//! A header names the member that *answers*, not the leader. It has the store's revision at the time the
+//! request was executed: a write reports the revision that it created, and a read reports the current
+//! revision even if it asked for an older one. The exceptions are the same as in etcd:
 //!
 //! | response | header |
 //! |---|---|

@@ -12,7 +12,7 @@ use crate::proto::etcdserverpb::watch_create_request::FilterType;
 use crate::proto::mvccpb;
 use mvccpb::event::EventType;
 
-/// The `cancel_reason` if the explicit id is in use on the stream.
+/// The `cancel_reason` if the client asks for a watch id that is already in use on the stream.
 pub const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 
 /// The `cancel_reason` if the range's end is not after its key.

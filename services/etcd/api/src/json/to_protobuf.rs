@@ -19,8 +19,9 @@ const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, TOLERA
 /// Integers above this may have been rounded on their way through a floating-point number: 2^53.
 const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
 
-/// Appends the first JSON value in `json` to `out`, as this message. As in etcd's gateway, any text after
-/// that value is ignored, and input that is only white space is an empty message.
+/// Encodes the first JSON value in `json` as a protobuf message of type `message`, and appends it to `out`.
+/// As in etcd's gateway, any text after that value is ignored, and input that is only white space is an empty
+/// message.
 ///
 /// # Errors
 /// The value is not valid JSON, or not a message of this type.
@@ -94,7 +95,7 @@ impl Visitor<'_> for Name {
     }
 }
 
-/// Writes the values of a repeated field, each as a record of its own. Decoders accept that for numbers, too.
+/// Writes the values of a repeated field unpacked, one record each. Decoders accept that even for numbers.
 struct List<'a> {
     field: &'static Field,
     out: &'a mut Vec<u8>,

@@ -43,7 +43,7 @@ pub struct Field {
     pub label: i32,
     #[prost(int32, tag = "5")]
     pub kind: i32,
-    /// For a field of a message or enum type: a dot and the type's full name.
+    /// If the field's type is a message or an enum, the type's full name with a leading dot.
     #[prost(string, tag = "6")]
     pub type_name: String,
     #[prost(string, tag = "10")]

@@ -6,7 +6,7 @@
 //! | step | for a batch |
 //! |---|---|
 //! | replicate writes | one run of the consensus core |
-//! | confirm that reads are linearizable | one round |
+//! | confirm that reads are linearizable | one round of heartbeats |
 //! | learn of outcomes | one wakeup |
 //! | read the state | one lock for [`SLICE`] reads |
 //!
@@ -16,7 +16,7 @@
 //! # Invariants
 //!
 //! 1. Each call is answered once, unless its client has cancelled it.
-//! 2. A read is confirmed by a round that begins after the read has arrived.
+//! 2. A read is confirmed by a round of heartbeats that begins after the read has arrived.
 //! 3. A read that takes long does not delay other calls: it gets a task of its own.
 
 use std::collections::HashMap;
@@ -121,7 +121,7 @@ pub struct Batch<R: Reply> {
     confirming: HashMap<u64, Vec<(Call<R>, Read)>>,
     /// The total number of reads in the batch.
     reads: usize,
-    /// Each read that runs in a task of its own holds a clone, so the reference count gives their number.
+    /// Counts the reads that run in tasks of their own: each holds a clone of this `Arc`.
     apart: Arc<()>,
     proposed: Arc<Inbox<Proposed>>,
     confirmed: Arc<Inbox<bool>>,
@@ -154,9 +154,10 @@ impl<R: Reply> Batch<R> {
         }
     }
 
-    /// Adds a call to the next run. Gives the reply back if the gRPC services must handle the call instead:
-    /// its message is malformed (the gRPC library produces that error), this member has yet to apply the
-    /// entry that issued its token or closed its keyspace, or it requests a consistency level.
+    /// Adds a call to the next run. Returns `reply` unused if the gRPC services must handle the call instead.
+    /// That happens if the message is malformed (the gRPC library produces that error), if the call requests
+    /// a consistency level, or if this member has yet to apply the entry that issued the call's token or
+    /// closed its keyspace.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
         if early_entry(&self.group, context.headers).is_some()
             || closing::is_in_doubt(&self.group, context.headers)
@@ -389,8 +390,8 @@ fn is_small(read: &Read, state: &State<Store>) -> bool {
     }
 }
 
-/// Answers a read in its own task: a large read, one whose client is behind with reading answers, or one that
-/// waits for a transaction.
+/// Answers a read in its own task. Used if the read is large, if its client is slow to read earlier answers,
+/// or if it must wait for a transaction.
 async fn answer_apart<R: Reply>(
     group: Arc<KeyspaceReplica>,
     mut call: Call<R>,

@@ -18,14 +18,15 @@ use crate::keyspace::KeyspaceReplica;
 
 const CLOSED: HeaderName = HeaderName::from_static("quorate-closed");
 
-/// Marks a call that is about to be relayed.
+/// Adds the header `quorate-closed` to a call that is about to be relayed, if keyspaces are closed.
 pub fn mark(default: &KeyspaceReplica, headers: &mut HeaderMap) {
     if default.is_cluster_closed() {
         headers.insert(CLOSED, HeaderValue::from_static("true"));
     }
 }
 
-/// Returns true if the call has the mark, although this member does not know that keyspaces are closed.
+/// Returns true if the call is marked `quorate-closed`, but this member does not know yet that keyspaces are
+/// closed.
 pub fn is_in_doubt(group: &KeyspaceReplica, headers: &HeaderMap) -> bool {
     group.default_keyspace().is_some() && !group.is_cluster_closed() && headers.contains_key(CLOSED)
 }

@@ -208,7 +208,7 @@ fn context(request: &Request<RecvStream>) -> CallContext<'_> {
     CallContext { headers: request.headers(), extensions: request.extensions() }
 }
 
-/// Returns the method of a call that can be batched. The services handle all unusual calls.
+/// Returns the method of a call that can be batched. All other calls go to the gRPC services.
 fn batched_method(request: &Request<RecvStream>) -> Option<Method> {
     let method = Method::of(request.uri().path())?;
     let is_plain = request.headers().get("grpc-encoding").is_none_or(|encoding| encoding == "identity");

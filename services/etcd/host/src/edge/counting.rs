@@ -60,7 +60,7 @@ impl Drop for Ending {
     }
 }
 
-/// The counted reply to a batched call, which has one message in each direction.
+/// Wraps the reply to a batched call, and updates the call's metrics. The call has one message each way.
 pub struct CountedReply<R> {
     reply: R,
     ending: Ending,

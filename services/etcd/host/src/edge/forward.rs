@@ -113,7 +113,7 @@ async fn send_body(
 ) -> Result<(), h2::Error> {
     loop {
         let frame = std::future::poll_fn(|cx| {
-            // One piece at a time: the next is made once the client's window has room again.
+            // Poll the body for its next frame only once the client's flow control window has room.
             stream.reserve_capacity(1);
             while stream.capacity() == 0 {
                 match ready!(stream.poll_capacity(cx)) {

@@ -83,7 +83,7 @@ impl Gateway {
     async fn call(&self, method: &'static schema::Method, request: Request) -> Result<Response, Status> {
         let (parts, body) = request.into_parts();
         let headers = headers::to_grpc(&parts.headers)?;
-        // A browser can send a file without reading it into memory only if it need not encode it.
+        // Accept raw bytes, because a browser would have to read a whole file into memory to encode it.
         let has_raw_data = method.name == "ObjectPut"
             && parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == "application/octet-stream");
         let body = match method.client_streaming {

@@ -72,7 +72,7 @@ async fn catch_up(State(group): State<Arc<KeyspaceReplica>>, request: Request, n
     }
 }
 
-/// Returns the routes of plain HTTP.
+/// Returns the routes for plain HTTP, that is, for requests other than gRPC.
 fn plain(group: &Arc<KeyspaceReplica>) -> Router {
     let (node, config) = (&group.node, &group.node.config);
     let mut plain = observation(group).route("/version", any(version));

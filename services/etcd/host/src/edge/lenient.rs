@@ -1,4 +1,4 @@
-//! Accepts from HTTP/2 clients what etcd accepts and the HTTP/2 library does not.
+//! Tolerates HTTP/2 input that etcd accepts but the HTTP/2 library would reject.
 //!
 //! | sent | by | library | here |
 //! |---|---|---|---|
@@ -74,7 +74,7 @@ struct Filter {
     padding: usize,
 }
 
-/// The treatment of a frame.
+/// What the filter does with a frame.
 enum FrameAction {
     Pass,
     Remove,

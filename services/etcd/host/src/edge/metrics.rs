@@ -1,4 +1,4 @@
-//! `/metrics`: the member's counters, and values that are read when they are asked for.
+//! `/metrics`: the member's counters, and values that are read from the state at each scrape.
 //!
 //! Prometheus has two text formats, and a scraper lists those it accepts. They differ in the names of
 //! counters: samples end in `_total` in both, the `HELP` and `TYPE` lines only in the older format.
@@ -70,7 +70,7 @@ pub fn text(group: &KeyspaceReplica, format: Format) -> String {
     }
 }
 
-/// Moves the bound of a histogram's bucket, `le`, behind the other labels, as Go's library writes it.
+/// Moves the label `le` (a histogram bucket's upper bound) after the other labels, where Go's library has it.
 fn with_bounds_last(metrics: &str) -> String {
     let mut text = String::with_capacity(metrics.len());
     for line in metrics.lines() {

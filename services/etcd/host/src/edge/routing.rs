@@ -29,7 +29,7 @@ use quorate_node::groups::GroupId;
 
 pub const KEYSPACE: HeaderName = HeaderName::from_static("quorate-keyspace");
 
-/// The keyspaces that a port leads to.
+/// Routes the requests of one port to their keyspaces.
 #[derive(Clone)]
 pub struct KeyspaceRouter {
     pub default: Arc<KeyspaceReplica>,
@@ -40,7 +40,7 @@ pub struct KeyspaceRouter {
     apps: Arc<Apps>,
 }
 
-/// The HTTP routers of the local keyspaces, and those that relay to other members.
+/// The HTTP routers of the local keyspaces, and the routers that relay requests to other members.
 struct Apps {
     /// The local handlers for each keyspace and kind of port, created on first use.
     here: Mutex<HashMap<(GroupId, PortKind), App>>,
@@ -138,7 +138,7 @@ impl KeyspaceRouter {
         apps.entry((group.replica.id, content)).or_insert_with(|| app(group, content)).clone()
     }
 
-    /// Returns the handlers of requests for keyspaces that other members have.
+    /// Returns the handlers that relay requests for keyspaces without a replica here.
     pub fn relays(&self) -> &Relays {
         &self.apps.relays
     }

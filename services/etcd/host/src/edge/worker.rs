@@ -45,7 +45,7 @@ pub struct Worker {
     services: Handle,
 }
 
-/// The workers of an edge thread.
+/// The workers of an edge thread, one for each keyspace.
 pub struct Workers {
     router: KeyspaceRouter,
     by_group: Mutex<HashMap<GroupId, Arc<Worker>>>,

@@ -1,5 +1,5 @@
-//! Access: the cluster's setting that [closes](crate::keyspace::users) the keyspaces without users of their
-//! own.
+//! Helpers for the cluster's access setting, which [closes](crate::keyspace::users) the keyspaces without
+//! users of their own.
 
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;

@@ -1,7 +1,7 @@
 //! Admission, the only path from a gRPC call to a group.
 //!
 //! [`Service`] keeps its group private. A handler gets it only as a [`Caller`], from [`Service::admit`] or
-//! [`Service::admit_stream`], so that no call can skip the checks. They are etcd's, in its order
+//! [`Service::admit_stream`], so that no call can skip the checks. The checks are etcd's, in etcd's order
 //! (`server/etcdserver/api/v3rpc/interceptor.go`): a learner serves almost nothing; a member without a leader
 //! refuses calls with `hasleader: true` in their metadata; a write must fit into the log; the caller must
 //! have the rights that [`needs`](super::needs) lists. The client's deadline is read here, too.
@@ -225,7 +225,8 @@ impl Service {
         })
     }
 
-    /// Returns the caller of a call that was admitted, for a task that outlives the handler.
+    /// Rebuilds the `Caller` of a call that was already admitted, for use in a task that outlives the
+    /// handler.
     pub fn resume(&self, admission: Admission) -> Caller<'_> {
         Caller { group: &self.group, admission }
     }

@@ -25,7 +25,8 @@ use crate::keyspace::authenticator::random_letters;
 /// The maximum number of attempts to authenticate while the password is being changed.
 const MAX_ATTEMPTS: usize = 5;
 
-/// How long a login to a closed keyspace waits for that keyspace's majority. After that it continues without.
+/// How long a login to a closed keyspace waits for a majority of that keyspace to confirm that the local
+/// replica is current. After that, the login continues unconfirmed.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Header = Option<pb::ResponseHeader>;
@@ -38,7 +39,7 @@ impl Caller<'_> {
         Ok(Some(self.answering().header(revision)))
     }
 
-    /// Returns the present users and roles, and the header of an answer about them.
+    /// Returns the current users and roles, and the header for the response.
     async fn read_auth(&self) -> Result<(Arc<Auth>, Header), ApiError> {
         self.confirm_read().await?;
         let state = self.state();
@@ -94,7 +95,8 @@ impl Caller<'_> {
         Err(ApiError::AuthRevisionOld)
     }
 
-    /// Like [`authenticate`](Self::authenticate), but a closed keyspace asks the default one.
+    /// Like [`authenticate`](Self::authenticate), but a closed keyspace checks the password against the users
+    /// of the default keyspace.
     ///
     /// That also works while the closed keyspace has no majority, so that an operator can read and back up a
     /// surviving replica. The token grants nothing by itself: each call checks it against the users that the

@@ -49,7 +49,8 @@ pub async fn save(caller: &Caller<'_>, keyspace: &Arc<KeyspaceReplica>) -> Resul
     Ok(snapshot::begin(keyspace).map_ok(|part| pb::KeyspaceSaveResponse { blob: part.blob }).boxed())
 }
 
-/// Loads a snapshot into a keyspace that has never been written, or confirms that it has been loaded.
+/// Loads a snapshot into a keyspace that has never been written, or confirms that the keyspace already has
+/// the snapshot's content.
 ///
 /// # Errors
 /// The caller is not the cluster's `root`.

@@ -40,7 +40,7 @@ fn texts(urls: &[Url]) -> Vec<String> {
     urls.iter().map(ToString::to_string).collect()
 }
 
-/// The host name by which a client has asked for a keyspace; an extension of its requests.
+/// The host name by which a client has selected a keyspace. It is stored in the request's extensions.
 #[derive(Clone, Debug)]
 pub struct AskedHost(pub String);
 

@@ -40,7 +40,7 @@ impl Caller<'_> {
         }
     }
 
-    /// Sends every leader and every value it proclaims, until the client has gone.
+    /// Sends the client each successive leader and each value that it proclaims, until the client has gone.
     async fn observe(&mut self, waiters: &KeyRange, answers: &Answers) -> Result<(), ApiError> {
         while !answers.is_closed() {
             self.renew_deadline();
@@ -75,7 +75,7 @@ impl Caller<'_> {
         Ok(None)
     }
 
-    /// Sends the values that this leader proclaims after `revision`, until it is gone.
+    /// Sends the values that this leader proclaims after `revision`, until its key is deleted.
     async fn follow(&self, key: &bytes::Bytes, revision: i64, answers: &Answers) -> Result<(), ApiError> {
         let mut stream = self.watch(single(key), revision);
         while let Some(message) = next(&mut stream, answers).await? {

@@ -1,7 +1,7 @@
 //! Refuses commands that the [guards](quorate_group::cluster::guards) find unsafe, and says why.
 //!
-//! A client overrides a guard with the metadata `quorate-force: true`. That is not a field of the requests,
-//! because one of them is etcd's.
+//! A client overrides a guard with the metadata `quorate-force: true`. It is metadata and not a request
+//! field, because one of the guarded requests is a message that etcd defines.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -24,7 +24,7 @@ use quorate_node::groups::GroupId;
 /// The interval between two checks of whether a new keyspace is ready.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
-/// How long the creation of a keyspace waits for replicas beyond a majority.
+/// How long the creation of a keyspace waits for the remaining replicas to start, once a majority runs.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long another member may take to report the status of a keyspace.

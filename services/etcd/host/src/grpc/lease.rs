@@ -107,7 +107,7 @@ impl pb::lease_server::Lease for Service {
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
         let (caller, pb::LeaseRevokeRequest { id }) = self.admit(request)?;
         if caller.as_node().closed_by().is_some() {
-            // Only this member checks the rights to the lease's keys, so its replica must have all the keys.
+            // Only this member checks the rights to the lease's keys, so its replica must be current.
             caller.confirm_read().await?;
         }
         let Applied { revision, outcome, .. } = caller.propose(&Command::LeaseRevoke { id }).await?;

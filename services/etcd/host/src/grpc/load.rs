@@ -40,13 +40,13 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// Limits the number of snapshots received at the same time; others wait.
 static RECEIVING: Semaphore = Semaphore::const_new(4);
 
-/// The allowance for free pages in a snapshot file, on top of the limit that follows from the quota.
+/// How far a snapshot file may exceed the size limit derived from the quota, to allow for its free pages.
 const MAX_FREE_BYTES: u64 = 64 << 20;
 
 /// The parts of a snapshot file.
 pub type Parts = BoxStream<'static, Result<Bytes, Status>>;
 
-/// What a load does in a keyspace that has been written.
+/// What a load does if the keyspace has already been written to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IfWritten {
     Refuse,

@@ -71,7 +71,7 @@ impl Caller<'_> {
             return Err(ApiError::BadLeaderTransferee);
         }
         while self.leadership().leader() != Some(target) {
-            // Repeat the request: a core abandons a transfer after an election timeout.
+            // Repeat the request: consensus abandons a transfer after an election timeout.
             self.as_node().replica.orderer().transfer_leadership(NodeId(target));
             self.pause(MOVE_CHECK_INTERVAL).await?;
         }
@@ -165,7 +165,7 @@ impl pb::maintenance_server::Maintenance for Service {
         Ok(Response::new(pb::DefragmentResponse { header: None }))
     }
 
-    /// Returns the hash of all records, not of the file as in etcd.
+    /// Returns a hash of all records. In contrast, etcd hashes its database file.
     async fn hash(&self, request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
         let (caller, _) = self.admit(request)?;
         let state = caller.state();

@@ -1,4 +1,4 @@
-//! The queue of keys that locks and elections consist of.
+//! The queue of waiters on which locks and elections are built.
 //!
 //! A waiter is a key `<name>/<lease in hexadecimal>` that is attached to its lease. The one with the smallest
 //! creation revision holds the lock, or leads. Every other waiter waits until the key before its own is
@@ -62,7 +62,7 @@ pub fn first_of(waiters: &KeyRange) -> Range {
     Range { range: waiters.clone(), sort_target, sort_order, limit: 1, ..Range::default() }
 }
 
-/// Returns the query for the last waiter up to a creation revision.
+/// Returns the query for the last waiter that was created at or before `revision`.
 fn last_until(waiters: &KeyRange, revision: i64) -> Range {
     Range { sort_order: SortOrder::Descend, max_create_revision: revision, ..first_of(waiters) }
 }
@@ -113,14 +113,14 @@ impl QueuePosition {
         self.ends_with_call = false;
     }
 
-    /// Deletes the key, unless it is to be kept.
+    /// Starts a task that deletes the key, unless `ends_with_call` is false.
     fn leave(&mut self) -> Option<JoinHandle<()>> {
         if !std::mem::take(&mut self.ends_with_call) {
             return None;
         }
         let (group, delete) = (Arc::clone(&self.group), delete_if(&self.key, self.create_revision));
         Some(self.group.node.runtime.spawn(async move {
-            // If this fails, the key ends with its lease.
+            // If this fails, the key is deleted when its lease ends.
             let _ = group.propose_as_node(&Command::Txn(Box::new(delete))).await;
         }))
     }
@@ -247,8 +247,8 @@ impl Caller<'_> {
         }
     }
 
-    /// Waits for an event, or for the end of the watch: its history is compacted, or the state was replaced.
-    /// Permissions are not checked, so the range must be one that the caller has just read.
+    /// Waits for an event, or until the watch is cancelled because its history was compacted or the state was
+    /// replaced. Permissions are not checked, so the range must be one that the caller has just read.
     ///
     /// # Errors
     /// The client's deadline has passed, or this member stops.

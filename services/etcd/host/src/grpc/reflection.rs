@@ -40,7 +40,7 @@ fn answer(services: &[&str], request: ServerReflectionRequest) -> ServerReflecti
             let service = services.iter().map(|name| ServiceResponse { name: (*name).to_owned() }).collect();
             MessageResponse::ListServicesResponse(ListServiceResponse { service })
         }
-        // There are no extensions.
+        // The proto files declare no protobuf extensions, so the list is empty.
         Some(MessageRequest::AllExtensionNumbersOfType(name)) if schema.file_of(name).is_some() => {
             let base_type_name = name.clone();
             let response = ExtensionNumberResponse { base_type_name, extension_number: Vec::new() };
@@ -57,7 +57,7 @@ fn answer(services: &[&str], request: ServerReflectionRequest) -> ServerReflecti
     }
 }
 
-/// Returns only the file itself. Clients ask for its imports separately.
+/// Returns the descriptor of one proto file, without its imports. Clients ask for those separately.
 fn file(file: Option<&File>, wanted: &str) -> MessageResponse {
     let Some(file) = file else { return error(Code::NotFound, wanted) };
     let file_descriptor_proto = vec![file.descriptor.clone().into()];

@@ -35,8 +35,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Records whether a stream's watchers were checked against the cluster's users. As in etcd, a watcher is
-/// checked only when it is created. So a stream ends when its keyspace is closed, or goes from the cluster's
-/// users to its own, and its client creates the watchers again.
+/// checked only when it is created. So the stream is ended when its keyspace becomes closed, or switches from
+/// the cluster's users to its own. The client must then create the watchers again, which checks them anew.
 #[derive(Clone, Default)]
 struct Admitted {
     without_cluster: Arc<AtomicBool>,
@@ -173,7 +173,7 @@ async fn serve_requests(
                     let _ = ender.send(in_etcds_words(status));
                     return;
                 }
-                // A client that has closed its side still watches.
+                // A client that has closed its sending side still receives events.
                 None => half_closed = true,
             },
             () = &mut draining => {

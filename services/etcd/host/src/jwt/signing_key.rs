@@ -89,7 +89,7 @@ impl SigningKey {
         }
     }
 
-    /// Returns true if the signature is that of the message.
+    /// Returns true if `signature` is a valid signature of `message`.
     pub fn is_signed(&self, message: &[u8], signature: &[u8]) -> bool {
         match self {
             SigningKey::Shared(key) => hmac::verify(key, message, signature).is_ok(),
@@ -223,7 +223,7 @@ const INTEGER: u8 = 0x02;
 const BIT_STRING: u8 = 0x03;
 const OCTET_STRING: u8 = 0x04;
 const SEQUENCE: u8 = 0x30;
-/// Fields 0 and 1 of an `ECPrivateKey`.
+/// The DER tags of the optional fields of an `ECPrivateKey`: the curve and the public key.
 const CURVE: u8 = 0xa0;
 const PUBLIC: u8 = 0xa1;
 
@@ -232,7 +232,7 @@ fn bit_string(content: &[u8]) -> Option<&[u8]> {
     content.strip_prefix(&[0])
 }
 
-/// A reader of ASN.1's distinguished encoding.
+/// A reader of ASN.1 in the DER encoding.
 struct Der<'a>(&'a [u8]);
 
 impl<'a> Der<'a> {

@@ -29,7 +29,7 @@ struct AccessCalls;
 
 #[derive(Clone, Copy)]
 enum Request {
-    /// Asks for the member's replicas of keyspaces.
+    /// Asks, for each keyspace with a replica on the member, whether it has users of its own.
     Replicas,
     /// Returns once the member has applied all that the default keyspace has committed.
     CatchUp,

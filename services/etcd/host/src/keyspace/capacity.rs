@@ -9,7 +9,7 @@ use quorate_kv::{Command, State, Storage};
 use quorate_storage::Store;
 use tokio::sync::Notify;
 
-/// The smallest size reported to clients. They divide by it, and even an empty store takes space.
+/// The smallest size reported to clients. Clients divide by the size, and even an empty store takes space.
 const MIN_SHOWN_BYTES: u64 = 4096;
 
 /// Returns the size of the data as clients and alerts see it, in bytes.

@@ -62,8 +62,7 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Returns the seconds that a lease has left and those it was granted, or `None` if there is no such
-    /// lease.
+    /// Returns a lease's remaining and granted time to live in seconds, or `None` if there is no such lease.
     ///
     /// # Errors
     /// There was no leader until the deadline.

@@ -1,5 +1,5 @@
 //! Changes the members table, which is replicated like any data. A request is answered once the resulting
-//! membership is in force. A request that adds a member is answered once the change has begun.
+//! membership is in force, except that a request to add a member is answered as soon as the change has begun.
 
 use std::time::{Duration, Instant};
 

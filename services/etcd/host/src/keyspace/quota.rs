@@ -41,7 +41,8 @@ impl KeyspaceReplica {
 }
 
 /// Keeps the alarm up to date for as long as the replica runs. It polls while there is an alarm, because
-/// space becomes free without a command, when a compaction's removals reach the file.
+/// space can become free without any command: that happens when a compaction's deletions are written to the
+/// state's file.
 pub async fn run(group: Arc<KeyspaceReplica>) {
     loop {
         let quota = group.capacity.get();

@@ -59,8 +59,8 @@ impl KeyspaceReplica {
     pub(super) fn send_txn(&self, outgoing: Outgoing) {
         let default = self.default_keyspace().map_or(self, |default| default);
         match outgoing {
-            // Send the outcome through the first group: the client's member always has a replica of that, but
-            // perhaps none of the coordinating keyspace.
+            // Send the outcome through the first group: the client's member always has a replica of that
+            // group, but may have none of the coordinating keyspace.
             Outgoing::Outcome(member, txn, result) => {
                 default.send_to(member, TxnMessage::Outcome(txn, result))
             }

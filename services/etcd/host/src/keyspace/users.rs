@@ -59,7 +59,7 @@ pub fn in_default_keyspace(principal: &Principal) -> Result<Principal, ApiError>
     }
 }
 
-/// Returns true if this state, which is the default keyspace's, closes the other keyspaces.
+/// Returns true if keyspaces without users of their own are closed. `state` must be the default keyspace's.
 pub(super) fn is_closing(state: &StateMachine) -> bool {
     let directory = state.meta().directory.as_ref();
     state.auth().is_enabled() && directory.is_some_and(|directory| directory.has_closed_keyspaces())

@@ -21,7 +21,8 @@ use crate::query::Answer;
 /// The number of sweeps that a hold outlasts without a renewal.
 pub const HOLD_EPOCHS: u32 = 12;
 
-/// The maximum number of holds. Each adds a lookup for every blob that the sweep examines.
+/// The maximum number of revisions that backups may hold at once. Each adds a lookup for every blob that the
+/// sweep examines.
 const MAX_HOLDS: usize = 64;
 
 /// A page ends before the record that would make it larger than this.
@@ -32,7 +33,7 @@ const PAGE_BYTES: usize = 768 << 10;
 const TABLES: [u8; 4] = [keys::DOCUMENT, keys::LIFECYCLE[0], keys::LATEST, keys::NONCURRENT];
 
 impl Change<'_> {
-    /// Holds the current revision, and returns it.
+    /// Places a hold on the current revision, which keeps it readable for a backup. Returns the revision.
     pub fn hold(&mut self) -> Result<i64, Error> {
         if self.before.held().len() >= MAX_HOLDS {
             return Err(Error::Overloaded);

@@ -28,7 +28,8 @@ use crate::object::{Attributes, Content, Object, Summary, Versioning};
 const SECTION: usize = 1000;
 
 struct Restore {
-    /// See [`Saved::Settings`]. It comes first in the layout, so that a write decodes nothing else.
+    /// See [`Saved::Settings`]. This field is encoded first, so that a write can read it without decoding the
+    /// others.
     base_revision: u64,
     origin: Bytes,
     pages: u64,
@@ -61,7 +62,7 @@ impl View<'_> {
         Ok(self.get(keys::RESTORED)?.unwrap_or(0))
     }
 
-    /// Returns those of a backup's blobs that have not been uploaded yet.
+    /// Returns the ids among `blobs` (ids from the backup) that the restore has not uploaded yet.
     pub fn unrestored(&self, blobs: &[BlobId]) -> Vec<BlobId> {
         let is_missing = |id: &BlobId| self.store.value(&keys::restored_blob(*id), self.revision).is_none();
         blobs.iter().copied().filter(is_missing).collect()
@@ -141,7 +142,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Replaces the saved blobs by the uploaded ones. An empty blob has no blocks, and stays.
+    /// Replaces the backup's blobs in `content` by their newly uploaded copies. An empty blob has no blocks,
+    /// so it is left as it is.
     fn replace_blobs(&self, content: &mut Content) -> Result<(), Error> {
         let blobs: &mut [Blob] = match content {
             Content::Inline(_) => &mut [],

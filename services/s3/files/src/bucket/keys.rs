@@ -48,7 +48,7 @@ pub const RESTORED_BLOB: u8 = b'm';
 const NULL: u8 = b'n';
 pub const PART: u8 = b'p';
 
-/// A byte that is greater than every byte of UTF-8.
+/// A byte that is greater than any byte in valid UTF-8.
 pub const BEYOND: u8 = 0xf8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -156,7 +156,7 @@ pub fn blob_in(key: &[u8]) -> Option<(BlobId, u32)> {
     ))
 }
 
-/// Returns the least key after this one.
+/// Returns the smallest key that is greater than `key`.
 pub fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }

@@ -1,5 +1,6 @@
 //! Finds a key's null version (the one written while versioning was off or suspended) among its noncurrent
-//! versions. Unlike other version ids, `null` does not tell the version's position, so an index is needed.
+//! versions. Unlike other version ids, `null` does not tell the version's position, so an index is needed to
+//! find it.
 //!
 //! Release 0.3 keeps no such index, and all replicas must have the same state. So a bucket starts its index
 //! at a point in the log: its first [`Command::BuildIndexes`](crate::Command::BuildIndexes). From then on

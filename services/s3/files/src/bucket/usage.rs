@@ -43,14 +43,14 @@ fn size(key: &[u8], value: Option<Bytes>) -> Result<u64, Error> {
 }
 
 impl View<'_> {
-    /// Returns the count, or `None` unless it is complete.
+    /// Returns the bucket's count of bytes, or `None` if the count is not complete yet.
     pub fn bytes(&self) -> Result<Option<u64>, Error> {
         Ok(self.get::<Usage>(keys::USAGE)?.filter(|usage| usage.uncounted.is_none()).map(|usage| usage.bytes))
     }
 }
 
 impl Change<'_> {
-    /// Adds the next section of the records to the count.
+    /// Adds the next batch of records to the count of bytes.
     pub fn count_section(&mut self) -> Result<Outcome, Error> {
         let usage = self.get(keys::USAGE)?.unwrap_or(Usage { bytes: 0, uncounted: Some(Bytes::new()) });
         let Usage { mut bytes, uncounted: Some(from) } = usage else { return Ok(Outcome::Done) };

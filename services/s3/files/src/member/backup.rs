@@ -11,7 +11,7 @@ use crate::command::{Command, Outcome};
 use crate::error::Error;
 use crate::query::{Answer, Query};
 
-/// Each of these methods is described at its [`Query`] or [`Command`].
+/// Each of these methods is documented at the corresponding [`Query`] or [`Command`].
 impl Bucket {
     pub async fn hold(&mut self) -> Result<i64, Error> {
         match self.execute(Command::Hold).await? {

@@ -74,8 +74,8 @@ impl ObjectStore {
         self.create_bucket_with(name, 0).await
     }
 
-    /// Creates a bucket whose records have this number of replicas; 0 for the cluster's. Any other number
-    /// needs level 6.
+    /// Creates a bucket whose group has `replicas` replicas. 0 selects the cluster's default; any other
+    /// number needs level 6.
     ///
     /// # Errors
     /// [`Error::BucketExists`], for example.
@@ -134,7 +134,7 @@ macro_rules! ask {
     };
 }
 
-/// Each of these methods is linearizable, and is described at its [`Query`] or [`Command`].
+/// Each of these methods is linearizable, and is documented at the corresponding [`Query`] or [`Command`].
 impl Bucket {
     pub async fn info(&mut self) -> Result<Info, Error> {
         ask!(self, Query::Info, Answer::Info(info) => info)
@@ -290,7 +290,7 @@ impl Bucket {
                     }
                 }
                 Err(Error::Unavailable) if self.store.volumes.now_ms() < deadline => {
-                    // The bucket may be new, or have moved.
+                    // The bucket may be new or have moved to other members, so refresh the directory.
                     self.store.host().sleep(RETRY_MS).await;
                     self.store.host().confirm_directory().await?;
                 }

@@ -29,8 +29,8 @@ const TIMEOUT_MS: u64 = 2_000;
 const WINDOW: usize = 256;
 
 impl ObjectStore {
-    /// Returns the first `limit` buckets whose names are wanted, sorted by name, and true if there are more.
-    /// Each has the time of its creation, or 0 if no replica answers.
+    /// Returns the first `limit` buckets that `is_wanted` accepts, sorted by name, and whether there are
+    /// more. Each bucket comes with its creation time, or 0 if no replica answers.
     ///
     /// # Errors
     /// The directory cannot be read.

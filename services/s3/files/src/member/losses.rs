@@ -12,7 +12,7 @@ use crate::message::{Request, Response};
 use crate::object::{Object, Summary};
 use crate::query::{Answer, Query};
 
-/// The versions that cannot be read, among one page of a bucket's records.
+/// The unreadable object versions found in one page of a bucket's records.
 #[derive(Debug)]
 pub struct Losses {
     /// The versions, each with its key.

@@ -1,4 +1,4 @@
-//! Holds, and the export and import of a bucket.
+//! Tests of a backup's hold on a revision, and of exporting and importing a bucket.
 
 use core::fmt::Debug;
 

@@ -6,7 +6,7 @@ use quorate_files::{
 };
 use quorate_kv::{MemoryStorage, State};
 
-/// The time of commands that are given none.
+/// The default timestamp of commands.
 pub const START_MS: u64 = 1_700_000_000_000;
 
 pub struct Bucket(pub State<MemoryStorage>);
@@ -20,7 +20,7 @@ impl Bucket {
         self.apply_at(command, START_MS)
     }
 
-    /// Applies a command. Also checks that a command is at most one revision, and none if it fails.
+    /// Applies a command. Also checks that it creates at most one revision, and none if it fails.
     pub fn apply_at(&mut self, command: Command, time_ms: u64) -> Result<Outcome, Error> {
         let before = self.0.revision();
         let outcome = bucket::apply(&mut self.0, 1, time_ms, command);

@@ -1,5 +1,5 @@
-//! Tests of the bucket's state machine. What a member does around it is mostly tested by the simulator's
-//! world of files.
+//! Tests of the bucket's state machine. The rest of a member's work for the object store is mostly tested in
+//! the simulator (`proof/sim-files`).
 
 mod backup;
 mod catalog;

@@ -1,4 +1,5 @@
-//! Seeded commands and listings compared with a naive bucket: a list of versions for each key.
+//! Runs random commands and listings against the bucket and against a simple model, which keeps a list of
+//! versions for each key, and compares the results.
 
 use std::collections::{BTreeMap, BTreeSet};
 

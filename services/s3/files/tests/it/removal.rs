@@ -12,7 +12,8 @@ fn remove(cluster: &Cluster, by: u64, id: u64) -> Result<Removal, Error> {
     Ok(removal)
 }
 
-/// Creates three members, of which the third lacks the two blocks of `k`, and cannot write.
+/// Creates three members and the object `k`. Member 3 cannot write to its disk, so it lacks both blocks of
+/// `k`.
 fn degraded() -> Cluster {
     let cluster = Cluster::start(3, OPTIONS);
     cluster.machine(3, |machine| machine.fails_writes = true);
@@ -44,7 +45,7 @@ fn a_member_stays_while_packs_that_it_could_not_load_may_have_the_last_copy() {
     }
 }
 
-/// Creates two members, of which the second has damaged copies of `k`, and does not know it.
+/// Creates two members and the object `k`. Member 2 has damaged copies of its blocks, but has not noticed.
 fn damaged_unnoticed() -> Cluster {
     let cluster = Cluster::start(2, OPTIONS);
     cluster.put(1, "k", b"two blks").expect("a put");

@@ -27,7 +27,7 @@ const TLS_BYTES: usize = 64 << 10;
 struct Pieces {
     download: Download,
     ticket: Ticket,
-    /// If memory is short, the semaphore that allows only one piece at a time.
+    /// A semaphore that limits the download to one piece at a time. It is set only if memory is short.
     turn: Option<Arc<Semaphore>>,
 }
 

@@ -38,7 +38,7 @@ fn list(
     Ok(List { prefix, delimiter, after, limit: page_size(most)?, ..List::default() })
 }
 
-/// How keys are written. XML cannot carry every character that a key may have.
+/// Whether a listing percent-encodes its keys. XML cannot carry every character that a key may have.
 #[derive(Clone, Copy)]
 struct Encoding {
     is_url: bool,
@@ -56,7 +56,7 @@ impl Encoding {
         Some(if self.is_url { percent_encode(key) } else { key })
     }
 
-    /// Encodes an element that is present even if it is empty.
+    /// Encodes the text of an XML element that the response must contain even if it is empty.
     fn always(self, text: Option<String>) -> Option<String> {
         self.key(text.unwrap_or_default())
     }
@@ -137,7 +137,7 @@ impl Call<'_> {
         let page = bucket.objects(list).await.or_s3()?;
         Ok(ListObjectsOutput {
             name: Some(input.bucket),
-            // AWS's clients do not decode the prefix in this version of the listing, so it is encoded only if
+            // AWS's clients do not decode the prefix in version 1 of ListObjects, so it is encoded only if
             // XML cannot carry it.
             prefix: if prefix.contains(char::is_control) { encoding.key(prefix) } else { Some(prefix) },
             delimiter: encoding.unless_empty(input.delimiter),

@@ -29,7 +29,7 @@ use crate::text::{id_text, parse_id, percent_encode, timestamp, version_text};
 /// The only storage class.
 pub const STANDARD: &str = "STANDARD";
 
-/// These limits are S3's. The last part may be smaller.
+/// S3's limits for multipart uploads. The last part may be smaller than `MIN_PART_BYTES`.
 const MAX_PARTS: i32 = 10_000;
 const MIN_PART_BYTES: u64 = 5 << 20;
 const MAX_OBJECT_BYTES: u64 = 5 << 40;

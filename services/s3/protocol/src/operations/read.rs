@@ -19,7 +19,7 @@ use crate::error::{custom, from_files, with_headers};
 use crate::request::Target;
 use crate::text::{header, http_date, parse_version, set_header, timestamp, version_text};
 
-/// A version that is not a delete marker.
+/// The object version that a read has found. It is never a delete marker.
 pub struct Found {
     pub bucket: Bucket,
     pub object: Object,

@@ -55,7 +55,7 @@ enum Kind {
     Check,
 }
 
-/// The fields of a step that have not been taken yet.
+/// The JSON fields of a step that the parser has not consumed yet.
 struct Fields(Map<String, Value>);
 
 impl Fields {

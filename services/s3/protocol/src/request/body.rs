@@ -250,7 +250,7 @@ impl http_body::Body for Intake {
         Poll::Ready(Some(Err("the body has failed")))
     }
 
-    /// The hint is accurate only before the first read, which is when `s3s` asks.
+    /// The size hint is accurate only before the first read, which is when `s3s` asks for it.
     fn size_hint(&self) -> SizeHint {
         self.0.lock().incoming.size_hint()
     }

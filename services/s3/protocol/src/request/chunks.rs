@@ -20,7 +20,7 @@ const MAX_LINE_BYTES: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Expected {
-    /// The line with the size.
+    /// The line that begins a chunk and gives its size.
     Header,
     /// The chunk's data, with the number of bytes left.
     Data(u64),

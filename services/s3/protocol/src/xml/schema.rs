@@ -1,6 +1,6 @@
 //! The elements that each document of a request may have, and how many of each. The counts bound the memory
-//! that a document takes once it is read. Which elements it must have, and what their values mean, is checked
-//! by `s3s` and by the operations.
+//! that a document takes once it is read. `s3s` and the operations check that required elements are present,
+//! and interpret the values.
 
 use quorate_files::MAX_OPERATIONS;
 use s3s::dto;

@@ -252,7 +252,7 @@ fn watch_spans() {
     }
 }
 
-/// Row 81 of etcd's recorded answers, and the combinations of filters that it does not cover.
+/// Checks row 81 of etcd's recorded answers, and the combinations of filters that this row does not cover.
 #[test]
 fn watch_filters() {
     let filters = |numbers: &[i32]| {

@@ -112,7 +112,8 @@ pub fn json_response(status: StatusCode, body: Body) -> Response {
     (status, headers, body).into_response()
 }
 
-/// Returns the response for the error of a unary call. It has the fields of all releases of etcd.
+/// Returns the response for the error of a unary call. Releases of etcd differ in the JSON fields of an
+/// error, so it has all of them.
 pub fn error_response(status: &Status) -> Response {
     let mut text = String::new();
     json::quote(status.message(), &mut text);

@@ -1,4 +1,4 @@
-//! The metadata of a call, from the headers of an HTTP request.
+//! Converts the headers of an HTTP request to the metadata of a gRPC call.
 //!
 //! | header | metadata |
 //! |---|---|

@@ -14,7 +14,7 @@ use tonic::Status;
 
 use crate::edge::batch::PREFIX_BYTES;
 
-/// The most raw data in one message. It is below every limit on the size of a message.
+/// The maximum number of raw (non-JSON) bytes in one gRPC message. It is below every message size limit.
 const RAW_BYTES: usize = 256 << 10;
 
 /// Converts a JSON object to a gRPC message.

@@ -43,7 +43,7 @@ impl Passwords {
         hash.map(|hash| Secret(hash.into())).map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// Returns true if the hash is that of the password.
+    /// Returns true if the password matches the hash.
     ///
     /// # Errors
     /// Too many callers are waiting to authenticate as this user.
@@ -59,7 +59,7 @@ impl Passwords {
     /// Sleeps for as long as a comparison would take. Used for users that do not exist, so that timing does
     /// not reveal them.
     pub async fn pretend(&self) {
-        // At cost 10 a comparison takes about this long.
+        // A comparison takes about 50 ms at the default cost of 10, and twice as long for each step above.
         let millis = 50.0 * 2f64.powi(self.cost as i32 - DEFAULT_COST as i32);
         tokio::time::sleep(Duration::from_secs_f64((millis / 1000.0).min(5.0))).await;
     }
@@ -70,7 +70,7 @@ impl Passwords {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let turn = self.turns.wait(user).await.ok_or(ApiError::TooManyRequests)?;
-        // The turn lasts as long as the work, even if the caller is gone.
+        // Hold the semaphore's permit until the work ends, even if the caller is gone.
         let done = tokio::task::spawn_blocking(move || {
             let result = work();
             drop(turn);
