@@ -53,7 +53,7 @@ impl RequestHeaders {
         let long =
             std::iter::once((":path", path)).chain(others.iter().map(|(name, value)| (*name, &**value)));
         for (at, (name, value)) in long.enumerate() {
-            // A literal that is entered into the table.
+            // 0x40 begins a literal header that the peer adds to its dynamic table.
             first.push(0x40);
             literal(&mut first, name);
             literal(&mut first, value);

@@ -97,7 +97,7 @@ pub(crate) struct Http2 {
     /// Finished calls; the caller removes them.
     pub(crate) done: Vec<Done>,
     streams: VecDeque<Stream>,
-    /// The stream id of the front of `streams`.
+    /// The stream id of the first element of `streams`.
     front: u32,
     in_flight: usize,
     blocked: VecDeque<u32>,
@@ -237,7 +237,7 @@ impl Http2 {
             .collect()
     }
 
-    /// Processes received bytes. Returns how many of them were complete frames.
+    /// Processes received bytes. Returns the number of bytes consumed, which covers complete frames only.
     pub(crate) fn receive(&mut self, bytes: &[u8]) -> Result<usize, Fault> {
         let mut used = 0;
         while let Some(header) = bytes[used..].first_chunk::<FRAME_HEADER>() {

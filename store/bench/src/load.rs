@@ -174,10 +174,10 @@ impl Request {
         Request::new(message, keys)
     }
 
-    /// Prepares a request. `message` has the key 0 wherever a key is to be filled in.
+    /// Prepares a request. `message` has key number 0 as a placeholder wherever a key is to be filled in.
     fn new<Q: Rpc>(message: Q, keys: KeySpace) -> Request {
         let body = message.encode_to_vec();
-        // gRPC's frame header: uncompressed, and the length.
+        // gRPC's message prefix: a zero byte for "not compressed", and then the length.
         let mut bytes = vec![0];
         bytes.extend_from_slice(&(body.len() as u32).to_be_bytes());
         bytes.extend_from_slice(&body);

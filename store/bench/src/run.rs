@@ -236,7 +236,7 @@ impl Link {
         .await
     }
 
-    /// Sends the buffer and processes what arrives, once.
+    /// Writes the send buffer to the socket, then waits for one read and processes its bytes.
     async fn turn(&mut self) -> io::Result<()> {
         let count = poll_fn(|context| {
             // The remaining bytes are sent when the socket accepts more, or after the next answers.

@@ -56,7 +56,7 @@ use tls::TlsOptions;
 use tuning::Tuning;
 pub use watcher::Watcher;
 
-/// The names of the token, the keyspace and the consistency in the metadata of a call.
+/// The gRPC metadata keys that carry a call's token, keyspace and consistency level.
 const METADATA: [&str; 3] = ["token", "quorate-keyspace", "quorate-consistency"];
 
 #[derive(Clone)]
@@ -146,8 +146,8 @@ impl Connection {
         self.raw.receive(request).await
     }
 
-    /// Begins a call with a stream of requests. It sends `hasleader`, so the server ends the call if it loses
-    /// contact with the leader.
+    /// Begins a call with a stream of requests. The call has the metadata `hasleader`, so a server that loses
+    /// contact with the leader ends the call.
     pub async fn converse<Q: Rpc<Bidirectional>>(&self, first: &Q) -> Result<Responses<Q::Response>, Status> {
         self.raw.with("hasleader", "true").converse(first).await
     }

@@ -69,7 +69,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 }
 
 impl Options {
-    /// Returns true if endpoints were named.
+    /// Returns true if the user has given endpoints, on the command line or in the environment.
     pub fn has_endpoints(&self) -> bool {
         self.endpoints.iter().any(|list| !list.0.is_empty())
     }

@@ -25,9 +25,9 @@ pub struct Watcher {
     /// The index of the client's endpoint at which the next stream is opened.
     next: usize,
     was_created: bool,
-    /// True from the report that a stream was lost until a new stream is open.
+    /// True if the loss of a stream has been reported, and no new stream is open yet.
     is_lost: bool,
-    /// Notifying this sends a progress request to the server.
+    /// Each notification makes the watcher send a progress request to the server.
     progress: Arc<Notify>,
 }
 

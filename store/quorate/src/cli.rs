@@ -130,7 +130,7 @@ fn with_short_help(mut command: clap::Command) -> clap::Command {
     })
 }
 
-/// Returns all commands as man pages show them.
+/// Returns clap's definition of all commands, from which the man pages are generated.
 fn described() -> clap::Command {
     let command = with_short_help(Cli::command().disable_help_subcommand(true));
     command.mut_subcommand("serve", |_| flags::command())

@@ -90,8 +90,8 @@ pub(crate) fn flush() {
     OUTPUTS.get().into_iter().flatten().for_each(Queue::flush);
 }
 
-/// Prints why the process ends on standard error, after the log. Does not block for ever if the output is not
-/// read.
+/// Flushes the log, and then prints the reason for exiting to standard error. Does not block for ever if the
+/// output is not read.
 pub(crate) fn last_words(text: &str) {
     flush();
     if let Ok(mut stderr) = Queue::start(io::stderr()) {

@@ -42,7 +42,7 @@ pub(crate) fn end_process() {
 mod tests {
     use super::*;
 
-    /// The environment variable that is set for the process in which the test panics.
+    /// The environment variable that tells the test's child process where to panic: in a thread or a task.
     const PLACE: &str = "QUORATE_TEST_PANIC_IN";
 
     #[test]

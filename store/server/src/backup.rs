@@ -68,7 +68,8 @@ fn plan(directory: &Directory, authentication: bool) -> pb::BackupPlanResponse {
     pb::BackupPlanResponse { settings: Some(settings), groups: groups.collect() }
 }
 
-/// Refuses a call if the cluster's level is below 6. Waits briefly, since a new cluster is about to reach it.
+/// Refuses a call if the cluster's level is below 6, which backups need. Waits briefly first, because a new
+/// cluster reaches that level only shortly after its start.
 async fn check_level(caller: &Caller<'_>) -> Result<(), ApiError> {
     let of_level_6 = Command::Keyspace(DirectoryChange::DefaultReplicas(0));
     caller.as_node().cluster.wait_for_level(&of_level_6).await.then_some(()).ok_or(ApiError::NeedsLevel6)
@@ -117,7 +118,7 @@ impl pb::backups_server::Backups for Backups {
             caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
             caller.await_closing().await;
         }
-        // Never take replicas from existing groups: only `quorate replicas` has the safety checks for that.
+        // Never lower the number of replicas of existing groups: only `quorate replicas` has checks for that.
         let is_safe = directory.is_empty() || replicas >= directory.default_replicas();
         if replicas > 0 && directory.chosen_replicas().is_none() && is_safe {
             let change = Command::Keyspace(DirectoryChange::DefaultReplicas(replicas));

@@ -37,7 +37,8 @@ const USED: [(&str, &str); 10] = [
     ("\0", "\0"),
 ];
 
-/// The callers. `root` and `u` have passwords, and `u` has whatever roles it was given.
+/// The users that send requests; the empty name is a caller without a token. `root` and `u` have passwords,
+/// and `u` has whatever roles it was given.
 const CALLERS: [&str; 3] = ["root", "u", ""];
 
 #[derive(Clone, Debug)]

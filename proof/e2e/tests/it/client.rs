@@ -311,7 +311,8 @@ fn etcdctl_sees_the_same_at_etcd_and_here() {
     }
 }
 
-/// Repeats the comparison over TLS, where certificates are checked by every command.
+/// Compares etcdctl's output at etcd and at Quorate over TLS. Every command verifies the server's
+/// certificate.
 #[test]
 fn etcdctl_sees_the_same_over_tls() {
     let office = Office::new();
@@ -389,7 +390,7 @@ fn an_election_is_observed() {
     assert_eq!(observer.output(), format!("{}{}", ann.output(), bob.output()));
 }
 
-/// etcdctl and this client make the same keys, so they exclude each other.
+/// etcdctl and `quorate lock` name their lock keys in the same way, so they exclude each other.
 #[test]
 fn a_lock_is_shared_with_etcdctl() {
     let Some(etcdctl) = etcdctls().pop() else { return };

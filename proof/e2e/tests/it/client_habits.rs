@@ -67,7 +67,7 @@ fn empty_variables_and_flags_count_as_unset() {
         [("ETCDCTL_INSECURE_SKIP_TLS_VERIFY", "1"), ("ETCDCTL_ENDPOINTS", &endpoint), ("ETCDCTL_HEX", "0")];
     let output = quorate().args(["get", "a"]).envs(skips).output().expect("it runs");
     assert_eq!(output.stdout, b"a\nb\n", "{output:?}");
-    // Scripts set this for all clusters, even for those without TLS.
+    // Scripts set `--insecure-skip-tls-verify` for all clusters, even for those without TLS.
     let bare = endpoint.trim_start_matches("http://");
     assert_eq!(ok(&["get", "a", "--endpoints", bare, "--insecure-skip-tls-verify"]), "a\nb\n");
 }
@@ -173,7 +173,7 @@ fn completions_exist_for_every_shell() {
     );
 }
 
-/// The help fits into 80 columns, and the description of a command into one screen.
+/// The help fits into 80 columns. To stay short, the help of a command leaves out the shared flags.
 #[test]
 fn help_fits_a_terminal() {
     let help = |words: &[&str]| {

@@ -216,7 +216,7 @@ fn open_keyspaces_are_named_and_own_users_take_precedence() {
     root(&cluster, "auth enable --keyspace t");
     assert_access("own-users");
     assert!(said(&cluster, 0, "get k --keyspace t --user root:secret").contains("authentication failed"));
-    // The keyspace's own `root` cannot open the keyspace: without its own users, it is closed again.
+    // If the keyspace's own `root` disables authentication there, the cluster's users are required again.
     cluster.ok(0, &words("auth disable --keyspace t --user root:tenant"));
     assert!(said(&cluster, 1, "get k --keyspace t").contains(NO_USER));
     assert_eq!(root(&cluster, "get k --keyspace t"), "k\nv\n");

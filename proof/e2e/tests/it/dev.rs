@@ -1,4 +1,4 @@
-//! `quorate dev` and the client verbs, as people run them: real processes, real ports, real files.
+//! `quorate dev` and the client commands, as people run them: real processes, real ports, real files.
 
 use std::io::Write;
 use std::path::Path;

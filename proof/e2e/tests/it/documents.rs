@@ -256,7 +256,7 @@ fn runbook() {
     run_page("docs/operate/runbook.md", &[("export ETCDCTL_ENDPOINTS", before)]);
 }
 
-/// Each alert has a section of its own, which has commands, and each section is that of an alert.
+/// The runbook has exactly one section for each alert, and every such section contains commands.
 #[test]
 fn the_runbook_has_every_alert() {
     let read = |file: &str| fs::read_to_string(root().join(file)).expect(file);
@@ -355,7 +355,7 @@ const GREETINGS: &str = "hello\nhello again\none at a time\n";
 /// For each example program: its language, a command that succeeds if the client library is installed, and
 /// the command that runs the program.
 ///
-/// Debian has Go's client as of release 3.4, which has the same functions under another path.
+/// Debian packages release 3.4 of etcd's Go client, which has the same functions under another import path.
 const LANGUAGES: &[[&str; 3]] = &[
     ["python", "python3 -c 'import etcd3gw'", "python3 program"],
     ["js", "node -e 'require(\"etcd3\")'", "node program"],

@@ -16,7 +16,7 @@ use crate::http::{get, post};
 /// The size of an object that takes one block.
 const OBJECT_BYTES: usize = 100_000;
 
-/// Starts a cluster with the tests' key, and the bucket `data` with this many objects.
+/// Starts a cluster with the tests' S3 access key, and the bucket `data` with this many objects.
 fn filled(members: usize, objects: usize) -> Cluster {
     let cluster = Cluster::start(setup(members).with_s3());
     cluster.create_s3_key(0);
@@ -51,7 +51,7 @@ fn fails(cluster: &Cluster, line: &str, text: &str) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Returns the sum of a figure of `files status` over the members that answer.
+/// Returns the sum of the field `figure` of `files status` over the members that answer.
 fn total(cluster: &Cluster, figure: &str) -> u64 {
     let status = files_json(cluster, "status");
     status["members"].as_array().expect("members").iter().filter_map(|member| member[figure].as_u64()).sum()

@@ -15,16 +15,16 @@ const RECORDED: &str = include_str!("gateway/recorded.txt");
 /// The cases in which Quorate differs from etcd 3.5.1 on purpose (`docs/etcd/reference.md`, JSON over HTTP).
 /// Each has a request, the expected status, and a part of the expected body.
 const DIFFERENCES: &[(&str, u16, &str)] = &[
-    // Newer releases have more fields.
+    // Like newer releases of etcd, Quorate reports more fields.
     ("/v3/maintenance/status {}", 200, r#""storageVersion":"3."#),
-    // The answer also has the program's own version.
+    // The answer also has Quorate's own version.
     ("GET /version", 200, r#""etcdcluster":"3."#),
-    // Releases from 3.5.2 on have this path.
+    // etcd has this path only from release 3.5.2 on.
     ("/v3/maintenance/hashkv {}", 200, r#""hash":"#),
     // The JSON library has its own error texts, which name the field.
     (r#"/v3/kv/range {"key":"!!"}"#, 400, "expected a string in base64 for `key`"),
     ("/v3/kv/range {bad", 400, "key must be a string at line 1 column 2"),
-    // Releases from 3.6 on accept every form of base64.
+    // Like etcd from 3.6 on, Quorate accepts every form of base64.
     (r#"/v3/kv/range {"key":"Zm8_"}"#, 200, r#""revision":"3""#),
     (r#"/v3/kv/range {"key":"Zm8"}"#, 200, r#""revision":"3""#),
 ];
@@ -91,8 +91,8 @@ fn masked(body: &str) -> String {
     text
 }
 
-/// As in etcd, a snapshot arrives in lines: the file, and then its hash. The number of lines depends on the
-/// size of the file.
+/// As in etcd, a snapshot arrives as lines of JSON: the parts of the file, and then its hash. The number of
+/// lines depends on the size of the file.
 #[test]
 fn a_snapshot_comes_in_lines() {
     let cluster = start(1);

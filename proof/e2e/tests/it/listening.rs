@@ -14,7 +14,8 @@ fn serve(port: u16, directory: &std::path::Path, words: &[String]) -> Process {
     member
 }
 
-/// A wildcard address includes IPv6, as in Go. Some programs resolve `localhost` to `::1`.
+/// As in Go, listening on `0.0.0.0` includes IPv6. That matters because some programs resolve `localhost` to
+/// `::1`.
 #[test]
 fn all_addresses_are_those_of_ipv6_too() {
     if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {

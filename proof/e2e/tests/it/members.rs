@@ -21,8 +21,8 @@ quorate_harness::under_each_protocol!(
     a_member_that_is_alone_waits_for_nobody
 );
 
-/// A member that has just connected does not count as healthy for five seconds. This flag lets most tests
-/// skip that wait.
+/// A member counts as healthy for a membership change only after it has been connected for five seconds. This
+/// flag lets most tests skip that wait.
 const LAX: &str = "--strict-reconfig-check=false";
 
 async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol: &str) {
@@ -206,7 +206,7 @@ async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     load.ends_kept(&cluster.endpoint(lost)).await;
 }
 
-/// Waits until the member `at` is a voter, and asserts that the member `by` no longer lists it as `old`.
+/// Waits until the member `at` is a voter, and asserts that member `by` lists it under a new id, not `old`.
 async fn votes_again(cluster: &Cluster, at: usize, by: usize, old: &str) {
     let begun = std::time::Instant::now();
     while raw::status(&cluster.endpoint(at))
@@ -268,7 +268,8 @@ async fn a_damaged_log_is_read_around_and_named(protocol: &str) {
     load.ends_kept(&cluster.endpoint(0)).await;
 }
 
-/// A member that is down while all members it knows are replaced is found by the new members.
+/// While one member is down, all the members that it knows are replaced. The new members must find it when it
+/// comes back.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() {
     let mut cluster = Cluster::found(setup(5).flag(LAX), 3);

@@ -1,4 +1,5 @@
-//! Calls with one request whose client leaves its stream open until it has the answer.
+//! Tests calls that take a single request, from a client that keeps the request stream open until it has the
+//! answer.
 
 use quorate_api::schema::Schema;
 use quorate_harness::TIMEOUT;

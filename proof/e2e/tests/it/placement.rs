@@ -130,8 +130,8 @@ impl Writers {
 
 const WRITERS: u64 = 4;
 
-/// Waits until no replica moves and no member has more than a tenth above its share. Returns how long that
-/// took.
+/// Waits until no replica moves and no member exceeds its even share of replicas by more than 10 %. Returns
+/// how long that took.
 async fn wait_until_even(endpoint: &str, nodes: usize, keyspaces: usize) -> Duration {
     let begun = Instant::now();
     let bound = (keyspaces * 3 * 110).div_ceil(100 * nodes) as u64;

@@ -115,7 +115,7 @@ impl Shown {
         observers
     }
 
-    /// Waits for some more reads and watches.
+    /// Waits until `count` more reads and `count` more watches have been served.
     async fn goes_on(&self, count: usize) {
         let begun = Instant::now();
         for counted in [&self.reads, &self.watches] {

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 
 use crate::common::{setup, start};
 
-/// More puts than a leader keeps of its log for followers (10,000 entries by default).
+/// A number of puts that exceeds the log entries that a leader keeps for followers (10,000 by default).
 const PUTS: u64 = 20_500;
 
 /// The number of puts in flight at a time.

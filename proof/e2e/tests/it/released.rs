@@ -31,8 +31,8 @@ fn releases() -> Vec<PathBuf> {
 
 pub fn program_of(release: &Path, directory: &Path) -> PathBuf {
     let program = directory.join("quorate");
-    // A child writes the file. If this process did, children that other tests fork meanwhile would inherit
-    // the descriptor, and running the file would fail with ETXTBSY.
+    // A child process writes the file. If this process did, children that other tests fork meanwhile would
+    // inherit the descriptor, and running the file would fail with ETXTBSY.
     let mut unpack = Command::new("sh");
     unpack
         .args(["-c", r#"xz -dc "$0" >"$1" && chmod +x "$1""#])

@@ -38,8 +38,8 @@ async fn a_watch_sees_every_write_after_its_headers_as_in_etcd() {
     }
 }
 
-/// A client that waits for the response headers before it sends its first request would wait for ever at
-/// etcd. It works with earlier releases of Quorate, so it must keep working.
+/// A client may wait for the response headers before it sends its first request. With etcd such a client
+/// would hang, but earlier releases of Quorate serve it, so this release must, too.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_may_wait_for_the_headers_before_its_first_request() {
     let cluster = start(1);

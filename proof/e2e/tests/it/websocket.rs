@@ -51,7 +51,7 @@ impl Socket {
     fn send(&mut self, kind: u8, payload: &[u8]) {
         let length =
             u8::try_from(payload.len()).ok().filter(|length| *length < 126).expect("a short message");
-        // Clients mask what they send: here with zeros.
+        // A WebSocket client must mask its frames. A masking key of zeros leaves the payload unchanged.
         let frame = [&[kind, 0x80 | length, 0, 0, 0, 0], payload].concat();
         self.0.write_all(&frame).expect("sent");
     }

@@ -74,7 +74,7 @@ impl Endpoints {
     }
 }
 
-/// Returns a client of the endpoints, or of all members.
+/// Returns a client for all members if `all_members` is true, and otherwise for the configured endpoints.
 pub(super) async fn targets(context: &Context, all_members: bool) -> Result<Client, ClientError> {
     if !all_members {
         return Ok(context.client.clone());

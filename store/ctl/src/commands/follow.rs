@@ -208,7 +208,8 @@ impl Following {
         }
     }
 
-    /// Ignores errors: copying reports a server that is lost, and the next call tries again.
+    /// Compacts the target as far as the source is compacted. Errors are ignored: the copying reports a lost
+    /// server, and the next call of this function tries again.
     async fn compact(&self, applied: i64) {
         let _ = self.compaction.follow(&self.source, &self.target, applied).await;
     }
@@ -250,7 +251,7 @@ impl Following {
     async fn copy(&self, copier: &mut Copier, changes: &mut Changes) -> Result<(), ClientError> {
         let mut check = tokio::time::interval(CHECK_INTERVAL);
         let (mut was_level, mut progress) = (false, Progress::default());
-        // The source's revision when the target first came close to it.
+        // The source's revision at the first check at which the target lagged by at most `MAX_BEHIND`.
         let mut goal = None;
         loop {
             tokio::select! {

@@ -86,7 +86,7 @@ impl Names {
 
     pub(super) fn list(&self, ids: &[u64]) -> String {
         let mut names = Vec::from_iter(ids.iter().map(|id| self.of(*id)));
-        // Sort only names. Scripts expect a list of ids in its original order.
+        // Sort only if names are shown: scripts expect a list of ids in its original order.
         if !self.0.is_empty() {
             names.sort();
         }

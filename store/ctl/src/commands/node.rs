@@ -187,7 +187,8 @@ async fn show(context: &Context) -> Result<(), ClientError> {
     context.output.show_rows(&json, &columns, &rows, |row| with_commas(&row[..7]))
 }
 
-/// Returns a member's state, and the used and free space of its data or files disk, whichever has less free.
+/// Returns a member's state, and the used and free space of one of its disks. That is the disk of the data
+/// directory or the disk of the blocks, whichever has less free space.
 fn state_and_space(member: &pb::MemberHealth) -> [String; 3] {
     let disk = member.data_disk.into_iter().chain(member.files_disk).min_by_key(|disk| disk.free_bytes);
     let bytes = |read: fn(pb::DiskSpace) -> u64| disk.map_or("-".into(), |disk| files::bytes(read(disk)));

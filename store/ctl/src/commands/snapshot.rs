@@ -106,7 +106,7 @@ async fn warn_of_the_rest(connection: &Connection) {
     }
 }
 
-/// Returns the answer to a request for a list, or an empty list.
+/// Sends a request for a list. Returns an empty list if the call fails or times out.
 async fn listed<Q: Rpc>(connection: &Connection, request: Q) -> Q::Response {
     let answer = tokio::time::timeout(LIST_TIMEOUT, connection.call(&request)).await;
     answer.ok().and_then(Result::ok).unwrap_or_default()

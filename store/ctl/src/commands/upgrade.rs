@@ -79,7 +79,7 @@ async fn show(context: &Context) -> Result<(), ClientError> {
     result
 }
 
-/// The level of releases that do not report their level.
+/// The level that is assumed for a member whose release is too old to report one.
 const FIRST: u32 = 3;
 
 fn release(status: &pb::StatusResponse) -> String {

@@ -373,7 +373,7 @@ pub(super) const FLAGS: &[Flag] = &[
     none("pre-vote", Bool, "true"),
     none("disable-log-sampling", Bool, "false"),
     none("enable-pprof", Bool, "false"),
-    // The next two are for etcd's connections to itself, of which there are none here.
+    // The next two flags are for etcd's connections to itself. Quorate makes no such connections.
     none("client-cert-file", Text, ""),
     none("client-key-file", Text, ""),
     none("enable-distributed-tracing", Bool, "false"),

@@ -14,7 +14,7 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 use crate::flags::Rotation;
 
-/// The file that is written, and its size.
+/// A log file that is rotated when it grows too large.
 pub(super) struct Rotating {
     path: PathBuf,
     rotation: Rotation,

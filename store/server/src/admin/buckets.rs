@@ -1,5 +1,5 @@
-//! Buckets: a bucket's own number of replicas. It concerns the bucket's group, which has its records. Its
-//! blocks are in the volumes, which all buckets share.
+//! Sets a bucket's own number of replicas, and deletes buckets that have no replica left. The number applies
+//! only to the bucket's group, which has its records. The blocks are in the volumes, which all buckets share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub(super) async fn delete_if_lost(caller: &Caller<'_>, name: &str, is_forced: b
     caller.confirm_read().await?;
     let cluster = &caller.as_node().cluster;
     let name = GroupKind::Bucket.name(name);
-    // The directory alone answers for most buckets, which spares the survey.
+    // For most buckets the directory already shows that a replica is left, so no survey is needed.
     let has_data = |entry: &DirectoryEntry| entry.replicas.len() > entry.joining.len();
     if cluster.directory().get(&name).is_none_or(has_data) {
         return Ok(false);

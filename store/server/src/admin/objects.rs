@@ -1,8 +1,8 @@
 //! Lists, reads, writes and deletes objects for the console, with the rights of the cluster's `root`.
 //!
-//! Objects travel inside messages, so no URL of the client port serves one, and none can run as a page of the
-//! console's origin. A call holds a few blocks at most, and leases them from the same budget as S3's
-//! requests.
+//! Objects are sent inside API messages, and no URL of the client port serves one. So a browser can never run
+//! an object as a page of the console's origin. A call holds a few blocks at most, and reserves their memory
+//! from the same budget as S3's requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::{check_bucket_name, in_object_store, status_of};
 
-/// The most that one read returns.
+/// The maximum number of bytes that one read returns.
 const READ_BYTES: u64 = 1 << 20;
 
 /// An upload whose client sends nothing for this long is given up.
@@ -97,7 +97,7 @@ async fn next_part(parts: &mut Parts) -> Result<Option<pb::ObjectPutRequest>, St
     timeout(STALL_TIMEOUT, parts.message()).await.map_err(stalled)?
 }
 
-/// Refuses an upload before its bytes are stored.
+/// Validates the key, size and content type of an upload, before any of its bytes are stored.
 fn check_upload(first: &pb::ObjectPutRequest) -> Result<(), Status> {
     let is_header = |text: &str| text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
     if !(1..=MAX_KEY_BYTES).contains(&first.key.len()) {

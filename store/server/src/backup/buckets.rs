@@ -12,8 +12,8 @@ use tonic::Status;
 
 use crate::admin::{check_bucket_name, status_of};
 
-/// The bytes of an object up to this size stay in its record, which every run saves anew. Larger ones get a
-/// file, which later runs share.
+/// In a backup, an object of up to this size is stored in its record, which every run saves anew. A larger
+/// object gets a file in the pool, which later runs share.
 const MAX_IN_RECORD_BYTES: usize = 1 << 10;
 
 pub fn decode<T: Decode>(bytes: Bytes) -> Result<T, Status> {

@@ -1,5 +1,5 @@
-//! Requests between members for the object store. The input is a list of requests, which one bucket gets in
-//! turn.
+//! Fuzzes the object store's requests between members. The input is a list of requests, which are applied to
+//! one bucket in order.
 
 use bytes::Bytes;
 use quorate_files::{

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_kv::{KeyValue, MemoryStorage, Meta, Record, Revision, Storage};
 use quorate_storage::image::{decode, encode};
 
-/// See `platform/storage/src/image.rs`.
+/// The first bytes of a snapshot, as defined in `platform/storage/src/image.rs`.
 const MAGIC_AND_VERSION: [u8; 3] = [b'Q', b'i', 2];
 const HEADER_BYTES: usize = 16;
 

@@ -77,7 +77,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     for packet in &packets {
         let frame = packet.encode().expect("it is small").concat();
         let payload = &frame[quorate_wire::frame::HEADER_BYTES..];
-        // Kinds are numbered from 1.
+        // Frame kinds are numbered from 1 on the wire, but from 0 in the fuzzer's input.
         sent.extend([frame[2] - 1, 0, payload.len() as u8]);
         sent.extend(payload);
         seeds.extend([1, 2].map(|greeting| [&[greeting], &sent[..]].concat()));

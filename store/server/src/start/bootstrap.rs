@@ -91,8 +91,7 @@ pub fn is_damage(error: &WalError) -> bool {
 
 /// Returns the identity in a data directory, if there is one.
 ///
-/// # Errors
-/// Another protocol wrote it, or it cannot be read.
+/// # Errors The directory was written under another consensus protocol, or cannot be read.
 pub fn identity_in(directory: &Path, protocol: &str) -> Result<Option<Identity>, StartError> {
     let log = directory.join("wal");
     if !exists(&log)? {
@@ -106,7 +105,7 @@ pub fn identity_in(directory: &Path, protocol: &str) -> Result<Option<Identity>,
     Ok(Some(Identity { cluster: found.cluster, member: found.node }))
 }
 
-/// Asks the other members for the member list, for a member with this identity that has lost its own list.
+/// Fetches the member list from the other members. Used by a member that has its identity but no such list.
 ///
 /// # Errors
 /// No member of its cluster answers.

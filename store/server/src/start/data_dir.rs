@@ -139,8 +139,8 @@ pub fn restore(
     Ok(())
 }
 
-/// Creates the state of a group that has never been here. `founding` is its first membership, if this
-/// member is a founder. Other members start empty, and a leader sends them the data.
+/// Creates the state of a group that is new to this member. `founding` is the group's initial membership, and
+/// is given only if this member is part of it. Other members start empty, and a leader sends them the data.
 ///
 /// # Errors
 /// The disk has failed.
@@ -232,7 +232,7 @@ impl DataDir<'_> {
         self.open_new(initial.identity, state, PeerAddresses::new())
     }
 
-    /// Starts with an empty state: a leader will send its own.
+    /// Creates the data directory of a joining member. Its state is empty until a leader sends a snapshot.
     fn join(self, identity: Identity, roster: &Roster) -> Result<Opened, StartError> {
         leftovers::clear(self.config)?;
         let state = self.load(FIRST_GROUP)?;

@@ -99,7 +99,7 @@ fn rewrite(
     saved.expect("a replay calls `finish`")
 }
 
-/// Returns a group's metadata for a member that continues alone with the groups in `here`.
+/// Returns `meta` with `own` as the only member. `here` lists the groups that have a replica on this member.
 fn alone(config: &Config, meta: &Meta, own: u64, here: &BTreeSet<GroupId>) -> Meta {
     let mut meta = Meta { members: Arc::new(without_others(config, &meta.members, own)), ..meta.clone() };
     if let Some(directory) = &mut meta.directory {

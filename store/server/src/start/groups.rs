@@ -29,7 +29,7 @@ pub struct RunningGroup {
     tasks: Vec<AbortHandle>,
 }
 
-/// [`RunningGroup::start`] for the member's protocol.
+/// A pointer to [`RunningGroup::start`], instantiated for the member's consensus protocol.
 pub type StartGroup = fn(&Cluster, Arc<Replica>, Recovered, Hosted, bool) -> RunningGroup;
 
 /// The groups of a member; the first group comes first.

@@ -16,8 +16,7 @@ use quorate_config::{Protocol, Url};
 
 /// Returns the id of the member whose data directory this is; `None` if it has not run yet.
 ///
-/// # Errors
-/// Another protocol wrote it, or it is in use.
+/// # Errors The directory was written under another consensus protocol, or is in use.
 pub fn member_in(directory: &Path, protocol: Protocol) -> Result<Option<u64>, StartError> {
     Ok(identity_in(directory, protocol.name())?.map(|identity| identity.member))
 }

@@ -36,8 +36,8 @@ use quorate_node::{ManagerInput, Shortage};
 /// The interval at which the services may retry what has failed, such as opening a port that was in use.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The delay after a failed read of the directory. Also how long to wait for the log before checking whether
-/// the member must stop.
+/// The delay after a failed read of the directory. Also the interval between checks whether the member has
+/// failed, while the manager waits for an answer from the log thread.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub struct ReplicaManager {

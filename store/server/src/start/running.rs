@@ -26,10 +26,10 @@ use quorate_node::volumes::RunningVolumes;
 use quorate_node::workers::WorkerStatus;
 use quorate_node::{ManagerInput, NodeContext};
 
-/// How long the requests in progress may take, and their clients to close their connections.
+/// How long a stopping member waits for requests in progress to finish, and for their clients to disconnect.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the errors of requests that could not be finished may take to reach their clients.
+/// How long a stopping member waits for the errors of unfinished requests to reach their clients.
 const ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The number of heartbeat intervals for which a member keeps running after it has transferred its
@@ -217,7 +217,7 @@ impl Node {
         groups.iter().for_each(RunningGroup::stop);
         self.node.log.send(LogInput::Stop);
         self.node.peers.stop();
-        // The listeners block in accept; a connection wakes them.
+        // The threads of the peer listeners block in `accept`, so connect to each one to wake it.
         for address in &self.peer_addresses {
             let _ = std::net::TcpStream::connect_timeout(address, Duration::from_millis(200));
         }

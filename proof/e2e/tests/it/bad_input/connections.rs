@@ -16,7 +16,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The beginning of a frame between peers: the magic number, its kind, its length.
 const FRAME: &[u8] = b"Qw\x01\0\x40\0\0\0\0\0\0\0";
 
-/// The message that a member logs when it serves; it appears a second time after a restart.
+/// The message that a member logs once it is ready. A restart makes it appear in the log a second time.
 const AGAIN: &str = "ready to serve client requests";
 
 fn connect(port: u16) -> TcpStream {

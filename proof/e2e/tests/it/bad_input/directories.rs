@@ -47,7 +47,7 @@ async fn a_full_disk() {
         assert!(found.kvs().len() == 1, "the acknowledged put {n} of {acknowledged} is lost");
         assert_eq!((found.kvs()[0].value().len(), found.kvs()[0].version()), (60_000, 1));
     }
-    // An unacknowledged key may be there, because one put was in flight.
+    // There may be one more key: the last put may have been applied without being acknowledged.
     let count = etcd_client::GetOptions::new().with_prefix().with_count_only();
     let count = client.get("full/", Some(count)).await.expect("get").count() as usize;
     assert!((acknowledged..=acknowledged + 1).contains(&count), "{acknowledged}, {count}");
@@ -107,8 +107,8 @@ async fn directories_that_cannot_be_used() {
     unharmed(&cluster, "starts that were refused").await;
 }
 
-/// Replaces each file of the member in turn by garbage, in a copy. The member must either name the damage and
-/// touch nothing, or start without that file.
+/// For each file of the member, copies the data directory and overwrites the start of that file with garbage.
+/// The member must either refuse to start and leave the file untouched, or start without that file.
 fn damage(directory: &Path, words: &[String]) {
     let files: Vec<PathBuf> = ["wal", "state"]
         .iter()

@@ -41,7 +41,7 @@ fn back_up(cluster: &Cluster) -> (PathBuf, Value) {
     (folder, run)
 }
 
-/// Runs a command that must fail with exit code 1, and say all these texts.
+/// Runs a command that must fail with exit code 1, and print all of `texts`.
 fn fails(cluster: &Cluster, words: &[&str], texts: &[&str]) {
     let output = cluster.run(&[0], words);
     let says_all = texts.iter().all(|text| said(&output).contains(text));

@@ -28,7 +28,7 @@ fn start_limited(cluster: &Cluster, limit: &str) -> Process {
     member
 }
 
-/// Creates the bucket `public`, in which anybody may do these actions, with the object `large`.
+/// Creates the bucket `public`, with a policy that allows `actions` to anybody, and puts the object `large`.
 fn publish(client: &mut Client, actions: &str) {
     client.create_bucket("public").expect("a bucket");
     let policy = format!(
@@ -70,7 +70,7 @@ fn expect(socket: &mut TcpStream, text: &str) {
     }
 }
 
-/// Returns the beginning of a form with these fields, and this many bytes of its file.
+/// Returns the beginning of a multipart form upload: `fields`, and the first `file_bytes` bytes of the file.
 fn form(fields: &[(&str, &str)], file_bytes: usize) -> String {
     let field = |(name, value): &(&str, &str)| {
         format!("--x\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
@@ -80,7 +80,7 @@ fn form(fields: &[(&str, &str)], file_bytes: usize) -> String {
     fields.iter().map(field).collect::<String>() + file + &"f".repeat(file_bytes)
 }
 
-/// Returns the beginnings of requests. Anonymous clients send these, and then stall.
+/// Returns incomplete requests, which the test's anonymous clients send before they stall.
 fn openings() -> Vec<String> {
     let filler = " ".repeat(3 * BLOCK_BYTES);
     vec![

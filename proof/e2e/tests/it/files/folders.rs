@@ -19,7 +19,7 @@ fn folder(store: &Store, at: usize) -> PathBuf {
     store.cluster.home().join(format!("blocks-{at}"))
 }
 
-/// Starts a member with the folder of member `of`.
+/// Starts member `at` with the folder of blocks that belongs to member `of`.
 fn launch(store: &mut Store, at: usize, of: usize, flags: &[&str]) {
     let folder = format!("--files-dir={}", folder(store, of).display());
     store.cluster.launch_with(at, &[&[folder.as_str()], flags].concat());

@@ -23,8 +23,8 @@ quorate_harness::under_each_protocol!(histories_are_linearizable);
 const VERSIONED: &str = "versioned";
 const CLIENTS: u64 = 6;
 
-/// All clients work in one folder, which has a key for each of them. After this many requests they go on to a
-/// new one.
+/// The number of requests after which the clients go on to a new folder. All clients work in the same folder,
+/// which has one key per client.
 const FOLDER_REQUESTS: u64 = 120;
 
 /// The value that stands for a deleted key in the history.

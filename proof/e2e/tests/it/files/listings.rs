@@ -37,7 +37,7 @@ fn a_hundred_pages_show_one_revision_while_the_bucket_is_written_to() {
     assert_ne!(roaming.retry(|client| client.list_all(BUCKET, List::default())), before);
 }
 
-/// Asserts that a listing has all names, in one folder. Returns that folder.
+/// Lists the bucket, and asserts that it has exactly `names`, all in the same folder. Returns that folder.
 fn whole_folder(roaming: &mut Roaming, names: &Objects) -> String {
     let list = List { max_keys: Some(scaled(50, 1_000)), ..List::default() };
     let listed = roaming.retry(|client| client.list_all(BUCKET, list));
@@ -70,8 +70,8 @@ fn a_renamed_folder_is_never_seen_in_part() {
             });
         }
         let mut roaming = store.roaming(0);
-        // The last rename restores the first name, because the content of an object is derived from its first
-        // key.
+        // The last rename restores the folder's original name, because the final check derives the expected
+        // content of each object from its key.
         for (from, to) in (0..RENAMES).map(|from| (from, (from + 1) % RENAMES)) {
             let begun = Instant::now();
             let renamed =

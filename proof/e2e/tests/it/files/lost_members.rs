@@ -1,4 +1,5 @@
-//! Five members, of which two or three are lost for good: the plan, and what the recovery brings back.
+//! Five members, of which two or three are lost for good. Tests the plan that `quorate recover` prints, and
+//! the data that the recovery brings back.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ quorate_harness::under_each_protocol!(two_disks_are_lost, three_disks_are_lost);
 
 const KEYSPACES: [&str; 4] = ["k0", "k1", "k2", "k3"];
 
-/// Returns a cluster in which every replica has all data, its objects, and its status.
+/// Starts and fills a cluster, until every replica has all data. Returns the cluster, its objects and status.
 fn filled(protocol: &str) -> (Store, Objects, Value) {
     let store = Store::of(Cluster::start(Store::setup(5, protocol)));
     let objects = small_blobs("object", 40);

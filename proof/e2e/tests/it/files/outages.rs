@@ -255,7 +255,7 @@ fn a_backup_saves_a_group_whose_majority_returns_during_the_run() {
     let before = await_health(&cluster, 0);
     let pair = groups(&before).find(|group| group["name"] == "pair").expect("it is listed");
     let [away, left] = holders(&before, pair)[..] else { panic!("{before}") };
-    // A paused member is back at once, however slow the machine is.
+    // Pause the member instead of killing it, so that it can come back at once even on a slow machine.
     cluster.hang(away, true);
     cluster.await_write(&[left]);
     let folder = cluster.home().join("backups");

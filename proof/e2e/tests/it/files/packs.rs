@@ -51,7 +51,7 @@ pub fn blocks(folder: &Path) -> Vec<Block> {
     blocks
 }
 
-/// Returns the space that the packs take, without their holes.
+/// Returns the disk space that is allocated to the pack files. Holes in these sparse files do not count.
 pub fn allocated_bytes(folder: &Path) -> u64 {
     packs(folder).filter_map(|pack| pack.metadata().ok()).map(|metadata| metadata.blocks() * 512).sum()
 }

@@ -69,7 +69,8 @@ fn buckets_are_refused_until_the_level_has_risen() {
     store.verify(2, BUCKET, &[].into());
 }
 
-/// The library that parses S3 requests panics at this value. A panic that is not caught would end the member.
+/// The library that parses S3 requests panics at the metadata value `=?=`. If that panic were not caught, it
+/// would end the member.
 #[test]
 fn metadata_that_look_encoded_are_stored_and_end_no_member() {
     let store = Store::of(Cluster::start(Store::setup(1, "raft")));

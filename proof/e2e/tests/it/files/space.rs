@@ -116,7 +116,7 @@ fn a_full_disk_refuses_uploads_and_takes_puts() {
     };
     cluster.start_all();
     let store = Store::of(cluster);
-    // The disks are unmounted before the cluster removes its directories.
+    // Rebind `disks`, so that they are dropped, and unmounted, before the cluster removes its directories.
     let disks = { disks };
     (0..3).for_each(|at| disks[at].resize(used_bytes(&store, at) + RESERVE_BYTES + (scaled(6, 100) << 20)));
 

@@ -49,7 +49,7 @@ pub fn block_count(objects: &Objects) -> usize {
     objects.values().filter(|size| **size > INLINE_BYTES).map(|size| size.div_ceil(BLOCK_BYTES)).sum()
 }
 
-/// Sends each request to the next member.
+/// An S3 client that sends its requests to the members in turn (round-robin).
 pub struct Roaming {
     clients: Vec<Client>,
     turn: usize,
@@ -107,7 +107,7 @@ impl Store {
 
     pub fn create_bucket(&self, name: &str) {
         self.roaming(0).retry(|client| match client.create_bucket(name) {
-            // An earlier attempt has succeeded.
+            // The bucket exists already, so an earlier attempt has succeeded.
             Err(failure) if failure.status() == Some(409) => Ok(()),
             result => result,
         });
@@ -175,7 +175,7 @@ impl Store {
         begun.elapsed()
     }
 
-    /// Waits until each of three members has the same blocks, as many as given. Returns them.
+    /// Waits until all three members have the same blocks, at least `count` of them. Returns these blocks.
     pub fn await_copies(&self, count: usize) -> Vec<Key> {
         wait_until!(self.blocks(0).len() >= count, TIMEOUT, "{} of {count} blocks", self.blocks(0).len());
         let blocks = self.blocks(0);
@@ -196,9 +196,9 @@ impl Store {
         rows.iter().find(|row| row["name"] == format!("m{at}")).expect("a row").clone()
     }
 
-    /// Runs `work` in several threads, and kills the members in turn until all have returned. `work` gets its
-    /// thread's number, a client, and a flag that is set once every member has been killed. Requests must
-    /// succeed while a member is down, and again after it is back.
+    /// Runs `work` in several threads, and kills and restarts the members in turn until all threads have
+    /// returned. `work` gets its thread's number, a client, and a flag that is set once every member has been
+    /// killed. Requests must succeed while a member is down, and again after it is back.
     pub fn under_kills<T: Send>(
         &mut self,
         threads: usize,
@@ -212,7 +212,7 @@ impl Store {
                 scope.spawn(move || work(number, roaming, is_enough))
             };
             let workers: Vec<_> = (0..threads).map(spawn).collect();
-            // Waits for at least this time, and until requests succeed. Returns false once the work is done.
+            // Waits at least `least_ms`, and until requests succeed. Returns false once the work is done.
             let let_work = |least_ms: u64| {
                 let (end, before) =
                     (Instant::now() + Duration::from_millis(least_ms), successes.load(Ordering::SeqCst));

@@ -26,7 +26,7 @@ const MAX_FRAME: usize = 16 << 10;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How a stream ended, or that it did not.
+/// The outcome of a stream, including the case that it has not ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamEnd {
     Answered,
@@ -70,7 +70,7 @@ pub fn message(message: &impl Message) -> Vec<u8> {
     bytes
 }
 
-/// Encodes a header field that is not added to the table (RFC 7541 section 6.2.2).
+/// Encodes a header field that is not added to HPACK's dynamic table (RFC 7541 section 6.2.2).
 fn field(name: &str, value: &str) -> Vec<u8> {
     let mut field = vec![0];
     for text in [name, value] {
@@ -110,14 +110,14 @@ pub fn headers(stream: u32, path: &str, authority: &str, more: &[(&str, &str)]) 
 }
 
 impl Connection {
-    /// Connects, with the largest windows.
+    /// Connects with flow-control windows of 1 GiB.
     pub fn open(endpoint: &str) -> Connection {
         let mut connection = Connection::open_with_window(endpoint, 1 << 30);
         connection.send(&frame(WINDOW_UPDATE, 0, 0, &(1u32 << 30).to_be_bytes())).expect("a new connection");
         connection
     }
 
-    /// Connects with this window for each stream.
+    /// Connects with a flow-control window of `window` bytes for each stream.
     pub fn open_with_window(endpoint: &str, window: u32) -> Connection {
         let address = endpoint.trim_start_matches("http://");
         let socket = TcpStream::connect(address).expect("the server listens");

@@ -69,7 +69,7 @@ fn hello() -> Vec<u8> {
     quorate_wire::Hello::stranger("raft", 0).to_frame().concat()
 }
 
-/// Greets a peer port as a member that is about to join. Returns the number of bytes that are answered.
+/// Sends the hello of a joining member to a peer port. Returns the number of bytes received in reply.
 fn greet(port: u16, settings: ClientSettings) -> usize {
     let config = Client::new(ClientSettings { protocols: &[], ..settings }).expect("settings").config();
     let name = ServerName::try_from("localhost").expect("a name");

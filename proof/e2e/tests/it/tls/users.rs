@@ -20,8 +20,9 @@ use crate::common::free_ports;
 const DENIED: &str = "etcdserver: permission denied";
 const EMPTY: &str = "etcdserver: user name is empty";
 
-/// The caller, its token, and the results of: a put of `a`, which `alice` may write; a put of `z`; a lock on
-/// `b…`, which is hers, too; a watch on `a`; a list of all users.
+/// Each row has the common name of the client's certificate, the user whose token is sent, and the results of
+/// five calls: a put of `a`, a put of `z`, a lock on `b…`, a watch on `a`, and a listing of all users.
+/// `alice` may use `a` and `b…`.
 const ANSWERS: [(&str, &str, [&str; 5]); 6] = [
     ("alice", "", ["ok", DENIED, "ok", "ok", DENIED]),
     ("bob", "", [DENIED, DENIED, DENIED, DENIED, "etcdserver: user name not found"]),

@@ -24,7 +24,8 @@ use super::{Result, damaged, failed};
 
 const SUM_BYTES: u64 = 4;
 
-/// The size of the parts in which a file is read. A member accepts such a message whatever its limits are.
+/// The size of the parts in which a file is read. Each part is sent as one message, and a member accepts that
+/// size whatever its limits are.
 const PART_BYTES: u64 = 256 << 10;
 
 /// A batch of new files is moved to the pool when it has this many files or bytes.
@@ -60,7 +61,7 @@ impl Name {
         Bytes::copy_from_slice(&self.0.to_be_bytes())
     }
 
-    /// Returns the number of the folder that has the file.
+    /// Returns the file's shard: the number `XX` of its folder `blobs/XX/`.
     pub fn shard(self) -> u8 {
         self.0.to_be_bytes()[0]
     }
@@ -97,7 +98,7 @@ impl Pool {
         Ok(fs::metadata(&path).map_err(failed(&path))?.len().saturating_sub(SUM_BYTES))
     }
 
-    /// Visits the files of these shards. Files with other names are not the pool's, and are skipped.
+    /// Visits the files of these shards. Skips any file whose name is not a valid `Name` of its shard.
     pub fn for_each(
         &self,
         shards: impl Iterator<Item = u8>,
@@ -206,7 +207,7 @@ impl Adder {
         self.publish(&names).inspect_err(|error| *locked(&self.failure) = Some(error.to_string()))
     }
 
-    /// Makes all files that were added durable in the pool, and also those that other runs have added.
+    /// Moves this run's remaining files to the pool, and makes the pool durable, including other runs' files.
     pub fn finish(self) -> Result<()> {
         if let Some(failure) = locked(&self.failure).take() {
             return Err(ClientError::Input(failure));

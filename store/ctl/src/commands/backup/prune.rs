@@ -120,7 +120,8 @@ fn checked_records(
         match group.kind {
             Kind::Keyspace(_) => {}
             Kind::Bucket(_) => {
-                // Skip an incomplete entry, which may lack pool files. Its run never displaces an older one.
+                // Do not check a bucket whose backup failed: it may lack pool files. That is safe, because an
+                // incomplete run does not count towards `--keep`.
                 if entry.failure.is_empty() {
                     check_pool(&Pool::of(folder), &file)?;
                 }
@@ -131,8 +132,8 @@ fn checked_records(
     Ok(records)
 }
 
-/// Checks that the pool has a file of the right size for every object in these records. It reads none of
-/// them.
+/// Checks that the pool has a file of the right size for every object in these records. The files' contents
+/// are not read.
 fn check_pool(pool: &Pool, records: &Path) -> Result<()> {
     let check = |content: &pb::SavedContent| {
         let name = Name::of(content)?;

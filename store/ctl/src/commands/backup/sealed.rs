@@ -55,7 +55,7 @@ impl Writer {
     }
 }
 
-/// Opens a file for reading up to its checksum.
+/// Opens a file for reading its content, without the checksum at its end.
 fn content(path: &Path) -> Result<Take<BufReader<File>>> {
     let file = File::open(path).map_err(failed(path))?;
     let length = file.metadata().map_err(failed(path))?.len().checked_sub(SUM_BYTES);

@@ -99,7 +99,7 @@ impl Session {
         self.retry(|connection| self.wait(connection, connection.call(request)))
     }
 
-    /// Waits for a step of a call.
+    /// Blocks until `step` completes: a unary call, or one send or receive on a stream. Fails at the timeout.
     pub fn wait<T>(
         &self,
         connection: &Connection,
@@ -170,7 +170,8 @@ impl Session {
     }
 }
 
-/// Runs `work` in several threads on the jobs that `produce` submits. The first error ends both.
+/// Runs `work` in several threads on the jobs that `produce` submits. The first error stops both the workers
+/// and `produce`.
 pub fn in_parallel<T: Send, R>(
     produce: impl FnOnce(&mut dyn FnMut(T) -> Result<()>) -> Result<R>,
     work: impl Fn(T) -> Result<()> + Sync,

@@ -67,7 +67,7 @@ impl<'a> Findings<'a> {
         sentences
     }
 
-    /// Returns why the command fails, if it does.
+    /// Returns the reason for `quorate status` to fail, or `None` if there is none.
     pub(super) fn failure(&self) -> Option<String> {
         if self.status.groups.iter().any(is_unavailable) {
             return Some("a part of the cluster is unavailable".into());

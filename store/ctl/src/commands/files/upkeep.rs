@@ -21,7 +21,7 @@ use crate::commands::{Context, incomplete};
 /// Longest wait for the next report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the reports of one run have shown.
+/// What the progress reports of one scrub or sweep have shown.
 struct Run {
     first: pb::FilesStatusResponse,
     last: pb::FilesStatusResponse,

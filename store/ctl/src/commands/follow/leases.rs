@@ -128,7 +128,7 @@ impl Leases {
         Ok(())
     }
 
-    /// Renews the leases that are due, or all.
+    /// Renews the target's leases that are due, or all of them if `all` is true.
     pub(super) async fn renew(&self, all: bool) -> Result<(), ClientError> {
         let mut known = self.known.lock().await;
         let now = Instant::now();

@@ -30,7 +30,7 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for the members to confirm the alarm, since a member that hangs never does.
 const MEMBERS_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The time for which the revision must stay unchanged.
+/// How long the source's revision must stay unchanged to count as final.
 const QUIET_TIME: Duration = Duration::from_millis(50);
 
 async fn alarm(client: &Client, action: AlarmAction) -> Result<pb::AlarmResponse, ClientError> {

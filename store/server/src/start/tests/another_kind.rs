@@ -57,7 +57,7 @@ fn table(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuild
 
 struct Records;
 
-/// Appends a record. Without a record, it is a no-op.
+/// The command that appends a record. If `record` is `None`, it does nothing.
 struct Append {
     member: u64,
     request: u64,
@@ -250,7 +250,7 @@ impl Frontend for RecordsService {
         &self.connections
     }
 
-    /// Appends one line, and answers with the result.
+    /// Reads one line from the connection, appends it as a record, and answers with the result.
     fn serve(self: Arc<Self>, Accepted { socket, open, .. }: Accepted) -> Task<'static, ()> {
         Box::pin(async move {
             let mut socket = BufReader::new(socket);

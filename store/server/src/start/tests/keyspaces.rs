@@ -1,4 +1,5 @@
-//! A member whose replicas and request routing lag behind its directory, as they do while its disk is slow.
+//! Tests a member whose replicas and request routing lag behind its directory, as they do while its disk is
+//! slow.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Calls wait as long as their client does, and no longer.
+//! Tests that a member keeps working on a call for as long as the client waits for it, and no longer.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -28,7 +28,8 @@ fn explain(error: ClientError, key: &str) -> ClientError {
 impl Task<'_> {
     pub(super) fn bucket(&self) -> Result<()> {
         let begun = self.step(Step::Begin, 0, None)?;
-        // Fail if `--only` names the bucket: the user may want objects back that were deleted since.
+        // The bucket may be restored already. Report that as an error if `--only` names it, because the user
+        // may expect to get back objects that were deleted since.
         if begun.finished && !self.options.only.is_empty() {
             return Err(ClientError::Input(format!(
                 "bucket {} was restored from this run before, and is left as it is, with all changes since: \
