@@ -32,8 +32,8 @@ pub struct Node {
     pub successors: Vec<u64>,
 }
 
-/// Returns true if `place` lies strictly between `from` and `upto`, going around the ring. If the two are
-/// equal, every other position does.
+/// Returns true if `place` lies strictly between `from` and `upto`, going around the ring. If `from` equals
+/// `upto`, all other positions lie between them.
 fn between(place: u64, from: u64, upto: u64) -> bool {
     let to = |other: u64| other.wrapping_sub(from);
     place != from && place != upto && (from == upto || to(place) < to(upto))

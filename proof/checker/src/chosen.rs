@@ -3,8 +3,8 @@
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001), §2.2, P2a: "if a proposal with value v is chosen, then every
 //! higher-numbered proposal accepted by any acceptor has value v". For Raft and Zab it follows from
-//! LeaderCompleteness; for Paxos it is the purpose of phase 1. It checks the writes of acceptors instead of
-//! the beliefs of leaders.
+//! LeaderCompleteness; for Paxos it is the purpose of phase 1. This checker looks at what acceptors write,
+//! not at what leaders believe.
 //!
 //! Fed with every entry that any node writes to its log, and with every commit, in any order. The ballot of a
 //! commit is the ballot that the committing node had promised when it learned of the commit. That is at or
@@ -21,7 +21,7 @@ const PROPERTY: &str = "ChosenStays";
 /// Everything that any node has accepted or committed in one slot.
 #[derive(Clone, Debug, Default)]
 struct Slot {
-    /// The earliest ballot by which a value is known to have been chosen, and the value's digest.
+    /// The lowest ballot at or before which a value is known to have been chosen, and the value's digest.
     chosen: Option<(Ballot, u64)>,
     /// Each accepted value, with the first node that accepted it.
     accepted: Vec<(u64, Entry)>,

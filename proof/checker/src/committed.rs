@@ -1,5 +1,5 @@
-//! Property **CommittedStable**: an index once committed, by any node, has the same entry on every node for
-//! ever.
+//! Property **CommittedStable**: once any node has committed an index, that index has the same entry on every
+//! node for ever.
 //!
 //! Source: Raft, fig. 3, State Machine Safety (TLA+ `StateMachineSafety`; Paxos: at most one value is chosen
 //! per slot). The checker keeps one global log of committed entries. Every commit of every node is fed in,
@@ -39,8 +39,8 @@ impl Committed {
         Self { ignore_ballots: true, ..Self::default() }
     }
 
-    /// Records that `node` committed, at `index`, the entry of ballot `id` (round, node) with contents
-    /// `digest`.
+    /// Records that `node` committed an entry at `index`. `id` is the entry's ballot (round, node), and
+    /// `digest` the digest of its contents.
     pub fn observe(&mut self, node: u64, index: u64, id: (u64, u64), digest: u64) -> Result<(), Violation> {
         let first = *self.entries.entry(index).or_insert(First { by: node, id, digest });
         if first.digest == digest && (self.ignore_ballots || first.id == id) {

@@ -4,8 +4,8 @@
 //! most one established leader per epoch. A Paxos ballot includes its node, so several nodes may lead the
 //! same round, and the property is about the whole ballot.
 //!
-//! The same node may be seen leading the same round again, even after a restart. A leader never resumes a
-//! term after a restart, but the core asserts that itself.
+//! The check allows a node to be reported as the leader of the same round again, even after a restart. A
+//! leader must not resume a term after a restart, but that rule is asserted in the core, not here.
 
 use crate::Violation;
 use crate::log::Ballot;

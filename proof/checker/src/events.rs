@@ -4,7 +4,8 @@
 //! with a change takes the next revision, so the revisions in the full history are 2, 3, 4, … without a gap,
 //! and several events share one only as parts of one transaction. A key's first put has `version` 1 and
 //! `create_revision` equal to its own revision; each further put adds 1 to `version` and keeps
-//! `create_revision`; a delete ends the generation and requires a live key.
+//! `create_revision`; a delete requires that the key exists, and ends its *generation* (its lifetime from
+//! creation to deletion).
 //!
 //! The history is the reference for [`crate::acknowledged`], [`crate::replay`] and [`crate::watch`]. Read it
 //! from the store's multi-version records (all revisions, before any compaction), not from a watch, which is
@@ -34,7 +35,7 @@ pub enum Change {
     /// A value was set.
     Put {
         value: Bytes,
-        /// Revision of the creation of this generation.
+        /// The revision at which the key was last created.
         create_revision: u64,
         version: u64,
     },

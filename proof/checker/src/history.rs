@@ -24,11 +24,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use core::fmt;
 
-/// A key's live record as a read shows it.
+/// The record of an existing key, as a read returns it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub value: Bytes,
-    /// Revision of the put that created this generation of the key.
+    /// The revision of the put that last created the key.
     pub create_revision: u64,
     /// Revision of the newest put.
     pub mod_revision: u64,
@@ -75,8 +75,8 @@ impl Call {
     }
 }
 
-/// The result of a call. `revision` is that of the response header: the store's revision at the operation's
-/// instant, which for a write is its own revision.
+/// The result of a call. `revision` is that of the response header: the store's revision when the operation
+/// took effect. For a write, that is the revision that the write created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Return {
     Put {
@@ -232,7 +232,8 @@ pub struct Ticket(usize);
 
 /// Records operations and stamps them with a counter, so that all times are distinct.
 ///
-/// An operation without an end is ambiguous, which is correct if a run stops before it ends.
+/// An operation stays ambiguous until its end is recorded, so the history is valid even if the run stops
+/// while operations are in flight.
 #[derive(Clone, Debug, Default)]
 pub struct Recorder {
     clock: u64,

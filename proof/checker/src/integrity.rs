@@ -5,7 +5,8 @@
 //! has broadcast (v, z)". It holds for Raft as well. It is not checked for Paxos, where a later leader
 //! proposes an old value again under its own ballot.
 //!
-//! Fed with what each leader writes under its own ballot, which is its broadcast, and with every commit.
+//! Fed with every commit (a delivery), and with the entries that each leader writes under its own ballot (its
+//! broadcasts).
 
 use crate::Violation;
 use crate::log::Entry;

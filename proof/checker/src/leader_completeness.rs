@@ -8,10 +8,10 @@
 //! The entry must be in the successor's log, too. So the logs of the latest [`LEADERS_KEPT`] leaders are kept
 //! and checked again at every commit.
 //!
-//! It also holds for Zab (PrimaryIntegrity: a primary has delivered what earlier epochs delivered before it
-//! broadcasts) and for Multi-Paxos, where a leader with a quorum of promises has every chosen value (Lamport
-//! 2001, §3). There a later leader proposes the value again under its own ballot, so only contents must
-//! agree: use [`LeaderCompleteness::ignoring_ballots`].
+//! The property also holds for Zab (PrimaryIntegrity: a primary has delivered what earlier epochs delivered
+//! before it broadcasts) and for Multi-Paxos, where a leader with a quorum of promises has every chosen value
+//! (Lamport 2001, §3). In Multi-Paxos a later leader proposes the value again under its own ballot, so only
+//! contents must agree: use [`LeaderCompleteness::ignoring_ballots`].
 //!
 //! Caveat: for a commit, pass the round that the committing node was in when it learned of the commit. That
 //! is at or after the round in which the entry was committed, which makes the check weaker, but never wrong.
@@ -26,7 +26,7 @@ const PROPERTY: &str = "LeaderCompleteness";
 /// The number of elections whose logs are kept, to check commits that are learned late.
 pub const LEADERS_KEPT: usize = 16;
 
-/// Commits with their rounds, and elected leaders with their logs.
+/// The checker. It keeps the commits with their rounds, and the elected leaders with their logs.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderCompleteness {
     /// For each index, the earliest round in which it was seen committed, and the entry.

@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 
 use crate::Violation;
 
-/// Keys with their values. A value stands for one version's content.
+/// The objects of a bucket, by key. The number identifies the content of an object's version.
 type Objects = BTreeMap<String, u64>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001), §2.2, P1a, for the acceptor's promise; Raft, fig. 2, for
 //! currentTerm, which increases, and votedFor, one per term; Junqueira and others, "Zab" (DSN 2011), §V, for
-//! acceptedEpoch and currentEpoch, of which the second never exceeds the first: a node adopts the history
-//! only of a leader to which it has made a promise.
+//! acceptedEpoch and currentEpoch. currentEpoch never exceeds acceptedEpoch, because a node adopts a leader's
+//! history only after it has made a promise to that leader.
 //!
 //! Fed with each node's writes, and with its durable state at every start: writes that were not durable
 //! before a crash may be lost, and do not count as promises.

@@ -11,7 +11,7 @@ use alloc::format;
 
 const PROPERTY: &str = "StateHash";
 
-/// The first hash at each applied index, and its node.
+/// For each applied index, the first hash that was reported, and the node that reported it.
 #[derive(Clone, Debug, Default)]
 pub struct StateHash {
     hashes: BTreeMap<u64, (u64, u64)>,

@@ -51,8 +51,7 @@ pub trait SimNode {
 
     fn is_up(&self) -> bool;
 
-    /// Returns true for the nodes that the nemesis targets: those that are up and believe that they are the
-    /// leader.
+    /// Returns true if the node is up and believes that it is the leader. The nemesis targets such nodes.
     fn is_leader(&self) -> bool;
 
     fn stall(&mut self) -> &mut Stall;

@@ -213,7 +213,8 @@ impl Group {
     }
 }
 
-/// How the level of a class is drawn: the percentage of runs that have it, and the highest level.
+/// How the level (the strength) of a fault class is drawn: the percentage of runs that have the class, and
+/// the highest level.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Chance {
     percent: u64,
@@ -280,8 +281,8 @@ macro_rules! define {
                 }
             }
 
-            /// Returns how the level is drawn, or `None` for a setting, which is drawn with the run's other
-            /// settings.
+            /// Returns how the class's level is drawn. Returns `None` for a class of the kind *setting*,
+            /// which is drawn with the run's other settings.
             pub(crate) fn chance(self) -> Option<Chance> {
                 match self {
                     $(FaultClass::$rate => Some(Chance { percent: $rate_percent, most: $rate_most }),)*

@@ -34,9 +34,9 @@
 //! * A younger transaction that waits for an older one's lock, against the wait-die rule. Coordinators
 //!   resolve the resulting deadlocks by timeouts, so this only costs time.
 //! * A site that accepts transactions of forgotten epochs. No message in these worlds is late enough.
-//! * A member that confirms a volume's blocks while it is handing that volume over. To lose a block, four
-//!   members with two opposite views of the directory would have to remove it at once. A script checks that
-//!   rule (`services/s3/files/tests/it/member.rs`).
+//! * A member that tells others that it has a volume's blocks while it is leaving that volume and handing its
+//!   blocks over. To lose a block, four members with two opposite views of the directory would have to remove
+//!   it at once. A script checks that rule (`services/s3/files/tests/it/member.rs`).
 
 use std::cell::Cell;
 

@@ -97,7 +97,8 @@ impl Sites {
         if random.percent(50) { Sites::Processes } else { Sites::ALL[group] }
     }
 
-    /// Returns the protocol between the replicas of a site. A process is a group with one member.
+    /// Returns the consensus protocol within a site. A site that is a single process runs as a group with one
+    /// member.
     pub fn consensus(self) -> Protocol {
         match self {
             Sites::Processes => Protocol::Raft,

@@ -81,7 +81,8 @@ impl Request {
         result.flatten()
     }
 
-    /// Runs the request in the current task. If it fails, checks that the faults so far excuse the error.
+    /// Runs the request in the current task. If it fails, checks that the faults injected so far permit that
+    /// error.
     async fn judged(self, act: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
         let task = self.sim.runtime.current_task();
         self.sim.world().requests.insert(task, Progress::default());
@@ -460,7 +461,7 @@ impl World {
     }
 
     /// Checks the clients' history, once no command is in flight. The buckets' logs tell which of the
-    /// unanswered changes were made, and by when.
+    /// unanswered changes were made, and when.
     pub fn check_history(&mut self) {
         let mut history = std::mem::take(&mut self.history);
         if let Some(request) = history.failed.iter().find(|request| history.applied.contains_key(request)) {

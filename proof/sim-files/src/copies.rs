@@ -129,8 +129,8 @@ impl World {
         Some(blocks)
     }
 
-    /// Returns true if a fault may destroy one more copy of the block. That is allowed only if a volume with
-    /// three replicas is required to tolerate the loss.
+    /// Returns true if a fault may destroy one more copy of the block. That is allowed only if the loss is
+    /// one that a volume with three replicas must tolerate.
     pub fn can_lose_copy(&self, block: BlockId) -> bool {
         let is_first_of_upload = self.losses_of(block) == 0 && !self.is_named(block);
         let has_spare = self.holders(block).len() >= 2

@@ -36,7 +36,7 @@ impl World {
         member.has_io_errors = true;
     }
 
-    /// Begins a fault that lasts until [`mend_disk`](Self::mend_disk).
+    /// Makes a disk unreadable, read-only or full, until [`mend_disk`](Self::mend_disk) is called.
     pub fn trouble_disk(&mut self, id: u64, fault: FaultClass) {
         note!(self, "the disk of member {id} has the fault {}", fault.name());
         self.troubled_disks.insert(id);

@@ -1,4 +1,4 @@
-//! Joins the tasks of the object store to the nodes of a cluster.
+//! Connects the tasks of the object store to the nodes of a cluster.
 //!
 //! Tasks share their state behind a lock and cannot borrow the nodes. So nodes queue [`Notice`]s for the
 //! tasks, tasks queue [`Order`]s for the nodes, and both queues are emptied before the next event.
@@ -34,7 +34,7 @@ use crate::base::{Base, SimNode};
 use crate::faults::{FaultClass, Faults};
 use crate::story::trace::{Trace, log};
 
-/// The event kind under which the poll of a task enters the trace hash.
+/// The event kind with which the trace hash records that a task was polled.
 const POLL: u8 = 70;
 
 /// How long a process stays down during an immediate restart.
@@ -49,8 +49,8 @@ pub struct FilesWorld<C: Consensus> {
     director: Option<Task<'static, ()>>,
     /// The times in milliseconds for which an [`Event::Timer`] is scheduled.
     timers: BTreeSet<u64>,
-    /// The value of the network's counter `cuts`, which identifies the current partition, and whether the
-    /// members notice that partition.
+    /// The current network partition: its number (the counter `Network::cuts`), and whether the members
+    /// notice it.
     partition: (u64, bool),
     has_recovered: bool,
 }

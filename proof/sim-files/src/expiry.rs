@@ -121,8 +121,8 @@ impl Lifecycle<'_> {
         Ok((expired, aborted))
     }
 
-    /// Describes a version or upload that is due to expire both by true time and by its recorded time, if
-    /// any.
+    /// Describes a version or upload that should have expired, if there is one. It must be due both by the
+    /// true time of its write and by the time in its record.
     pub fn overdue(&self, records: &Records) -> Option<String> {
         let version = records.versions.iter().find_map(|(key, versions)| {
             let rank = (0..versions.len()).find(|rank| self.is_due(key, versions, *rank, latest))?;

@@ -20,7 +20,7 @@ pub struct Folder {
     pub remembered: Option<Label>,
     /// How the data directory was created. The member's first start takes this value and leaves `None`.
     pub origin: Option<Origin>,
-    /// The label that the process has yet to write.
+    /// The label that the process will record before its first write of a block.
     pub unrecorded: Option<Label>,
     /// The reason why the process accepts no blocks.
     pub failure: Option<String>,

@@ -63,7 +63,7 @@ impl World {
         self.show(id, self.members[&id].node_applied);
     }
 
-    /// Records and checks a state of the first group, if it is a new one.
+    /// Records and checks a state of the first group (its members and directory), unless it is known already.
     pub fn observe_view(&mut self, view: &View) {
         let Some(before) = self.views.last() else { return self.views.push(view.clone()) };
         if view.index <= before.index
@@ -214,7 +214,7 @@ impl Sim {
         }
     }
 
-    /// Proposes a change of the directory once.
+    /// Proposes a change of the directory, without retries.
     pub async fn change_directory(&self, member: u64, change: kv::DirectoryChange) -> Result<(), Error> {
         match self.ask_first(member, Request::Write(kv::Command::Keyspace(change))).await {
             Some(Reply::Applied { outcome: Ok(_), .. }) => Ok(()),
@@ -224,7 +224,7 @@ impl Sim {
         }
     }
 
-    /// Proposes a command of a bucket once.
+    /// Proposes a command to a bucket, without retries.
     async fn propose(
         &self,
         origin: u64,
@@ -243,8 +243,8 @@ impl Sim {
         });
         let answer = self.runtime.within(self.settings.store.timeout_ms, outcome).await.flatten();
         let mut world = self.world();
-        // A replica answers `OutcomeUnknown` only when it ends, so record that it has ended. After a timeout,
-        // `answer` is `None` instead.
+        // A replica answers `OutcomeUnknown` only when it stops, so record that it has stopped. After a
+        // timeout, `answer` is `None` instead.
         if answer == Some(Err(Error::OutcomeUnknown)) {
             let stamp = world.stamp();
             world.ended_at.insert((group, origin), stamp);

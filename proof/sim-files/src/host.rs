@@ -34,7 +34,8 @@ struct Process {
     id: u64,
     started_ms: u64,
     shared: Mutex<MemberState>,
-    /// The blocks that [`Plant::AckBeforeSync`] claims to have although they are not synced.
+    /// The blocks that the member, under [`Plant::AckBeforeSync`], claims to have although they are not
+    /// synced.
     unsynced: Arc<Mutex<BTreeSet<BlockId>>>,
 }
 

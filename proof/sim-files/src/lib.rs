@@ -49,7 +49,7 @@
 //! directory, wrong clocks, and a single disk that is unreadable, read-only or full. A request may still fail
 //! if a volume moves back to a member that is still handing it over, if the replica that took the request's
 //! command leaves its group or stops, or if the request's bucket is closed. Available also demands that a
-//! member starts on any disk, and reads from one that is full or read-only.
+//! member starts on any disk, and can read from a disk that is full or read-only.
 #![forbid(unsafe_code)]
 
 mod clients;

@@ -32,7 +32,7 @@ pub struct Member {
     pub room: FreeSpace,
     pub is_slow: bool,
     pub is_read_only: bool,
-    /// True while operations of its disk may fail with an I/O error.
+    /// True while operations of the member's disk may fail with an I/O error.
     pub has_io_errors: bool,
     /// The most recent period in which the member was connected but silent.
     pub hang: Range<u64>,
@@ -48,9 +48,9 @@ pub struct Member {
     pub applied_ms: u64,
     /// The groups that the member believes it leads.
     pub leads: BTreeSet<u32>,
-    /// The correct bytes of the blocks that were written here.
+    /// The correct bytes of the blocks that were written to this member.
     pub written: BTreeMap<BlockId, Bytes>,
-    /// Blocks in which a bit was flipped here at some time.
+    /// Blocks whose copy on this member has had a bit flipped at some time.
     pub flipped: BTreeSet<BlockId>,
 }
 

@@ -73,8 +73,8 @@ impl Sim {
     }
 
     /// Makes a member's clock wrong for a while, or until the faults end. Only a minority of the members may
-    /// ever get a wrong clock. Corrected clocks count too, because another member may still use an old
-    /// reading.
+    /// ever get a wrong clock. A clock still counts after it has been corrected, because another member may
+    /// still use an old reading of it.
     fn set_clock(&self, id: u64) -> Option<()> {
         let mut world = self.world();
         let count = world.wrong_clocks.len() + usize::from(!world.wrong_clocks.contains(&id));

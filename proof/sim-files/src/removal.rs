@@ -2,11 +2,11 @@
 //! which the server calls before it proposes a removal.
 //!
 //! If the member responds, the guard ensures that the remaining replicas have its blocks. There is one
-//! exception: a block that the member could not read at its start. For such a block the guard promises only
-//! that, if a record refers to it, this is not its last copy.
+//! exception: a block that the member could not read at its start. If a record refers to such a block, the
+//! guard promises only that another copy of it exists.
 //!
-//! If the member does not respond, the removal loses its disk as a fault would. The operator then goes on
-//! only if a volume with three replicas is required to tolerate that loss.
+//! If the member does not respond, removing it amounts to losing its disk. The operator then goes on only if
+//! the loss is one that a volume with three replicas must tolerate.
 
 use quorate_files::BlockId;
 use quorate_kv::GroupKind;
@@ -66,9 +66,9 @@ impl Sim {
         let blocks = world.discard(id, &lost)?;
         world.change_members(Order::Remove(id));
         world.count("members removed");
-        // `secure_blocks_of` has counted the remaining replicas in some state of the directory, but any state
-        // since the removal was requested could be the one. So for each volume, assume the state with the
-        // fewest remaining replicas. The checks then require only a majority of that number.
+        // `secure_blocks_of` may have counted the remaining replicas in any state that the directory has had
+        // since the removal was requested. So for each volume, assume the state with the fewest remaining
+        // replicas. The checks then require only a majority of that number.
         let World { views, fewest_replicas, .. } = &mut *world;
         for view in &views[began.view..] {
             for (_, volume) in view.directory.of_kind(GroupKind::Volume) {

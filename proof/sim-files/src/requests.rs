@@ -1,4 +1,5 @@
-//! What a client's request has asked of the members, and when consensus may leave its outcome unknown.
+//! Tracks the commands and blocks that a client's request has sent, and decides whether the outcome of its
+//! command may stay unknown.
 //!
 //! A request runs in one task, so the task that is being polled identifies the request that sends a command
 //! or a block. An undecided command of another client or of a background task does not excuse a request's

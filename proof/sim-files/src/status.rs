@@ -56,7 +56,7 @@ impl World {
         for (id, health) in reports.iter().filter(|(_, health)| is_well(health)) {
             let member = &self.members[id];
             let is_replica = |block: BlockId| {
-                // The member must have learned of the last move.
+                // The member counts as a replica only if it has learned of the volume's last move.
                 let (volume, own) = (self.view().group(block.volume), self.view_of(*id).group(block.volume));
                 volume.zip(own).is_some_and(|(volume, own)| {
                     volume.generation == own.generation && volume.replicas.contains(id)

@@ -96,7 +96,7 @@ pub struct Moment {
 
 pub struct BucketGroup {
     pub name: String,
-    /// The state of the replica that has applied the most. Only the checks and planted bugs read it.
+    /// The state of the replica with the highest applied index. Only the checks and planted bugs read it.
     pub state: State<MemoryStorage>,
     /// The [logical timestamp](World::stamp) of the bucket's creation; `None` once it is closed.
     pub open_since: Option<u64>,
@@ -105,7 +105,8 @@ pub struct BucketGroup {
     pub rules: Vec<Rule>,
     /// The blocks that the bucket's records refer to, each with the moment of the first such reference.
     pub named: BTreeMap<BlockId, Moment>,
-    /// The number of sweeps that [`Plant::CommitWithoutFence`] has reported as done without proposing them.
+    /// Under [`Plant::CommitWithoutFence`], the number of `Sweep` commands that were reported as done but
+    /// never proposed.
     pub hidden_sweeps: u32,
 }
 
@@ -150,10 +151,11 @@ pub struct World {
     pub proposed_ms: BTreeMap<u64, u64>,
     /// The clients' requests in progress, by the number of their task.
     pub requests: BTreeMap<usize, Progress>,
-    /// By bucket and member, for members that have lost their replica of the bucket: the logical timestamp at
-    /// which the member got a replica again, or `u64::MAX` while it has none.
+    /// The logical timestamp at which a member that had lost its replica of a bucket got one again, by bucket
+    /// and member. It is `u64::MAX` while the member still has none.
     pub absent_until: BTreeMap<(u32, u64), u64>,
-    /// The logical timestamp at which a replica last ended with a command in progress, by bucket and member.
+    /// The logical timestamp at which a replica last stopped with a command in progress, by bucket and
+    /// member.
     pub ended_at: BTreeMap<(u32, u64), u64>,
     /// The numbers of the `Execute` calls that have arrived. Duplicates are dropped, since a real connection
     /// never delivers a call twice.
@@ -218,7 +220,8 @@ impl World {
         self.faults[fault as usize] += 1;
     }
 
-    /// Decides whether a fault with this chance hits a transfer or an operation of a disk.
+    /// Decides whether `fault` hits a transfer or a disk operation. During the fault phase it does so with a
+    /// probability of `percent`.
     pub fn strikes(&mut self, fault: Fault, percent: u64) -> bool {
         let strikes = self.is_faulty && self.random.percent(percent);
         if strikes {

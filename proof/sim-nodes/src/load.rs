@@ -25,15 +25,15 @@ pub trait Load {
 
     fn requests_in_flight(&self) -> usize;
 
-    /// Starts a probe for every one of these members, or for every site: a client that retries until it has
-    /// been served there.
+    /// Starts a probe for each of these members or, in atomic commit, for each site. A probe is a client that
+    /// retries at one member or site until it is served.
     fn probe(&mut self, members: &[usize], env: &mut Env);
 
     /// Returns the members or sites whose probe has not been served yet.
     fn unserved(&self) -> Vec<usize>;
 
-    /// Asks all watchers that have not received the whole history for their progress, and returns their
-    /// number.
+    /// Makes every watcher that has not received the whole history request a progress notification. Returns
+    /// the number of these watchers.
     fn lagging_watchers(&mut self, _env: &mut Env) -> usize {
         0
     }

@@ -1,4 +1,4 @@
-//! A node with replicas that can crash: what survives a crash, and when the node runs.
+//! A node that holds replicas and can crash. This file decides what survives a crash, and when the node runs.
 //!
 //! A [`Durable`] survives: the disk of the log, as far as it was synced, and the last checkpoint of the
 //! state. Everything else belongs to the [`Host`] and is lost with it. Each start begins a new *incarnation*

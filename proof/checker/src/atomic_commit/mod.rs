@@ -14,9 +14,9 @@
 //! | OneRevision | [`one_revision`] | applied transactions |
 //! | ToldIsDurable | [`told_is_durable`] | durable decisions, outcomes reported to clients |
 //!
-//! A site votes and decides as a unit: a process with a disk, or a group of replicas, where the restart of a
-//! replica does not matter. Sites are identified by numbers, transactions by [`Txn`]. Callers report when a
-//! transaction can be forgotten, to bound memory in long runs.
+//! A site votes and decides as a unit. It is a process with a disk, or a group of replicas; the restart of a
+//! single replica is not an event of the site. Sites are identified by numbers, transactions by [`Txn`].
+//! Callers report when a transaction can be forgotten, to bound memory in long runs.
 
 pub mod agreement;
 pub mod non_triviality;

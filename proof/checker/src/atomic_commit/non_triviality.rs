@@ -47,7 +47,7 @@ impl NonTriviality {
         self.unexcused.clear();
     }
 
-    /// Records that all failures are repaired. Transactions that were open meanwhile stay excused.
+    /// Records that all failures are repaired. Transactions that were open during a failure may still abort.
     pub fn healed(&mut self) {
         self.broken = false;
     }

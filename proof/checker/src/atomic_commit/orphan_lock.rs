@@ -13,7 +13,7 @@ const PROPERTY: &str = "NoOrphanLock";
 
 /// Checks one site, given the holders of locks and the unresolved transactions.
 ///
-/// `need` lists the unresolved transactions that must hold a lock, since they wrote or read something here.
+/// `need` lists the unresolved transactions that must hold a lock, since they wrote or read at this site.
 pub fn check(
     site: u64,
     holders: impl IntoIterator<Item = Txn>,

@@ -11,7 +11,7 @@ use alloc::format;
 
 const PROPERTY: &str = "AC5";
 
-/// Undecided sites, and the time of the last repair.
+/// The checker of AC5. It tracks the undecided sites, and when all failures were last repaired.
 #[derive(Clone, Debug)]
 pub struct Termination {
     bound: u64,
@@ -57,7 +57,7 @@ impl Termination {
         Err(Violation::new(PROPERTY, detail))
     }
 
-    /// Returns the longest wait, counted from the last repair.
+    /// Returns the longest time that an undecided site has waited since all failures were repaired.
     pub fn longest(&self, now: u64) -> u64 {
         let Some(healed) = self.healed else { return 0 };
         self.open.values().map(|since| now.saturating_sub(healed.max(*since))).max().unwrap_or(0)

@@ -60,9 +60,9 @@ impl Kind {
 pub enum Time {
     /// The cycle has only data dependencies: no serial order at all explains the reads.
     None,
-    /// The order of each process's own transactions.
+    /// The cycle needs the order in which each process ran its own transactions.
     Process,
-    /// Real time: a transaction that started after another's end comes after it.
+    /// The cycle needs real-time order: a transaction that started after another had ended comes after it.
     Realtime,
 }
 

@@ -162,8 +162,8 @@ impl Search<'_> {
         steps
     }
 
-    /// Finds a path that has no adjacent rw edges, neither starts nor ends with one, and visits no node
-    /// twice.
+    /// Finds a path that has no two rw edges in a row, neither starts nor ends with an rw edge, and visits no
+    /// node twice.
     ///
     /// The search is breadth-first over pairs of a node and whether it was reached by an rw edge. So it may
     /// find a walk that visits a node twice, once by an rw edge and once by another edge. Such a walk is

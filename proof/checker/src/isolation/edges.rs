@@ -18,7 +18,7 @@ use super::graph::{Graph, Mask, Why};
 use super::history::{Name, Status};
 use super::index::{Index, Key, Touch, Version, number};
 
-/// Builds the graph of a history, with the edges of time that `mask` selects.
+/// Builds the graph of a history. `mask` selects whether it gets edges for process order or real time.
 pub(super) fn graph(index: &Index, anomalies: &mut Vec<Anomaly>, mask: Mask) -> Graph {
     let mut graph = Graph::new(index.history.len());
     for (at, key) in index.keys.iter().enumerate() {
@@ -42,7 +42,8 @@ struct KeyEdges<'a, 'h> {
     index: &'a Index<'h>,
     key: &'a Key<'h>,
     at: u32,
-    /// For each version, the update by the transaction that read that version and then wrote the key.
+    /// For each version, the read-modify-write of the transaction that read that version and then wrote the
+    /// key.
     next: BTreeMap<Version, Touch>,
     graph: &'a mut Graph,
 }
@@ -101,7 +102,8 @@ impl KeyEdges<'_, '_> {
         self.key.chain.last().copied().filter(|_| self.key.list)
     }
 
-    /// Adds the edges for blind writes (by transactions that did not read the key) of unknown position.
+    /// Adds the edges for blind writes (by transactions that did not read the key) whose position in the
+    /// key's order of versions is unknown.
     fn of_others(&mut self) {
         let blind = |touch: &&Touch| touch.seen.is_none();
         let others: Vec<(u32, u64)> = (self.key.touches.iter().filter(blind))

@@ -1,8 +1,9 @@
 //! The precedence graph, and its strongly connected components.
 //!
-//! Nodes are the transactions that happened, and helper nodes that keep the number of edges linear. Each
-//! completion has one helper in the chain of real time and one in the chain of its process. Each key has one
-//! helper between the readers of its last known version and the later writers whose position is unknown.
+//! Nodes are the transactions that happened, and helper nodes that keep the number of edges linear. The
+//! completion of a transaction has one helper in a chain that represents real-time order, and one in a chain
+//! that represents the order of its process. Each key has one helper between the readers of its last known
+//! version and the later writers whose position is unknown.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -19,7 +20,8 @@ pub(super) enum Why {
     /// The source read a version that precedes the target's write. Without `next` the edge leads to a key's
     /// helper node.
     Rw { key: u32, seen: Version, next: Option<u64> },
-    /// The edge leads from a key's helper node to a writer of unknown position.
+    /// The edge leads from a key's helper node to a transaction whose write has no known position in the
+    /// key's order of versions.
     After { key: u32, value: u64 },
     /// One process completed the source before it invoked the target.
     Process,
@@ -115,7 +117,7 @@ impl Graph {
     }
 }
 
-/// Index of a node whose component is done.
+/// The value that replaces a node's index in Tarjan's algorithm once the node's component is complete.
 const DONE: u32 = u32::MAX;
 
 struct Tarjan<'g> {
@@ -166,7 +168,7 @@ impl Tarjan<'_> {
         self.path.push(node);
     }
 
-    /// Removes the node's component from the path, if the node is the component's root.
+    /// Pops the node's component off Tarjan's stack `path`, if the node is the component's root.
     fn leave(&mut self, node: u32) {
         if self.low[node as usize] != self.index[node as usize] {
             return;

@@ -57,7 +57,7 @@ pub enum Op {
         /// The value read, which reflects earlier writes of the same transaction. `None` if the key was never
         /// written.
         value: Option<u64>,
-        /// The position of the value read, as in [`Op::Write`].
+        /// The position of the returned value among all values of the key, as in [`Op::Write`].
         version: Option<u64>,
     },
 }

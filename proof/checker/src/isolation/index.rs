@@ -54,7 +54,7 @@ pub(super) struct Key<'h> {
     pub chain: Vec<u64>,
     /// The list's longest read, and its reader.
     longest: (&'h [u64], u32),
-    /// The register's versions by position.
+    /// The register's versions whose position the store has reported, as pairs of position and value.
     numbered: Vec<(u64, u64)>,
 }
 
@@ -164,7 +164,7 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// Compares a read with the longest one so far, and returns the part that no earlier read had.
+    /// Compares a read of a list with the longest read so far, and returns the elements that are new.
     fn compare_with_longest(&mut self, key: usize, at: usize, values: &'h [u64]) -> &'h [u64] {
         let (longest, by) = self.keys[key].longest;
         if longest.starts_with(values) {
@@ -297,7 +297,8 @@ impl<'h> Index<'h> {
 /// A key as one transaction sees it.
 #[derive(Default)]
 struct Local {
-    /// The content before the transaction's own writes: a list, or at most one value.
+    /// The key's content before the transaction's own writes: a list's elements, or a register's value if it
+    /// has one.
     base: Option<Vec<u64>>,
     own: Vec<u64>,
 }

@@ -1,4 +1,4 @@
-//! Property **NoLongFork**: for keys that are written once each, all readers agree on their order.
+//! Property **NoLongFork**: if keys are written once each, all readers agree on the order of these writes.
 //!
 //! Source: Sovran, Power, Aguilera and Li, "Transactional storage for geo-replicated systems" (SOSP 2011),
 //! §3, long fork; as a workload, Kingsbury's Jepsen tests. The keys that a reader saw written form a set; the

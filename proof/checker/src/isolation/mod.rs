@@ -62,8 +62,8 @@ pub enum Level {
 /// The maximum number of further anomalies that a report names after the most severe one.
 const TOLD: usize = 16;
 
-/// Returns all anomalies with respect to a [`Level`], the most severe first. Of each component of the graph
-/// only the most severe cycle is reported.
+/// Returns all anomalies with respect to a [`Level`], the most severe first. Only the most severe cycle of
+/// each strongly connected component is reported.
 pub fn anomalies(history: &[Transaction], level: Level) -> Vec<Anomaly> {
     let time = match level {
         Level::Serializable => Mask::NONE,

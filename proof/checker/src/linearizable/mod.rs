@@ -12,10 +12,10 @@
 //!
 //! - *The order of answered operations is fixed* ([`order`]): by revision, and at one revision the write
 //!   before the reads, which commute. It only remains to compare that order with real time.
-//! - *Only ambiguous writes remain to be placed* ([`search`]). Each may go into any gap of the order that
-//!   ends after its invocation, or nowhere. If a write fits into one gap in time, it fits into all later
-//!   ones, so ambiguous operations with equal effect are interchangeable and only their number matters.
-//!   Values that were never read are equivalent.
+//! - *Only ambiguous writes remain to be placed* ([`search`]). Each may go into any gap between answered
+//!   operations that ends after its invocation, or nowhere. If real time allows a write in one gap, it also
+//!   allows it in all later ones, so ambiguous operations with equal effect are interchangeable and only
+//!   their number matters. Values that were never read are equivalent.
 //!
 //! The revision of an ambiguous write is unknown, so the register ([`model`]) is symbolic: its revisions are
 //! intervals that each response narrows, and a read makes them exact.
@@ -28,8 +28,8 @@
 //!
 //! The store must be empty at the start of the history, and every change of a key must come from a recorded
 //! operation. The search is exponential only in ambiguous compare-and-swaps and in values written several
-//! times; a limit on its steps ends it with the violation text "undecided". The tests compare it with a
-//! brute-force implementation that enumerates orders and revisions.
+//! times; if it exceeds its limit of steps, it reports a violation that says "undecided". The tests compare
+//! it with a brute-force implementation that enumerates orders and revisions.
 
 mod model;
 mod order;

@@ -8,7 +8,7 @@
 /// The value of `Span::hi` if no upper bound of the revision is known.
 pub(super) const OPEN: u64 = u64::MAX;
 
-/// The number that stands for every value that no read has returned.
+/// The search replaces values by numbers. This number stands for all values that no read has returned.
 pub(super) const UNSEEN: usize = 0;
 
 /// A revision between two bounds, both included.
@@ -112,7 +112,7 @@ impl State {
         Some(Self { floor: revision, live })
     }
 
-    /// Returns the state after an ambiguous write took effect, at some revision above the floor; `None` if it
+    /// Returns the state after an ambiguous write took effect, at some revision above `floor`; `None` if it
     /// would have no effect, which is the same as not happening.
     pub fn took_effect(self, action: Action) -> Option<Self> {
         match action {

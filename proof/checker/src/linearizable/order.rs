@@ -9,7 +9,7 @@ use alloc::format;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// An answered operation in this order.
+/// An answered operation, as one element of an `Order`.
 pub(super) struct Step<'a> {
     pub operation: &'a Operation,
     pub revision: u64,

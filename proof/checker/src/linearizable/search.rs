@@ -6,8 +6,8 @@
 //! - *Look-ahead.* The next response that shows the key's record determines the creation revision,
 //!   modification revision and version that the register must reach. A state that cannot reach them is
 //!   dropped ([`doomed`]).
-//! - *No idle insertions* ([`Search::useful`]): a put is inserted only to raise the version towards the one
-//!   that will be shown, to create a key that the next answer needs, or to write the value that will be
+//! - *No useless insertions* ([`Search::useful`]): a put is inserted only to raise the version towards the
+//!   one that will be shown, to create a key that the next answer needs, or to write the value that will be
 //!   shown. A delete is never inserted directly after an inserted put.
 //! - *Reserved values.* A read may return a value with a modification revision that no answered write has
 //!   made. Each such revision needs an ambiguous write of that value. If these revisions need all ambiguous
@@ -34,17 +34,17 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt::Write as _;
 
-/// The maximum number of search steps, after which the key is undecided.
+/// The maximum number of search steps for one key. After that the check reports "undecided".
 const STEPS_MAX: u64 = 2_000_000;
 /// The number of preceding operations that a report lists with the unexplained one.
 const CONTEXT_SHOWN: usize = 8;
 
-/// Ambiguous writes with equal effect.
+/// A set of ambiguous writes that have the same effect, and so are interchangeable.
 struct Class {
     action: Action,
     invoked: Vec<u64>,
-    /// Whether these writes may be tried in every gap. False if all ambiguous writes of their value are
-    /// needed to explain the reads that returned that value.
+    /// Whether the search may insert these writes before any answered operation. False if all ambiguous
+    /// writes of their value are needed to explain the reads that returned that value.
     free: bool,
 }
 
@@ -104,7 +104,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Finds a placement that explains every response, or reports the first one that none explains.
+    /// Finds a placement of the ambiguous writes that explains every response, or reports the first response
+    /// that cannot be explained.
     pub fn run(mut self) -> Result<(), Violation> {
         self.enough_writers()?;
         let steps = &self.order.steps;
@@ -118,8 +119,8 @@ impl<'a> Search<'a> {
     }
 
     /// Checks that no value was shown at more revisions than there are writes to account for them. The search
-    /// would find the same violation, but this check gives a clearer report, which names the mistake "applied
-    /// twice".
+    /// would find the same violation, but this check gives a clearer report for a write that was applied
+    /// twice.
     fn enough_writers(&self) -> Result<(), Violation> {
         for (value, revisions) in unexplained(self.order) {
             let writes = |action: &Action| match action {

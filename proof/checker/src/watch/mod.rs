@@ -56,7 +56,7 @@ pub enum Received {
 /// A logical watcher's requests and responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stream {
-    /// Key, or start of the range; as in etcd, empty counts as one zero byte.
+    /// The watched key, or the start of the range. As in etcd, an empty key counts as a single zero byte.
     pub key: Bytes,
     /// etcd's range end: empty for the single key, one zero byte for "all keys from `key`".
     pub range_end: Bytes,
@@ -64,16 +64,16 @@ pub struct Stream {
     pub no_put: bool,
     /// Deletes are filtered out.
     pub no_delete: bool,
-    /// First revision wanted; 0: from now.
+    /// The first revision that the watcher asks for, or 0 to watch from now on.
     pub start_revision: u64,
     /// The messages received, in order of arrival.
     pub received: Vec<Received>,
-    /// The watcher must have received every event up to this revision, because the host has waited for that;
-    /// 0 for no such requirement.
+    /// The watcher must have received every event up to this revision, because the test has waited for it to
+    /// catch up. 0 means no such requirement.
     pub complete_through: u64,
 }
 
-/// A complete response, with joined fragments.
+/// A complete response (its fragments joined together), or the start of a connection.
 #[derive(Clone, Debug)]
 pub(crate) enum Delivery<'a> {
     /// A connection starts and asks for the events from the revision `from` on; `None` if that revision is

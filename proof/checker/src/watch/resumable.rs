@@ -1,9 +1,9 @@
 //! Property **WatchResumable**: a broken watch is resumed by a new one from the last revision seen plus one.
 //!
-//! After a reconnect from `s`, the first event is the first matching one at or after `s`: earlier ones do not
-//! arrive, and none is skipped. The server may refuse because of a compaction only if the next revision
-//! needed is below the compaction revision. The client has an obligation, too: no matching event may lie
-//! between the last revision received (or compacted) and `s`, since it would never arrive.
+//! After a reconnect from revision `s`, the first event is the first matching one at or after `s`: earlier
+//! ones do not arrive, and none is skipped. The server may refuse because of a compaction only if the next
+//! revision needed is below the compaction revision. The client has an obligation, too: no matching event may
+//! lie between the last revision received (or compacted) and `s`, since it would never arrive.
 
 use super::{Delivery, Stream};
 use crate::Violation;

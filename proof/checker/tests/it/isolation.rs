@@ -14,7 +14,7 @@ fn worst(history: &[Transaction], level: Level) -> Anomaly {
     anomalies(history, level).into_iter().next().expect("something is wrong")
 }
 
-/// Asserts that the most severe anomaly is of this kind, and does not depend on time.
+/// Asserts that the most severe anomaly is of this kind, and needs neither process order nor real-time order.
 #[track_caller]
 fn is(kind: Kind, history: &[Transaction]) {
     let found = worst(history, Level::Serializable);

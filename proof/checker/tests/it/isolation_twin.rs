@@ -1,5 +1,5 @@
-//! The search for cycles compared with brute force: all orders of all sets of transactions that may have
-//! happened, executed on a concrete store.
+//! Compares the search for cycles with brute force, which executes on a concrete store all orders of all sets
+//! of transactions that may have happened.
 //!
 //! Histories come from a small faulty store: it serves some reads from old states and keeps some aborted
 //! writes.
@@ -68,8 +68,8 @@ fn explained(remaining: &[&Transaction], store: &Store, level: Level, versions: 
 /// A transaction's operations, outcome and timing.
 #[derive(Clone, Debug)]
 struct Plan {
-    /// For each operation: its kind (0 writes, 1 reads), its key, and by how many transactions a read is
-    /// stale.
+    /// For each operation: its kind (0 writes, 1 reads), its key, and its staleness: the number of most
+    /// recent transactions that a read misses.
     ops: Vec<(u8, u8, u8)>,
     fate: u8,
     process: u8,

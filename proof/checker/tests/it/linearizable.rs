@@ -35,7 +35,7 @@ fn concurrent_read_may_see_either_side() {
 fn stale_read_fails() {
     let stale = get((5, 6), 1, None);
     broken(check(&[put((1, 2), "a", 2), stale]), NAME, "answered already");
-    // The same history with a false revision in the header.
+    // The same stale read, but its header claims the put's revision.
     let lying = get((5, 6), 2, None);
     broken(check(&[put((1, 2), "a", 2), lying]), NAME, "no order explains\n  client 1 [5..6] get");
 }
@@ -44,7 +44,7 @@ fn stale_read_fails() {
 fn lost_update_fails() {
     let history = [put((1, 2), "a", 2), put((3, 4), "b", 3), get((5, 6), 3, Some(record("a", 2, 2, 1)))];
     broken(check(&history), NAME, "no order explains");
-    // Two swaps from one revision cannot both succeed.
+    // Two compare-and-swaps that expect the same revision cannot both succeed.
     broken(check(&[put((1, 2), "a", 2), cas((3, 9), 2, "b", 3), cas((3, 9), 2, "c", 4)]), NAME, "put \"c\"");
 }
 
@@ -263,7 +263,7 @@ fn versions_borrowed_from_too_few_ambiguous_writes_fail() {
     }
 }
 
-/// The check terminates for any responses of a broken server.
+/// The check terminates without a panic, whatever numbers a broken server returns.
 #[test]
 fn extreme_numbers_do_not_panic() {
     const MAX: u64 = u64::MAX;

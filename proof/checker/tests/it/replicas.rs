@@ -18,7 +18,7 @@ fn entry(index: u64, round: u64) -> Entry {
     Entry { index, round, node: round % 3, digest: index * 100 + round }
 }
 
-/// Builds a node's log from the rounds of its entries, after a snapshot.
+/// Builds a node's log with one entry for each of `rounds`, starting after `snapshot_index`.
 fn log(node: u64, snapshot_index: u64, rounds: &[u64]) -> Log {
     let entries = (snapshot_index + 1..).zip(rounds).map(|(index, round)| entry(index, *round)).collect();
     Log { node, snapshot_index, entries }

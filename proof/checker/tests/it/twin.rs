@@ -1,5 +1,5 @@
-//! The linearizability check compared with brute force: all orders, all subsets of the ambiguous operations,
-//! and all their possible revisions, tried one after the other on a concrete store.
+//! Compares the linearizability check with brute force, which tries on a concrete store all orders, all
+//! subsets of the ambiguous operations, and all their possible revisions.
 
 use crate::common::b;
 use proptest::prelude::*;
@@ -130,7 +130,8 @@ fn plan() -> impl Strategy<Value = Plan> {
     )
 }
 
-/// Runs the plans on a store in the order of their instants: a linearizable history by construction.
+/// Runs the planned operations on a store, in the order of the instants at which they take effect. The
+/// resulting history is linearizable by construction.
 fn execute(mut plans: Vec<Plan>, values_differ: bool) -> Vec<Operation> {
     plans.sort_by_key(|plan| plan.instant);
     let mut store = Store { revision: 1, live: None };

@@ -35,7 +35,8 @@ pub fn at(version: u64, mut op: Op) -> Op {
     op
 }
 
-/// Returns a committed transaction with a process of its own, concurrent with all others from this function.
+/// Returns a committed transaction with a process of its own. All transactions that this function returns are
+/// concurrent.
 pub fn txn(id: u64, ops: &[Op]) -> Transaction {
     Transaction {
         id,

@@ -81,7 +81,7 @@ pub struct Env {
     pub max_events: Option<u64>,
     /// The number of nodes that have ever existed in the run.
     pub node_count: usize,
-    /// The nodes of each group that clients connect to.
+    /// For each group, the nodes to which its clients connect.
     pub endpoints: Vec<Vec<usize>>,
     /// The keyspaces that clients know.
     pub directory: Arc<Directory>,

@@ -237,8 +237,8 @@ pub struct Connection {
 pub enum FaultAction {
     /// Choose a fault, inject it, and schedule the next.
     Next,
-    /// Repair the cut links. `cuts` is the value of the network's counter of that name at the time of the
-    /// cut. If the counter has changed since, the cut has been repaired or replaced, and nothing happens.
+    /// Repair the cut links. `cuts` is the value that the counter `Network::cuts` had when they were cut. If
+    /// the counter has changed since, the cut has been repaired or replaced, and nothing happens.
     RepairLinks {
         cuts: u64,
     },
@@ -281,7 +281,7 @@ pub enum FaultAction {
         voter: usize,
         random: Random,
     },
-    /// Separate the new voters of a membership change, and the leader, from all others.
+    /// During a membership change, partition the leader and the new voters away from all other nodes.
     SeparateVoters {
         new: Vec<NodeId>,
         random: Random,
@@ -296,6 +296,6 @@ pub enum FaultAction {
         node: usize,
         random: Random,
     },
-    /// The operator checks the cluster.
+    /// The simulated operator does its periodic work on the cluster.
     Operate,
 }

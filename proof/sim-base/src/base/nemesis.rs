@@ -36,7 +36,7 @@ fn trigger(env: &mut Env, permille: u64) -> Option<Random> {
     happens.then_some(random)
 }
 
-/// Events at nodes that can trigger an action.
+/// Methods by which nodes report the events that can trigger an action of the nemesis.
 impl Env {
     pub fn leader_elected(&mut self, node: usize, life: u64) {
         if let Some(mut random) = trigger(self, 10 * self.swarm.faults.level(FaultClass::Strike)) {
@@ -96,7 +96,7 @@ macro_rules! inject {
         settings $settings:tt
     ) => {
         impl<N: SimNode> Base<N> {
-            /// Injects a fault that any kind of node can have. Returns false for other classes.
+            /// Injects a fault if its class applies to every kind of node. Returns false for other classes.
             pub fn inject(&mut self, class: FaultClass, node: usize, random: &mut Random) -> bool {
                 match class {
                     $(FaultClass::$class => on_any_node!($target self.$function(node, random)),)*
@@ -109,7 +109,7 @@ macro_rules! inject {
 with_fault_classes!(inject);
 
 impl<N: SimNode> Base<N> {
-    /// Performs an action that is due, if it applies to any kind of node. Otherwise returns the action for
+    /// Performs an action that is due, if it applies to every kind of node. Otherwise returns the action for
     /// the world to perform.
     pub fn perform(&mut self, action: FaultAction) -> Option<FaultAction> {
         match action {

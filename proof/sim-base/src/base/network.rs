@@ -84,7 +84,7 @@ pub enum PacketState {
     Unknown,
 }
 
-/// The transmission time of 1024 bytes.
+/// The time to transmit 1024 bytes, in microseconds.
 const US_PER_KIB: u64 = 10;
 
 impl Env {

@@ -1,8 +1,8 @@
 //! The releases that nodes run while a cluster is upgraded.
 //!
-//! With the fault class `mixed`, a node may restart with a different release: this one, or the oldest that is
-//! compatible with it. A leader raises the cluster's level, step by step, once every node runs this release.
-//! From then on no node is downgraded.
+//! With the fault class `mixed`, a node may restart with a different release: the current release, or the
+//! oldest one that is compatible with it. A leader raises the cluster's level, step by step, once every node
+//! runs the current release. From then on no node is downgraded.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::faults::Fault;
 const OLD: Levels = Levels::UNSAID;
 const NEW: Levels = Levels::OWN;
 
-/// The levels that each node supports, for the nodes that have started and are not lost.
+/// The cluster levels that each node supports, for the nodes that have started and are not lost.
 #[derive(Debug)]
 pub struct Releases {
     random: Random,

@@ -1,7 +1,7 @@
 //! The actions of the nemesis, numbered, so that a run can be repeated without some of them.
 //!
 //! Periodic actions, `a1`, `a2` and so on, happen at random times. Triggered actions, `s1`, `s2` and so on,
-//! follow an event at a node: it was elected, or made a promise durable.
+//! follow an event at a node, such as its election or a promise that has become durable.
 //!
 //! # Invariant
 //!

@@ -21,7 +21,8 @@ const DRAWN: [FaultClass; 11] = [
     FaultClass::Answers,
 ];
 
-/// Half of the runs have only these actions, to which elections and replication are most sensitive.
+/// The actions of the nemesis to which elections and replication are most sensitive. Half of the runs have
+/// only these.
 const BASIC: [FaultClass; 9] = [
     FaultClass::Crash,
     FaultClass::Blackout,

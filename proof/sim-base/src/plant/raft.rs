@@ -53,7 +53,7 @@ pub fn renamed_forward<M: Encode + Decode>(message: &M, now: Index) -> Option<M>
     convert(&message)
 }
 
-/// Converts between a generic message type and the concrete one that it stands for.
+/// Converts between a core's generic message type and Raft's concrete one, by encoding and decoding.
 fn convert<A: Encode, B: Decode>(message: &A) -> Option<B> {
     let mut out = Writer::new();
     message.encode(&mut out);

@@ -4,8 +4,8 @@ use quorate_kv::{MemoryStorage, Meta, Storage};
 
 use super::Plant;
 
-/// Under a bug that saves the applied index and the data separately, copies one of the two from `new` into
-/// the durable checkpoint `old` as soon as the checkpoint begins.
+/// Implements the bugs that save the applied index and the data separately. When a checkpoint begins, copies
+/// only the index or only the data from `new` into the durable checkpoint `old`.
 pub fn begin_checkpoint(plant: Option<Plant>, old: &mut MemoryStorage, new: &MemoryStorage) {
     let (before, after) = (old.meta(), new.meta());
     match plant {
@@ -38,7 +38,7 @@ fn applied_at(meta: Meta, other: &Meta) -> Meta {
     Meta { applied_index: other.applied_index, applied_ballot: other.applied_ballot, ..meta }
 }
 
-/// Returns true if an installed snapshot is durable at once.
+/// Returns true if an installed snapshot is made durable at once. Only a planted bug skips that.
 pub fn persists_image(plant: Option<Plant>) -> bool {
     plant != Some(Plant::SnapshotAckedEarly)
 }

@@ -93,7 +93,7 @@ bugs! {
     QuorumsDisjoint: "quorums-disjoint", PAXOS,
         "Howard, Malkhi and Spiegelman 2016: election quorums and write quorums intersect",
         "a leader without chosen values";
-    /// A server leads followers that have a longer history.
+    /// A node becomes the leader of followers whose history is longer than its own.
     LeadWithoutHistory: "lead-without-history", ZAB,
         "Zab §V, phase 1: the leader has the latest history of its quorum",
         "a leader without committed entries";
@@ -109,7 +109,7 @@ bugs! {
     NewLeaderAckedEarly: "new-leader-acked-early", ZAB,
         "ZOOKEEPER-4646 and 4785",
         "an acknowledged write is lost";
-    /// A leader proposes before a quorum has its history.
+    /// A leader proposes before a quorum has adopted the leader's history.
     EstablishedEarly: "established-early", ZAB,
         "Zab §V, phase 2: a quorum acknowledges NEWLEADER",
         "a delivered history is lost";
@@ -125,7 +125,7 @@ bugs! {
     AckBeforeFsync: "ack-before-fsync", ANY,
         "Raft fig. 2: updated on stable storage before responding",
         "an acknowledged write is lost";
-    /// An fsync also covers writes that were appended while it was in progress.
+    /// An fsync is assumed to cover even the writes that were appended while it was in progress.
     SyncCoversLater: "sync-covers-later-writes", ANY,
         "a common mistake in group commit",
         "an entry is acknowledged before it is durable";
@@ -209,7 +209,8 @@ bugs! {
     FragmentUnmarked: "fragment-unmarked", ANY,
         "etcd API guarantees: a watch is atomic",
         "a revision in two parts";
-    /// A watch whose history was compacted continues with what is left.
+    /// A watch whose next revisions were compacted is not cancelled, but continues at the oldest remaining
+    /// one.
     CancelLost: "compaction-cancel-lost", ANY,
         "etcd API guarantees: a watch is reliable",
         "a watcher misses events without notice";
@@ -278,7 +279,7 @@ bugs! {
     RecoveredFromStaleReplica: "recovered-from-stale-replica", ANY,
         "docs/operate/recovery.md: the most advanced replica",
         "a write that a survivor had is lost";
-    /// A participant sends its Yes before it is durable.
+    /// A participant sends its Yes vote before the vote is durable.
     YesForgotten: "yes-forgotten", ATOMIC,
         "Bernstein, Hadzilacos and Goodman 1987 §7.4, DT log rule 2",
         "a site commits, another has forgotten its Yes";
@@ -310,7 +311,8 @@ bugs! {
     LocksReleasedEarly: "locks-released-early", ATOMIC,
         "BHG §7.1: strict two-phase locking",
         "two conflicting transactions commit";
-    /// A transaction prepares at or below the closed timestamp, up to which no more commits are allowed.
+    /// A transaction prepares at or below the closed timestamp, although only later timestamps may still be
+    /// used.
     BelowClosed: "below-closed", ATOMIC,
         "docs/learn/commit.md: closed timestamps",
         "a snapshot with half of a transaction";
@@ -318,11 +320,12 @@ bugs! {
     CommitsEarlier: "commits-earlier", ATOMIC,
         "docs/learn/commit.md: the commit timestamp is the latest prepare timestamp",
         "a snapshot with half of a transaction";
-    /// Three-phase commit terminates by timeouts alone.
+    /// Three-phase commit's termination protocol decides by timeouts alone.
     ClassicalTermination: "classical-termination", THREE_PHASE,
         "Skeen 1981 §5, in a network that loses messages",
         "the sides of a partition decide differently";
-    /// Three-phase commit terminates with the participants that reply, even if they are not a quorum.
+    /// Three-phase commit's termination protocol decides among the participants that reply, even if they are
+    /// not a quorum.
     SkeenTermination: "skeen-termination", THREE_PHASE,
         "Skeen 1981 §6, in a network that loses messages",
         "the sides of a partition decide differently";

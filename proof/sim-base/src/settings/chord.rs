@@ -50,7 +50,7 @@ pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
     faults.every_us = swarm.tick_us * random.between(8, 80);
     faults.down_us = swarm.tick_us * one_of(random, &[2, 20, 200]);
     GENTLE.into_iter().for_each(|class| copy(&mut faults, class));
-    // Failing and leaving members are the point of these runs, so their weights are drawn anew.
+    // These runs are about members that crash or leave, so those two classes get weights of their own.
     faults.set(FaultClass::Crash, random.between(2, 12));
     faults.set(FaultClass::Change, random.between(0, 8));
     if !ring.gentle {

@@ -2,8 +2,8 @@
 //!
 //! A run has a few sites that are groups, or up to fifty that are single processes. A single process has no
 //! other replica to take over, and its disk never loses what it has acknowledged: these runs show how the
-//! other sites fare while it is down. After a restart, such a site needs up to an election timeout, like any
-//! group, before it has a driver (a leader that runs the commit protocol) again.
+//! other sites fare while it is down. Like any group, such a site needs up to an election timeout after a
+//! restart to elect its *driver*: the leader, which runs the commit protocol.
 
 use quorate_protocol::Random;
 

@@ -6,8 +6,8 @@ use super::plan::PlanError;
 use crate::faults::FaultClass;
 
 /// The words of `--faults` that have a special meaning in the world of files, with the classes that they
-/// select. Here `crash`, `disk-full` and `slow-disk` do not select the same classes as in other worlds. Their
-/// usual classes are selected by `kill`, `log-full` and `log-slow` instead.
+/// select. Here `crash`, `disk-full` and `slow-disk` do not select the same classes as in other worlds. The
+/// classes that they select elsewhere are here called `kill`, `log-full` and `log-slow`.
 pub const FILE_FAULTS: [(&str, &[FaultClass]); 9] = [
     ("late", &[FaultClass::Slow, FaultClass::Reorder]),
     ("crash", &[FaultClass::Crash, FaultClass::Power]),
@@ -37,7 +37,8 @@ impl FaultClass {
 }
 
 impl Allowed {
-    /// Parses a list for the world of files. A group stands for those of its classes that this world has.
+    /// Parses a list for the world of files. The name of a group of fault classes selects only the classes
+    /// that this world can have.
     pub(super) fn parse_for_files(list: &str) -> Result<Self, PlanError> {
         let mut words = Vec::new();
         for word in list.split(',').map(str::trim) {

@@ -50,11 +50,11 @@ pub struct Store {
     /// The time after which the replicas of a member that is down are replaced.
     pub dead_ms: u64,
     pub has_versions: bool,
-    /// Whether buckets have lifecycle rules, and days pass.
+    /// Whether buckets have lifecycle rules. If so, the clocks leap ahead by days, so that objects expire.
     pub has_lifecycle: bool,
     /// Whether an operator scrubs and sweeps at the end. Otherwise the members' periodic work must suffice.
     pub is_attended: bool,
-    /// Whether the faults of the group `files` hit only the first member.
+    /// Whether the fault classes of the group `files` hit only the first member.
     pub has_one_victim: bool,
 }
 
@@ -168,7 +168,7 @@ impl Swarm {
         self.load.compact = false;
     }
 
-    /// Returns true for a run of the object store. It is always false in the lab in the browser.
+    /// Returns true for a run of the object store. Always false in the WebAssembly build for the browser.
     #[inline]
     pub fn has_files(&self) -> bool {
         cfg!(not(target_arch = "wasm32")) && self.files.buckets > 0

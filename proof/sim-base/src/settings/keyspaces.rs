@@ -64,7 +64,7 @@ impl Swarm {
             faults: Faults::default(),
             ..drawn
         };
-        // The run ends with its last step. This value only bounds the number of events.
+        // The run ends after the operator's last step, so `chaos_us` only bounds the number of events.
         swarm.chaos_us = 20 * (operations as u64 + 10) * swarm.election_us();
         swarm
     }

@@ -13,7 +13,7 @@ use crate::protocol::{Protocol, Sites};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     pub protocol: Protocol,
-    /// Decides everything that the other options leave open.
+    /// The seed, which decides everything that the other options leave open.
     pub seed: u64,
     /// The number of replicas, or of sites of atomic commit; by default drawn from the seed.
     pub nodes: Option<usize>,
@@ -84,7 +84,7 @@ impl Options {
         self.protocol.is_atomic().then(|| self.sites.unwrap_or_else(drawn))
     }
 
-    /// Returns the protocol between the replicas of a group.
+    /// Returns the consensus protocol that replicates each group.
     pub fn consensus(&self) -> Protocol {
         match self.protocol {
             Protocol::Files => {

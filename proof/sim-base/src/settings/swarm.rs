@@ -144,7 +144,7 @@ pub struct Load {
     pub leases: bool,
     /// The maximum number of sites in one transaction on lists and registers.
     pub participants: usize,
-    /// The percentage of opportunities at which the operator actually moves a keyspace.
+    /// The probability, in percent, that the operator moves a keyspace when it has the opportunity.
     pub move_percent: u64,
 }
 
@@ -206,7 +206,7 @@ impl Swarm {
         let faultless = random.percent(6);
         let mut faults = Faults::draw(random, timeout_us, timing.network_us.1, lease_drift.is_some());
         if length != Length::Storm {
-            // Space faults and requests out, so that a long run has only as many as a few short runs.
+            // Spread out faults and requests, so that a long run has no more of them than a few short runs.
             faults.every_us = faults.every_us.max(chaos_us / random.between(30, 250));
             load.think_us = chaos_us / random.between(60, 300);
         }
@@ -286,7 +286,7 @@ impl Swarm {
 /// A tick of 10 ms, as in production.
 const TICK_US: u64 = 10_000;
 
-/// A tick of the fastest clock, in thousandths of an accurate tick.
+/// The length of a tick of the fastest clock, in thousandths of an accurate tick.
 pub const FASTEST_PERMILLE: u64 = 850;
 
 impl QueueLimits {
@@ -326,7 +326,7 @@ impl Timing {
         }
     }
 
-    /// Returns the timing of the recovery phase: everything is quick and in order.
+    /// Returns the timing of the recovery phase: all delays are short, and links keep the order of messages.
     pub fn quick() -> Self {
         Timing {
             network_us: (100, 300),

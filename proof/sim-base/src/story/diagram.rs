@@ -31,7 +31,7 @@ const WIDTH: usize = 8;
 enum Weight {
     /// Never shown.
     None,
-    /// Omitted at the beginning of a long run.
+    /// Shown only if it is among the last events, or if all events fit into the diagram.
     Detail,
     Milestone,
 }
@@ -95,7 +95,8 @@ fn seconds(at: u64) -> String {
     format!("{:>4}.{:06}", at / 1_000_000, at % 1_000_000)
 }
 
-/// Selects the lines to print: all if they fit, otherwise the last ones and the last milestones before them.
+/// Selects the lines to print. If not all fit, selects the last lines, and the most recent elections and
+/// faults before them.
 fn choose(weights: &[Weight], limit: usize) -> Vec<bool> {
     let mut chosen = vec![false; weights.len()];
     let (mut left, mut milestones) = (limit * 3 / 4, limit / 4);

@@ -84,7 +84,7 @@ pub enum TraceEvent {
     },
     Crash {
         node: u64,
-        /// Whether the power fails, and with it unsynced writes are lost.
+        /// Whether the crash is a power failure, which loses unsynced writes.
         power: bool,
         /// The time until the restart.
         down_us: u64,
@@ -95,13 +95,13 @@ pub enum TraceEvent {
     },
     Cut {
         what: &'static str,
-        /// The links, each in one direction: from, to.
+        /// The links that are cut, each as a sender and a receiver.
         links: Vec<(u64, u64)>,
     },
     LinksRepaired,
     /// An action of the nemesis. The events that follow show its effect.
     Fault {
-        /// The name in `--actions`.
+        /// The action's name in `--actions`.
         id: ActionId,
         what: &'static str,
     },

@@ -8,7 +8,7 @@ pub enum Value {
     Flag(bool),
     Text(String),
     Numbers(Vec<u64>),
-    /// Links: from and to.
+    /// Network links, each as a sender and a receiver.
     Pairs(Vec<(u64, u64)>),
     Label(Label),
 }
@@ -40,7 +40,7 @@ impl From<&str> for Value {
 /// See the [module](self).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Label {
-    /// The name in the paper or in etcd's API.
+    /// The message's name in the protocol's paper or in etcd's API.
     pub name: String,
     /// The most important fields, in a fixed order.
     pub fields: Vec<(&'static str, Value)>,
@@ -64,7 +64,7 @@ impl Label {
         Label { name: name.into(), fields, text, background: false }
     }
 
-    /// Creates a label with the name of the Rust type.
+    /// Creates a label whose name is the first word of the value's `Debug` output, such as its enum variant.
     pub fn of_debug(what: &impl fmt::Debug) -> Self {
         let text = format!("{what:?}");
         let name = text.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();

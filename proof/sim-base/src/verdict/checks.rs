@@ -1,4 +1,4 @@
-//! The observers of a run of replicas: they see what no node can see, and check the properties.
+//! The observers of the replicas in a run. They see all nodes at once, and check the properties of consensus.
 //!
 //! Each property is implemented in a file of its own in `quorate-checker`; here they receive their events.
 //! During the run: ElectionSafety, LeaderCompleteness, CommittedStable, StateHash, PromiseKept,
@@ -52,7 +52,8 @@ pub struct Checks {
     last_timestamp: u64,
     /// The number of log indexes that were skipped when groups were rebuilt; see `Checks::rebuilt`.
     skipped: u64,
-    /// The resolution of a node's clock: a tick. `None` if clocks may jump, since then leases may end early.
+    /// The resolution of a node's clock (one tick), for the check that no lease ends early. `None` turns that
+    /// check off, in runs where clocks may jump.
     pub(super) clock_us: Option<u64>,
     pub(super) stores: BTreeMap<GroupId, History>,
     /// The transactions across keyspaces.
@@ -160,9 +161,9 @@ impl Checks {
         self.group_of[place]
     }
 
-    /// Returns the id of a node's replica of a group. The id's `log` is the number of the node's site for the
-    /// first group, and the group id for a keyspace. These cannot collide, because worlds with several sites
-    /// have no keyspaces.
+    /// Returns the id of a node's replica of a group. For the first group, the id's `log` is the number of
+    /// the node's site; for a keyspace, it is the group id. These numbers cannot collide, because worlds with
+    /// several sites have no keyspaces.
     pub fn replica(&self, place: usize, group: GroupId) -> ReplicaId {
         let log = if group == FIRST_GROUP { self.group_of(place) } else { group as usize };
         ReplicaId { log, node: place as u64 + 1 }

@@ -1,8 +1,8 @@
 //! The properties of atomic commit, checked as records are applied, and how long sites are in doubt.
 //!
 //! A vote or a decision counts from the moment at which the first replica of its site applies the record,
-//! since then it is durable in the log of the site. Each replica reports it, and reports it again after a
-//! restart.
+//! because by then the record is durable in the log of the site. Each replica reports it, and reports it
+//! again after a restart.
 //!
 //! For AC5 (termination), everything counts as repaired once the faults have ended and each site has a
 //! driver, which is its leader. The time that a group takes to elect a leader is not a property of atomic
@@ -55,7 +55,7 @@ pub struct CommitChecks {
     pub balances: Vec<(u64, Vec<i64>)>,
 }
 
-/// Converts the name of a transaction for the checker.
+/// Converts a transaction id to the checker's type.
 pub fn txn_of(txn: quorate_commit::TxnId) -> Txn {
     Txn { epoch: txn.epoch, coordinator: txn.coordinator.0, number: txn.number }
 }
@@ -253,7 +253,7 @@ impl CommitChecks {
     }
 }
 
-/// Returns true for the keys of lists. Other keys are registers, or accounts, which are not part of the
+/// Returns true for the keys of lists. Other keys are registers or accounts; accounts are not part of the
 /// history.
 pub fn is_list(key: &Bytes) -> bool {
     key.starts_with(b"l")

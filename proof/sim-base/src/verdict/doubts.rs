@@ -1,4 +1,4 @@
-//! How long sites of atomic commit are in doubt: from their Yes until they know the decision.
+//! How long sites of atomic commit are in doubt: from their Yes vote until they know the decision.
 //!
 //! A site in doubt holds locks, so this time measures how long a crash blocks the other sites. It depends on
 //! which site crashes and when, and it is where two-phase and three-phase commit differ.

@@ -17,7 +17,7 @@ use quorate_protocol::{Ballot, Index, LogId, NodeId, Recovered, Seq, WriteOp};
 pub struct DurableLog {
     promised: Ballot,
     joined: Ballot,
-    /// The last entry, or the last one that is known to have been lost to damage.
+    /// The last entry that the log has held: its last entry, or a later one that it has lost to damage.
     held: LogId,
     /// The slots of a sparse log, with the ballots of their values.
     slots: BTreeMap<Index, Ballot>,
@@ -104,8 +104,8 @@ impl DurableLog {
     pub fn missing_from(&self, found: &Recovered, sparse: bool) -> Option<String> {
         let ends =
             if log_order(found.held) > log_order(last_entry(found)) { found.held } else { last_entry(found) };
-        // An entry or a state from a later round shows that the node has entered that round, so it counts as
-        // a promise of the round without a vote.
+        // If the last entry or the last applied entry is of a later round, the node has entered that round.
+        // This counts as a promise of the round, with no vote cast in it.
         let round = ends.ballot.round.max(found.applied.ballot.round);
         let promised = found.promised.max(Ballot { round, node: NodeId(0) });
         if promised < self.promised || found.joined < self.joined {

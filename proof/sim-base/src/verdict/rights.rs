@@ -11,7 +11,7 @@ use quorate_checker::Violation;
 use quorate_keyspace::Executed;
 use quorate_kv::{AuthChange, Command, Error, KeyRange, Op};
 
-/// The users, each with a role of the same name.
+/// The names of the two users. Each has a role of the same name.
 pub const ROOT: &str = "root";
 pub const GUEST: &str = "guest";
 

@@ -148,7 +148,8 @@ impl<R: Rules + Clone> Member<R> {
         std::mem::take(&mut self.changed)
     }
 
-    /// Returns the replies to a request, in the order in which they were sent.
+    /// Returns this node's replies to the request `token` of the node `to`, in the order in which they were
+    /// sent.
     pub fn replies(&self, to: NodeId, token: Token) -> impl Iterator<Item = &Message> {
         let matches = move |reply: &&(NodeId, Token, Message)| (reply.0, reply.1) == (to, token);
         self.replies.iter().filter(matches).map(|(_, _, message)| message)
@@ -163,7 +164,7 @@ impl<R: Rules + Clone> Member<R> {
         Config { timeout_ticks, tries, ..Config::new(own, env.swarm.ring.successors) }
     }
 
-    /// Starts as a member of the first ring.
+    /// Starts the node as a member of the initial ring.
     pub fn start_in(&mut self, first: &[Peer], held: BTreeSet<u64>, env: &mut Env) {
         let Some(own) = first.iter().find(|peer| peer.node == node_id(self.place)) else { return };
         let chord = Chord::among(Self::config(*own, env), first, env.random.host.next_u64());

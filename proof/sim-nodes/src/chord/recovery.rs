@@ -22,7 +22,7 @@ enum Stage {
     /// An ideal ring: all nodes are members, and all their pointers are correct.
     #[default]
     Ideal,
-    /// All keys at the responsible nodes.
+    /// Every key is at the node that is responsible for it.
     Keys,
     /// Every lookup has received a reply.
     Lookups,

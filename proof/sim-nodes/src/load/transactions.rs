@@ -35,7 +35,7 @@ enum Task {
         age: Age,
         retries: u64,
         work: Work,
-        /// The index in the history.
+        /// The transaction's index in the history.
         recorded: usize,
     },
     /// Reads all accounts as of a timestamp.
@@ -317,7 +317,8 @@ fn balance(result: &Bytes) -> Option<i64> {
     data::decode_found(result).ok()?.first()?.1.last().copied()
 }
 
-/// Returns the writes of a transaction for its history. `before` is the number of versions that each key had.
+/// Converts the writes of a transaction for the history. `before` holds the number of versions that each key
+/// had before the transaction.
 fn recorded_writes(work: &Work, before: Option<&BTreeMap<(usize, Bytes), usize>>) -> Vec<Recorded> {
     let mut recorded = Vec::new();
     for (site, ops) in work {
@@ -336,7 +337,7 @@ fn recorded_writes(work: &Work, before: Option<&BTreeMap<(usize, Bytes), usize>>
     recorded
 }
 
-/// Returns the reads and writes of a committed transaction for its history.
+/// Converts the reads and writes of a committed transaction for the history.
 fn recorded_ops(work: &Work, first: bool, answers: &[(SiteId, Bytes)]) -> Vec<Recorded> {
     let mut recorded = Vec::new();
     let mut before = BTreeMap::new();

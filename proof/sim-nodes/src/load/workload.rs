@@ -48,7 +48,8 @@ impl Generator {
         }
     }
 
-    /// Draws the coordinator: for a probe its own site, otherwise mostly one of the participants.
+    /// Draws the coordinating site. A probe uses the site that it tests; other clients mostly use a
+    /// participant.
     pub fn coordinator(&self, probe: Option<usize>, work: &Work, env: &mut Env) -> usize {
         let random = &mut env.random.clients;
         let participants: Vec<usize> = work.keys().copied().collect();
@@ -66,7 +67,7 @@ impl Generator {
         (0..count.min(env.swarm.groups as u64)).map(pick).collect()
     }
 
-    /// Returns the work of a probe: a write at a site and at the next one.
+    /// Returns the transaction of a probe: one write at `site`, and one at the next site.
     pub fn probe(&self, site: usize, env: &Env) -> Work {
         let put = |site: usize| vec![Op::Put(Bytes::from(format!("r{site}.probe")), 0)];
         let next = (site + 1) % env.swarm.groups;

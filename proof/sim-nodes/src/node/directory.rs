@@ -21,11 +21,12 @@ use crate::base::notice::Notice;
 use crate::plant::Plant;
 use crate::story::trace::log;
 
-/// The number of newest log segments that an idle group may keep from being recycled. If it pins older ones,
-/// its entries are written again.
+/// An idle group may pin (keep from being recycled) only this many of the newest log segments. If it pins an
+/// older one, its entries are written again at the end of the log.
 const MAX_PINNED_SEGMENTS: usize = 4;
 
-/// The maximum number of copies of move-completion reports that a node holds back and proposes late.
+/// A node holds back copies of its reports that a move is complete, to propose them late. This is the maximum
+/// number of such copies.
 const MAX_LATE_REPORTS: usize = 8;
 
 /// The groups that wait to be told which members they should have. Each is mapped to the index that its
@@ -139,8 +140,8 @@ impl<C: Consensus> Host<C> {
         }
     }
 
-    /// Acts on changes of the directory. Runs only between two frames of the log, since removing a replica
-    /// writes a frame of its own.
+    /// Acts on changes of the directory. Does nothing while a frame of the log is being synced, since
+    /// removing a replica writes a frame of its own.
     pub(super) fn follow_directory(&mut self, env: &mut Env) {
         if self.process.is_writing() || !std::mem::take(&mut self.directory.has_changed) {
             return;

@@ -60,7 +60,8 @@ struct State {
     halted: bool,
     /// The silent fault that has happened: a write was acknowledged, but lost or misdirected.
     silent: Option<Injection>,
-    /// True from a silent fault until a later frame, by which the log can detect it, is durable.
+    /// True after a silent fault, until a later frame is durable. The log needs that frame to detect the
+    /// fault.
     unconfirmed: bool,
 }
 
@@ -124,7 +125,7 @@ impl DiskFaults {
         self.lock().full = full;
     }
 
-    /// Disarms the fault that has not happened yet, and frees a full disk.
+    /// Disarms the pending fault, if any, and gives a full disk free space again.
     pub fn end(&self) {
         let mut state = self.lock();
         (state.armed, state.full) = (None, false);
@@ -151,7 +152,7 @@ impl DiskFaults {
         self.lock().silent.take()
     }
 
-    /// Records that a later frame is durable, by which the log can detect the silent fault.
+    /// Records that a frame after the silent fault is durable, so that the log can now detect the fault.
     pub fn confirm(&self) {
         self.lock().unconfirmed = false;
     }

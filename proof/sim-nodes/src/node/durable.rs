@@ -13,7 +13,7 @@ use crate::base::env::Env;
 use crate::draw::one_of;
 use crate::verdict::log_recovery::{DurableLog, last_entry, log_order};
 
-/// The probability that a start first fuzzes a copy of the node's log.
+/// The probability that a copy of the node's log is fuzzed before the node starts.
 const FUZZ_PERCENT: u64 = 50;
 
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use quorate_protocol::NodeId;
 /// The group number in the frames of messages between the sites of a world of atomic commit.
 pub const SITES: GroupId = GroupId::MAX;
 
-/// The group number in frames that carry a group and a `PeerRequest` to it.
+/// The group number in frames that carry a `PeerRequest`. The id of the addressed group is in the body.
 pub const NOTICES: GroupId = GroupId::MAX - 1;
 
 /// The group number in the frames of calls between the object stores of members.

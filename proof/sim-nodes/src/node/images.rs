@@ -57,7 +57,7 @@ impl Outgoing {
                 image.transfer = Some(Transfer { stream, sent: 0, message });
                 self.send_chunk(to, stream, cx);
             }
-            // A newer snapshot has replaced the requested one.
+            // A newer snapshot has replaced the announced one, so report that the transfer has failed.
             None => cx.process.schedule(1, cx.group, NodeEvent::SnapshotSent { to, ok: false }, cx.env),
         }
     }

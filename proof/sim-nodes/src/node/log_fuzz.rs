@@ -56,7 +56,7 @@ pub struct LogCopy<'a> {
 
 type Problem = String;
 
-/// Damages a copy and checks the result. Returns what was done, as a part of the trace hash.
+/// Damages a copy and checks the result. Returns a name for what was done, which goes into the trace hash.
 type Attack<'a> = fn(&LogCopy<'a>, &MemoryDisk, &mut Random) -> Result<&'static str, Problem>;
 
 /// An open log, and what was recovered for each group.
@@ -218,7 +218,7 @@ impl<'a> LogCopy<'a> {
             if random.percent(50) { Some((segment(newest), bytes)) } else { self.draw_offset(copy, random) };
         let Some((file, size)) = place else { return Ok("nothing") };
         let Some(mut content) = copy.content(&file) else { return Ok("nothing") };
-        // Truncate the file to nothing, or up to three sectors after the chosen offset.
+        // Truncate the file to zero length, or to between zero and three sectors past the chosen offset.
         content.truncate(if random.percent(20) { 0 } else { (size + random.below(4) * SECTOR) as usize });
         copy.create(&file).expect("a copy has no disk faults");
         overwrite(copy, &file, content, 0);
@@ -242,8 +242,8 @@ impl<'a> LogCopy<'a> {
         }
     }
 
-    /// Damages the frame before the last one, and also the last frame's summary, which describes the damaged
-    /// frame. The last frame's header stays intact.
+    /// Damages the frame before the last one, and also the last frame's summary, which records the state of
+    /// the groups after the damaged frame. The last frame's header stays intact.
     fn damage_summary(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let (newest, bytes) = self.last_frame;
         if bytes >= 2 * SECTOR {
@@ -279,8 +279,8 @@ impl<'a> LogCopy<'a> {
         }
     }
 
-    /// Writes separately to two logs with a common past, and mixes them on one disk. The mixture must be
-    /// refused.
+    /// Writes different frames to two copies of a log, and then copies a sector from one into the other. The
+    /// mixed log must be refused.
     fn mix_logs(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         if self.open(copy).is_err() {
             return Ok("nothing");

@@ -36,7 +36,7 @@ pub struct Replica<C: Consensus> {
     pub service: Box<dyn Service>,
     pub role: Role,
     pub leader: Option<NodeId>,
-    /// True once the replica has begun a transfer of its current leadership.
+    /// True if the replica has begun a leadership transfer since it last became the leader.
     has_transferred: bool,
     outbox: Outbox<C::Message>,
     /// Committed entries that are not applied yet, and the role changes that came after them, in order.

@@ -62,7 +62,7 @@ pub enum Work {
     Restore(MemoryStorage),
     /// An event of a client or a watcher.
     Event(NodeEvent),
-    /// The replica ends, and all its connections with it.
+    /// The replica stops, which closes all its connections.
     End,
 }
 

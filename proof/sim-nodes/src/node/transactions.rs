@@ -1,4 +1,5 @@
-//! Delivers the messages of transactions across keyspaces, and repeats the requests of this node's clients.
+//! Delivers the messages of transactions across keyspaces, and resends the unanswered transactions of this
+//! node's clients.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
-//! Groups of replicas, each with its operator. A group that is numbered by a `usize` is a set of nodes, and
-//! is also called a site; only worlds of atomic commit have several. A `GroupId` names a log on those nodes.
+//! Groups of replicas, each with its operator. "Group" has two meanings here. A group numbered by a `usize`
+//! is a set of nodes, also called a site; only worlds of atomic commit have several. A group with a `GroupId`
+//! is one replicated log on those nodes.
 
 use quorate_group::GroupId;
 use quorate_protocol::{Consensus, Membership, NodeId, Random};
@@ -61,7 +62,7 @@ macro_rules! inject {
         settings $settings:tt
     ) => {
         impl<C: Consensus> Cluster<C> {
-            /// Injects a fault that only a replica can have.
+            /// Injects a fault that applies only to nodes with replicas, and not to nodes of Chord.
             fn inject(&mut self, class: FaultClass, node: usize, random: &mut Random) {
                 match class {
                     $(FaultClass::$class => on_replica!($target self.$function(node, random)),)*

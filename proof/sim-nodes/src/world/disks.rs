@@ -16,7 +16,7 @@ const SECTOR_BYTES: u64 = 512;
 
 /// Faults that make a single disk operation fail.
 impl<C: Consensus> Cluster<C> {
-    /// Lets one of the next disk operations fail.
+    /// Makes one of the next disk operations fail.
     fn arm(&mut self, node: usize, after: u64, operations: Operations, verdict: Injection, fault: Fault) {
         self.base.nodes[node].disk_faults.arm(DiskFault { operations, after, verdict, fault });
         log!(self.base.env, "node {}: {} after {after} operations", node + 1, fault.name());
@@ -36,7 +36,7 @@ impl<C: Consensus> Cluster<C> {
         }
     }
 
-    /// Restarts the node and lets one of its first reads fail.
+    /// Restarts the node and makes one of its first reads fail.
     pub(super) fn read_error(&mut self, node: usize, random: &mut Random) {
         if !self.base.nodes[node].is_lost() {
             self.base.crash(node, random);
@@ -67,7 +67,7 @@ impl<C: Consensus> Cluster<C> {
     fn silent_fault(&mut self, node: usize, random: &mut Random, verdict: Injection, fault: Fault) {
         if self.may_damage(node) && self.base.nodes[node].host().is_some() {
             self.arm(node, random.below(4), Operations::Writes, verdict, fault);
-            // The node counts as damaged from now on, although the write comes later.
+            // The node counts as damaged from now on, although the faulty write has yet to happen.
             self.mark_damaged(node);
         }
     }

@@ -1,4 +1,4 @@
-//! What the world of files needs of a cluster: its founding, and changes of its members.
+//! The methods by which the world of files creates a cluster and changes its members.
 
 use std::ops::Range;
 

@@ -172,8 +172,8 @@ impl<C: Consensus> Cluster<C> {
                 self.propose(group, FIRST_GROUP, &Command::Member(change));
             }
         }
-        // Rotate the changes. If a node accepts one proposal at a time, only the first change gets through,
-        // and that change may depend on one further down the list.
+        // Rotate the list, so that each change comes first in turn. If a node accepts one proposal at a time,
+        // only the first change gets through, and it may depend on a later one.
         let count = self.operators[group].wanted.len();
         self.operators[group].wanted.rotate_left(count.min(1));
         self.update_endpoints(group, &members);
@@ -384,7 +384,8 @@ impl<C: Consensus> Cluster<C> {
         }
     }
 
-    /// Separates the new voters and the leader from all other nodes.
+    /// Partitions the network, with the leader and the new voters on one side and all other nodes on the
+    /// other.
     pub(super) fn separate_voters(&mut self, new: &[NodeId], mut random: Random) {
         let group = self.base.env.group_of(place_of(new[0]));
         let leader = self.any_leader_of(group, &mut random);

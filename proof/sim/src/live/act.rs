@@ -1,4 +1,4 @@
-//! The actions that a visitor can take in a world.
+//! The actions that a visitor (the user of the lab in the browser) can take in a world.
 
 const LONGEST_PAUSE_US: u64 = 3_600_000_000;
 

@@ -32,7 +32,7 @@ const SHOWN: u64 = 24;
 
 /// A node that can be shown.
 pub trait Shown: SimNode {
-    /// Returns a number that changes whenever the node does, or `None` while the node is down.
+    /// Returns a number that changes whenever the node's state changes, or `None` while the node is down.
     fn state(&self) -> Option<u64>;
 
     /// Returns the ticks until the node campaigns, if it is waiting for a leader.

@@ -1,4 +1,4 @@
-//! A world on which a visitor acts, with any kind of node.
+//! A world on which a visitor (the user of the lab in the browser) acts, generic over the kind of node.
 
 use quorate_protocol::LogId;
 

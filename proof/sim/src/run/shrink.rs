@@ -40,7 +40,7 @@ use crate::verdict::report::{Failure, Report};
 /// The limits on the work that shrinking may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effort {
-    /// The approximate limit of the events of all runs together.
+    /// The approximate limit on the total number of events in all runs.
     pub events: u64,
     pub time: Option<Duration>,
     /// The number of runs in parallel.
@@ -88,11 +88,11 @@ pub struct Shrunk {
 /// choices.
 const MIN_ROLLS: u64 = 12;
 
-/// Trying one simplification may use the total budget of events divided by this number. It gets [`MIN_ROLLS`]
-/// runs even if they cost more than that.
+/// The budget of events for one simplification is the total budget divided by this number. A simplification
+/// gets [`MIN_ROLLS`] runs even if they cost more than that.
 const SHARES: u64 = 150;
 
-/// The number of runs between two checks of the results.
+/// The number of candidate runs that are tried as one batch, before their results are checked.
 const BATCH: u64 = 4;
 
 /// Searches for a smaller run that fails like this one. `progress` receives the number of runs so far and the
@@ -194,7 +194,7 @@ impl Search<'_> {
         let max = self.original_events.min(self.size.events * 3 / 2);
         let last = self.spent + self.effort.events / SHARES;
         let mut first = 0;
-        // The shorter the runs, the more random choices are tried.
+        // The budget is counted in events, so the shorter the runs, the more of them are tried.
         while first < MIN_ROLLS || self.spent < last {
             let candidates = (first..first + BATCH).map(|roll| {
                 let mut rolled = options.clone();

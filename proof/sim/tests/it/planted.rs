@@ -9,7 +9,7 @@ use quorate_sim::{Failure, Options, Plan, Plant, Protocol, explore, run};
 /// Every bug must be found within this many seeds.
 const SEEDS: u64 = 1_000;
 
-/// How many seeds are tried first.
+/// How many seeds are tried first, near the one that last found the bug.
 const NEAR: u64 = 8;
 
 /// The properties violated by stale reads, and by writes that are lost or executed twice.
@@ -46,11 +46,11 @@ const STATES: &[&str] =
 const WATCHES: &[&str] =
     &["WatchOrdered", "WatchUnique", "WatchAtomic", "WatchReliable", "WatchResumable", "WatchBookmarkable"];
 
-/// Many small messages that are lost and reordered, and leaders that fail soon.
+/// Settings with many small messages that are lost and reordered, and with leaders that fail soon.
 const GAPS: &str = "max_message_bytes=32,max_inflight=64,timing.fifo=0,faults.strike=60,faults.loss=100,\
                     load.clients=8,load.read_percent=10,load.think_us=3000";
 
-/// Slow disks and frequent power failures.
+/// Settings with slow disks and frequent power failures.
 const POWER: &str = "max_message_bytes=32,max_inflight=64,load.clients=8,load.read_percent=10,load.think_us=3000,\
                      load.patience_us=300000,chaos_us=6000000,tick_us=10000,timing.network_max_us=5000,\
                      timing.tail_us=50000,faults.power=100,faults.strike=90,faults.blackout=30,\
@@ -61,13 +61,13 @@ const LEADERS: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,ti
                        timing.tail_us=50000,max_message_bytes=32,faults.strike=90,faults.isolate=30,\
                        faults.every_us=150000,load.clients=8,load.think_us=3000,load.read_percent=10";
 
-/// Nodes that restart while they wait for a read index.
+/// Settings under which nodes restart while they wait for a read index.
 const QUESTIONS: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,timing.network_max_us=5000,\
                          timing.tail_us=50000,load.think_us=3000,load.read_percent=85,load.clients=8,\
                          faults.crash-after-read-index=80,faults.crash=20,faults.every_us=300000,timing.fifo=0";
 
-/// Three nodes whose promises are in flight most of the time: disks are slow, power fails often, and every
-/// new leader is attacked or cut off.
+/// Settings for three nodes whose promises are in flight most of the time: disks are slow, power fails often,
+/// and every new leader is attacked or cut off.
 const PROMISES: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,timing.network_max_us=1000,\
                         timing.tail_us=50000,load.clients=2,load.read_percent=10,load.think_us=3000,\
                         load.watchers=0,faults.power=100,faults.partition=100,faults.isolate=0,\
@@ -75,7 +75,7 @@ const PROMISES: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,t
                         faults.every_us=60000,faults.down_us=30000,timing.disk_min_us=100000,\
                         timing.disk_max_us=400000,election_ticks=30,heartbeat_ticks=5,lease_drift=0";
 
-/// Lease reads with the greatest clock drift allowed, and leadership transfers.
+/// Settings with lease reads, the greatest clock drift allowed, and leadership transfers.
 const TRANSFERS: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,timing.network_max_us=5000,\
                          timing.tail_us=50000,load.think_us=3000,load.read_percent=85,load.clients=8,\
                          timing.disk_max_us=1000,timing.apply_us=200,skew=1,catch_up=1,election_ticks=10,\
@@ -92,7 +92,7 @@ const KEYSPACES: &str = "keyspaces=3";
 
 const OPERATIONS: &str = "operations=30";
 
-/// Keyspaces without clients, on a network that loses messages and keeps its connections.
+/// Settings with keyspaces but no clients, on a network that loses messages and keeps its connections.
 const IDLE: &str = "keyspaces=3,faults.loss=150,faults.every_us=0,faults.strike=0,load.clients=0,\
                     load.move_percent=0,lease_drift=0";
 
@@ -109,7 +109,8 @@ fn first(options: &Options, properties: &[&str], from: u64, seeds: u64) -> Optio
     failures.into_iter().next()
 }
 
-/// Finds a bug by one of the properties that it violates.
+/// Asserts that some seed makes the planted bug violate one of `properties`. The seeds that start at `near`
+/// are tried first.
 fn find(protocol: Protocol, plant: Plant, properties: &[&str], near: u64, set: &str) {
     assert!(plant.protocols().contains(&protocol), "{} is not a bug of {}", plant.name(), protocol.name());
     let mut plan = Plan::default();

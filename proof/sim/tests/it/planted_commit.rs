@@ -8,7 +8,7 @@ use quorate_sim::{Failure, Options, Plan, Plant, Protocol, Sites, explore, run};
 /// Every bug must be found within this many seeds.
 const SEEDS: u64 = 1_000;
 
-/// How many seeds are tried first.
+/// How many seeds are tried first, near the one that last found the bug.
 const NEAR: u64 = 8;
 
 /// The properties violated by wrong decisions.
@@ -44,7 +44,8 @@ fn options(protocol: Protocol, plant: Option<Plant>, sites: Sites, set: &str) ->
     Options { protocol, plant, plan, sites: Some(sites), nodes: Some(4), ..Options::default() }
 }
 
-/// Finds a bug by one of the properties that it violates.
+/// Asserts that some seed makes the planted bug violate one of `properties`. The seeds that start at `near`
+/// are tried first.
 fn find(protocol: Protocol, plant: Plant, sites: Sites, properties: &[&str], near: u64, set: &str) {
     assert!(plant.protocols().contains(&protocol), "{} is not a bug of {}", plant.name(), protocol.name());
     let options = options(protocol, Some(plant), sites, set);
@@ -97,7 +98,8 @@ finds! {
     attempt_forgets: ThreePhase AttemptForgets, PROCESSES, DECISIONS, 1, STORM;
 }
 
-/// Partitions alone break termination by timeouts, but not quorum termination.
+/// Partitions alone break three-phase commit if its termination protocol decides by timeouts, but not if it
+/// needs a quorum.
 #[test]
 fn partitions_break_classical_termination_but_not_quorum_termination() {
     let mut plan = Plan::default();

@@ -3,7 +3,7 @@
 
 use quorate_sim::{Fault, Options, Plan, Protocol, Sites, Stats, explore, run};
 
-/// Many changes of the membership and of the leader.
+/// Settings with many changes of the membership and of the leader.
 const OPERATED: &str =
     "faults.change=6,faults.transfer=6,faults.crash=4,faults.partition=3,faults.every_us=300000";
 

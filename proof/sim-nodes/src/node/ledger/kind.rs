@@ -1,5 +1,5 @@
-//! The ledger, which is the state of a site of atomic commit, as a kind of group. Unlike a keyspace it can be
-//! read as of a timestamp, so it lets the simulator check every rule of `quorate-commit`.
+//! The *ledger*: the kind of group that holds the state of a site of atomic commit. Unlike a keyspace it can
+//! be read as of a timestamp, so it lets the simulator check every rule of `quorate-commit`.
 
 use bytes::Bytes;
 use quorate_commit::{Effect, Event, Record, Resource};

@@ -63,7 +63,7 @@ impl<C: Consensus> OperationsWorld<C> {
             roll => {
                 let member = one_of(&mut self.random, &voters);
                 self.draw_step(roll, member, &survey);
-                // A removed member is stopped only by the next probe, so probe after a removal (roll 7 or 8).
+                // Always probe after a removal (roll 7 or 8): the removed member keeps running until then.
                 return !(7..9).contains(&roll) && self.steps < operations && self.random.percent(35);
             }
         }

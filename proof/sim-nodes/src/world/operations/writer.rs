@@ -1,4 +1,5 @@
-//! Writes a new key to every group in every round, and remembers which writes were acknowledged.
+//! Writes a new key to every group at regular intervals (*rounds*), and remembers which writes were
+//! acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::world::cluster::Cluster;
 #[derive(Default)]
 pub struct Writer {
     rounds: u64,
-    /// The keys that a replica has applied, and whose client would thus have been answered.
+    /// For each group, the keys whose write some replica has applied. These writes count as acknowledged.
     acknowledged: BTreeMap<GroupId, Vec<Bytes>>,
     /// The groups that have acknowledged a write since this set was last cleared.
     pub served: BTreeSet<GroupId>,
