@@ -31,28 +31,29 @@ pub struct Links {
 
 #[derive(Args, Deserialize, Serialize)]
 pub struct Logs {
-    /// Lines of a request and its path, below `request,path`
+    /// A CSV log with the columns `request` and `path`
     requests: String,
-    /// Lines of a request and its status, below `request,status`
+    /// A CSV log with the columns `request` and `status`
     responses: String,
 }
 
 #[derive(Serialize, Subcommand)]
 #[serde(rename_all = "kebab-case")]
 pub enum Example {
-    /// How often each word occurs in text files
+    /// Count how often each word occurs in text files
     WordCount(Files),
-    /// The same, as MapReduce
+    /// Count words with MapReduce
     WordCountMapreduce(Files),
-    /// The same, as SQL
+    /// Count words with SQL
     WordCountSql(Files),
-    /// In which text files each word occurs
+    /// List the text files in which each word occurs
     InvertedIndex(Files),
-    /// How important pages are, from lines of a page, a tab, and a page that it links to
+    /// Rank pages by their links. Each input line has a page, a tab, and a page that it links to
     PageRank(Links),
-    /// Which paths failed how often, from two logs in CSV
+    /// Count the failed requests for each path, by joining two CSV logs
     Failures(Logs),
-    /// Visits without a pause of 30 minutes, from lines of a user, a tab, and a time in seconds
+    /// Group a log into visits, which end at a pause of 30 minutes. Each input line has a user, a tab, and a
+    /// time in seconds
     Sessions(Files),
 }
 

@@ -35,9 +35,9 @@ enum Verb {
     },
     /// Run MapReduce with any two commands
     ///
-    /// Both read lines and write lines. A line of the map command is a key, a tab and a value. The reduce
-    /// command gets them sorted, so equal keys follow each other. The map command starts for each file, the
-    /// reduce command for each part of the data with lines in it.
+    /// Both commands read lines and write lines. Each line that the map command writes is a key, a tab and a
+    /// value. The reduce command gets these lines sorted, so equal keys follow each other. The map command
+    /// runs once for each file, and the reduce command once for each partition that is not empty.
     Mapreduce {
         #[command(flatten)]
         commands: mapreduce::Commands,

@@ -1,4 +1,4 @@
-//! `quorate-compute mapreduce`: MapReduce with commands of any language, as Hadoop's streaming has it.
+//! `quorate-compute mapreduce`: MapReduce with commands in any language, as in Hadoop Streaming.
 
 use clap::Args;
 use quorate_cluster::{Error, RunTarget, job_id};
@@ -10,14 +10,14 @@ use crate::input;
 
 #[derive(Args, Clone, Deserialize, Serialize)]
 pub struct Commands {
-    /// Text files, as a pattern or a folder, on a disk or below s3://BUCKET/; or `keys:PREFIX` for keys of
-    /// the store, each with a tab and its value
+    /// Text files, as a pattern or a folder, on a disk or below s3://BUCKET/; or `keys:PREFIX` to read keys
+    /// of the store, each as a line with the key, a tab and the value
     #[arg(long, value_name = "PATTERN")]
     input: String,
-    /// For example: tr -s ' ' '\n'
+    /// The map command, for example: tr -s ' ' '\n'
     #[arg(long, value_name = "COMMAND")]
     map: String,
-    /// For example: uniq -c
+    /// The reduce command, for example: uniq -c
     #[arg(long, value_name = "COMMAND")]
     reduce: String,
 }

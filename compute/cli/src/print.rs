@@ -20,11 +20,11 @@ use crate::json::Json;
 pub enum Format {
     /// Columns side by side, with a heading
     Table,
-    /// Values with commas between them, in quotes where they need it, below their names
+    /// Comma-separated values with a header line, quoted where necessary
     Csv,
     /// An object on each line
     Json,
-    /// A table for documents
+    /// A table in Markdown
     Markdown,
     /// Columns with their types, compressed
     Parquet,

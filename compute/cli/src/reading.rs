@@ -40,7 +40,7 @@ pub struct FileSchema {
     /// Files of one table, as for `sql --table`
     #[arg(required = true)]
     patterns: Vec<String>,
-    /// What is not to be found out, as for `sql`
+    /// Set an option for reading instead of inferring it from the files, as for `sql --read`
     #[arg(long = "read", value_name = "OPTION=VALUE", value_parser = parse)]
     readings: Vec<Reading>,
 }

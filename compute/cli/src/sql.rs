@@ -17,29 +17,30 @@ use crate::reading::{self, Reading};
 
 #[derive(Args, Clone, Deserialize, Serialize)]
 pub struct Query {
-    /// For example: SELECT count(*) FROM words. Without it, queries are read from a prompt or from the
-    /// standard input, with semicolons between them
+    /// The query, for example: SELECT count(*) FROM words. Without it, queries are read from a prompt or from
+    /// the standard input, with semicolons between them
     query: Option<String>,
     /// A table, as NAME=PATTERN or NAME=s3://BUCKET/PATTERN. The extension tells its format: csv, tsv, json,
-    /// parquet; others are text with the column `line`. NAME=keys:PREFIX has keys of the store, with the
-    /// columns `key` and `value`
+    /// parquet; others are text with the column `line`. NAME=keys:PREFIX is a table of the store's keys, with
+    /// the columns `key` and `value`
     #[arg(long = "table", value_name = "NAME=PATTERN", value_parser = parse_table)]
     tables: Vec<(String, String)>,
-    /// How to write the answer [default: what the name of --output says; otherwise table, but on a cluster
-    /// and into files lines with tabs between the columns]
+    /// How to write the answer [default: the format that the extension of --output names; otherwise
+    /// tab-separated lines with --cluster or --output, and table without them]
     #[arg(long, value_enum, conflicts_with = "output_keys")]
     format: Option<Format>,
-    /// If true, the answer is printed. If it has a `format`, it is then written in one piece, so that its
-    /// heading appears only once.
+    /// Whether the answer is printed. A printed answer with a `format` is written as one file, not one per
+    /// partition, so that its heading appears only once.
     #[arg(skip)]
     is_printed: bool,
     /// Whether the output is one file, not a folder.
     #[arg(skip)]
     #[serde(default)]
     is_file: bool,
-    /// How to read files, where that is not found out: comment, dates (day-first, month-first), decimal (,),
-    /// empty-rows (keep), encoding, escape, format, header (yes, no), quote, separator, skip (lines),
-    /// table-log (ignore), type.COLUMN (text, bigint, double, boolean, date, timestamp)
+    /// Set an option for reading files instead of relying on inference or the default: comment, dates
+    /// (day-first, month-first), decimal (,), empty-rows (keep), encoding, escape, format, header (yes, no),
+    /// quote, separator, skip (lines), table-log (ignore), type.COLUMN (text, bigint, double, boolean, date,
+    /// timestamp)
     #[arg(long = "read", value_name = "[TABLE:]OPTION=VALUE", value_parser = reading::parse)]
     #[serde(default)]
     readings: Vec<Reading>,

@@ -12,12 +12,12 @@ use crate::record::{JOBS, State};
 use crate::store::Access;
 use crate::{executor, local, scheduler};
 
-/// The commands that every program of jobs has.
+/// The subcommands of every program that defines jobs.
 #[derive(Subcommand)]
 pub enum Command {
     /// Start a scheduler and executors on this machine, to try things out
     Cluster(local::Options),
-    /// Start a scheduler. Of several, one leads and the others wait
+    /// Start a scheduler. If there are several, one leads and the others stand by
     Scheduler(scheduler::Options),
     /// Run tasks on this machine for the scheduler that leads
     Executor(executor::Options),

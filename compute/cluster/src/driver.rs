@@ -33,13 +33,13 @@ pub struct Driver {
     pub access: Access,
     pub jobs: Arc<Jobs>,
     pub scheduler: Scheduler,
-    /// The leader's election key, and the revision that created it.
+    /// The leader's election key, and its create revision.
     pub leadership: (Vec<u8>, i64),
     pub lease: i64,
     /// A folder that all machines reach. `None` selects the default folder.
     pub folder: Option<PathBuf>,
     pub executors: watch::Receiver<Keys>,
-    /// See [`crate::record::build`].
+    /// The identity of this program's build: see [`crate::record::build`].
     pub build: String,
 }
 

@@ -53,13 +53,13 @@ pub struct Options {
     pub store: Access,
     #[command(flatten)]
     pub listen: Listen,
-    /// So many tasks run at a time [default: one for each processor]
+    /// How many tasks run at a time [default: one for each processor]
     #[arg(long)]
     pub cores: Option<usize>,
-    /// Memory in MiB, beyond which the disk is used [default: half of the machine's]
+    /// The memory limit in MiB, beyond which data spills to disk [default: half of the machine's memory]
     #[arg(long, value_name = "MIB")]
     pub memory: Option<usize>,
-    /// An existing folder for data between stages [default: the system's for temporary files]
+    /// An existing folder for data between stages [default: the system's temporary folder]
     #[arg(long, value_name = "FOLDER")]
     pub scratch: Option<PathBuf>,
     /// Let jobs run commands on this machine. MapReduce with commands needs it

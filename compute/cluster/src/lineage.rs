@@ -171,8 +171,8 @@ fn restore(stage: &mut RunningStage, tasks: &[TaskInfo], finished: &HashMap<usiz
         stage.partitions
     );
     if stage.output_links.is_empty() && done == stage.partitions {
-        // Nothing of the last stage is lost. But Ballista completes a stage only when one of its tasks ends,
-        // so run one partition again anyway.
+        // No output of the last stage is lost. But Ballista completes a stage only when one of its tasks
+        // ends, so run one partition again anyway.
         is_done[0] = false;
     }
     stage.pending = PendingPartitions::empty(stage.partitions);

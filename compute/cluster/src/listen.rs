@@ -19,7 +19,7 @@ pub struct Listen {
     /// authentication: anyone who can connect can run jobs and read their data
     #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS")]
     pub host: String,
-    /// 0 for any that is free
+    /// The port to listen on; 0 picks a free one
     #[arg(long, default_value_t = 0)]
     pub port: u16,
 }

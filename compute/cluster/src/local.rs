@@ -21,10 +21,11 @@ pub struct Options {
     /// How many executors to start
     #[arg(long, default_value_t = 2)]
     pub executors: usize,
-    /// So many tasks run at a time in each [default: one for each processor]
+    /// How many tasks each executor runs at a time [default: one for each processor]
     #[arg(long)]
     pub cores: Option<usize>,
-    /// Memory of each in MiB, beyond which the disk is used [default: half of the machine's]
+    /// Each executor's memory limit in MiB, beyond which data spills to disk [default: half of the machine's
+    /// memory]
     #[arg(long, value_name = "MIB")]
     pub memory: Option<usize>,
 }

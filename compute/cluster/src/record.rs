@@ -34,9 +34,9 @@ pub struct Address {
     pub port: u16,
     /// The number of processors; 0 for a scheduler.
     pub cores: usize,
-    /// See [`build`].
+    /// The identity of the process's build: see [`build`].
     pub build: String,
-    /// See [`Secret::fingerprint`].
+    /// The [fingerprint](Secret::fingerprint) of the process's secret, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
 }
@@ -88,10 +88,10 @@ pub struct Files {
     /// The extension of the files' final names.
     #[serde(default)]
     pub extension: String,
-    /// See [`Built`](crate::Built).
+    /// Whether the values in the files' lines are escaped, as in [`Built`](crate::Built).
     #[serde(default)]
     pub is_escaped: bool,
-    /// Whether the only part becomes the output itself.
+    /// Whether the output is a single file, not a folder of parts.
     #[serde(default)]
     pub is_file: bool,
     #[serde(default)]

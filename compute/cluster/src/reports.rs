@@ -100,7 +100,8 @@ pub fn check(plan: &Plan, stages: &Stages) -> Result<(), String> {
     plan.children().into_iter().try_for_each(|input| check(input, stages))
 }
 
-/// Returns the number of records that a plan outputs, or `None` if that depends on DataFusion's operators.
+/// Returns the number of records that a plan outputs, or `None` if a DataFusion operator after its last
+/// stages may change that number.
 fn written(plan: &Plan, stages: &Stages) -> Option<u64> {
     if let Some(exec) = plan.downcast_ref::<StageExec>() {
         return stages.get(&exec.setting().node).map(|stage| stage.written);

@@ -62,7 +62,7 @@ pub struct Run {
 #[derive(Default)]
 pub struct History {
     progress: Progress,
-    /// See [`history::lineage`].
+    /// The description of the stages that have run: see [`history::lineage`].
     pub lineage: String,
 }
 

@@ -23,22 +23,25 @@ pub struct RunTarget {
     /// Run on a cluster instead of in this process
     #[arg(long, global = true)]
     pub cluster: bool,
-    /// Into how many parts data is divided [default: one for each processor, and two on a cluster]
+    /// The number of partitions into which data is divided [default: one for each processor; on a cluster,
+    /// two for each]
     #[arg(long, global = true)]
     pub partitions: Option<usize>,
-    /// Memory in MiB, beyond which the disk is used [default: half of the machine's]
+    /// The memory limit in MiB, beyond which data spills to disk [default: half of the machine's memory]
     #[arg(long, global = true, value_name = "MIB", conflicts_with = "cluster")]
     pub memory: Option<usize>,
-    /// An existing folder for what does not fit into memory [default: the system's for temporary files]. On a
-    /// cluster, all machines must reach it under this path, or it is s3://BUCKET/FOLDER: a result without
-    /// --output passes through it
+    /// An existing folder for what does not fit into memory [default: the system's temporary folder]. On a
+    /// cluster, a result without --output passes through this folder, so it must be s3://BUCKET/FOLDER or a
+    /// path that all machines share
     #[arg(long, global = true, value_name = "FOLDER")]
     pub scratch: Option<PathBuf>,
-    /// A new folder for the result, on a disk or as s3://BUCKET/FOLDER, instead of printing it. For a query,
-    /// a name that ends with .csv, .json or .parquet is one new file of that format, unless --format is given
+    /// Save the result in this new folder, on a disk or as s3://BUCKET/FOLDER, instead of printing it. For a
+    /// query, a name that ends with .csv, .json or .parquet is one new file of that format, unless --format
+    /// is given
     #[arg(long, global = true, value_name = "FOLDER")]
     pub output: Option<PathBuf>,
-    /// Put the result into the store: each line is a key without this prefix, a tab, and a value
+    /// Put the result into the store. Each line must be a key, a tab and a value; this prefix is put before
+    /// each key
     #[arg(long, global = true, value_name = "PREFIX", conflicts_with = "output")]
     pub output_keys: Option<String>,
     #[command(flatten)]

@@ -44,8 +44,8 @@ pub struct Options {
     pub store: Access,
     #[command(flatten)]
     pub listen: Listen,
-    /// A folder that all machines of the cluster reach under this path, such as s3://BUCKET/FOLDER [default:
-    /// beside an output that is in a bucket, and otherwise the system's for temporary files]
+    /// A folder for the temporary files of jobs, such as s3://BUCKET/FOLDER. All machines must reach it under
+    /// this path [default: beside the output if that is in a bucket, otherwise the system's temporary folder]
     #[arg(long, value_name = "FOLDER")]
     pub folder: Option<PathBuf>,
     #[command(flatten)]

@@ -25,10 +25,11 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, Server,
 
 use crate::error::Error;
 
-/// A signature allows an offline brute-force attack on the secret, so short secrets are refused.
+/// The minimum length of a secret. Anyone who reads a signature could brute-force a short secret offline.
 const LEAST_BYTES: usize = 16;
 
-/// The host name in all certificates. They prove knowledge of the secret, not an address.
+/// The host name in all certificates. It is a constant, because a certificate only proves knowledge of the
+/// secret, and does not identify a host.
 const NAME: &str = "compute.quorate.invalid";
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -134,7 +135,7 @@ impl Secret {
         let keys = self.0.clone();
         Arc::new(move |mut endpoint: Endpoint| {
             let Some(keys) = &keys else { return Ok(endpoint) };
-            // Ballista's scheduler always writes `http`, for which TLS would be left out.
+            // Ballista's scheduler always builds `http` URLs, for which TLS would be skipped.
             if let Some(address) = endpoint.uri().to_string().strip_prefix("http://") {
                 endpoint = create_grpc_client_endpoint(
                     format!("https://{address}"),

@@ -27,7 +27,7 @@ pub async fn interrupted() {
 
 #[derive(Args, Clone, Debug)]
 pub struct Parent {
-    /// End when the standard input does
+    /// Exit when the standard input is closed
     #[arg(long, hide = true)]
     with_parent: bool,
 }

@@ -26,7 +26,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(6);
 /// The pause between two attempts to reach the store.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// For the store, names and variables are those of `etcdctl`.
+/// How to reach the store. Its flags and environment variables are named as in `etcdctl`.
 #[derive(Args, Clone, Debug)]
 pub struct Access {
     /// The store's addresses
@@ -39,10 +39,10 @@ pub struct Access {
         default_value = "http://127.0.0.1:2379"
     )]
     pub endpoints: Vec<String>,
-    /// The certificates that the store's must be signed by
+    /// The CA certificates with which the store's certificate is verified
     #[arg(long, global = true, env = "ETCDCTL_CACERT", value_name = "FILE")]
     pub cacert: Option<PathBuf>,
-    /// A certificate to show to the store
+    /// The client certificate to present to the store
     #[arg(long, global = true, env = "ETCDCTL_CERT", value_name = "FILE", requires = "key")]
     pub cert: Option<PathBuf>,
     #[arg(long, global = true, env = "ETCDCTL_KEY", value_name = "FILE")]
@@ -51,7 +51,7 @@ pub struct Access {
     #[arg(long, global = true, env = "ETCDCTL_USER", value_name = "USER", hide_env_values = true)]
     pub user: Option<String>,
     /// A file with the secret of the computing cluster. Its schedulers, executors and clients must all have
-    /// the same
+    /// the same secret
     #[arg(long, global = true, env = "QUORATE_COMPUTE_SECRET_FILE", value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
 }

@@ -154,7 +154,7 @@ impl<T: 'static> Dataset<T> {
         self.then(step, Arc::new(emitted))
     }
 
-    /// Makes pairs of a key and the record.
+    /// Pairs each record with the key that `f` computes for it.
     #[track_caller]
     pub fn key_by<K: 'static>(&self, f: impl Fn(&T) -> K + Send + Sync + 'static) -> Dataset<(K, T)> {
         self.map_as(Step::here("key_by"), move |record| (f(&record), record))

@@ -61,8 +61,8 @@ pub struct Setting {
     /// If a task runs only some of the stage's partitions, it renumbers them from 0. This list then maps each
     /// of the task's numbers to the partition's number in the whole plan.
     pub partitions: Vec<usize>,
-    /// What the driver computed before the stage started. It is data and not part of a closure, so that it
-    /// can be sent to executors.
+    /// Side data, which the driver computed before the stage started. It is not captured in a closure, so
+    /// that it can be sent to executors.
     pub side: Option<RecordBatch>,
     /// Whether the stage reads only data from outside the plan, such as files. Errors of its inputs are then
     /// reported as errors of its first step.

@@ -12,7 +12,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use crate::stage::{Run, Stage};
 use crate::step::Step;
 
-/// The stages that a program makes.
+/// Numbers the stages that a program makes, and can keep them for lookup.
 #[derive(Default)]
 pub struct Job {
     /// The name that other processes need to build the stages again. Empty for a program that runs in one

@@ -56,7 +56,7 @@ pub enum Node {
         /// Side data that the stage receives in addition to its inputs.
         side: Option<RecordBatch>,
     },
-    /// Records with the same leading columns meet in one partition.
+    /// Sends records that are equal in their first `keys` columns to the same partition.
     Shuffle {
         keys: usize,
         partitions: Option<usize>,

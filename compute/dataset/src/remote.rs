@@ -18,7 +18,7 @@ use crate::hidden::DatasetExec;
 use crate::plan::Plan;
 use crate::source::inputs::Inputs;
 
-/// Where the plans of a context run.
+/// A cluster that runs a context's plans.
 pub trait Cluster: Send + Sync {
     /// Runs a plan to its end.
     fn run(&self, plan: Plan) -> BoxFuture<'static, Result<Output>>;

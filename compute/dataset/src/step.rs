@@ -15,7 +15,7 @@ use datafusion::error::DataFusionError;
 
 use crate::error::Error;
 
-/// An operation of a program on a dataset.
+/// One operation on a dataset, such as `map`, with its location in the user's source code.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Step {
     pub name: &'static str,

@@ -323,7 +323,7 @@ impl Accumulator for Distinct {
     }
 }
 
-/// The sum of the distinct values in a window. DataFusion has it for BIGINT only.
+/// The sum of the distinct values in a window. DataFusion supports this sum only for BIGINT.
 #[derive(Debug)]
 struct SlidingDistinct {
     counts: HashMap<i64, u64, RandomState>,

@@ -19,7 +19,7 @@ pub struct Matches {
     pub files: Vec<Match>,
     /// Files and folders that are left out although the user may have meant them. They get a warning.
     pub skipped: Vec<PathBuf>,
-    /// The pattern up to its first name with a wildcard.
+    /// The leading components of the pattern, before the first one that has a wildcard.
     pub root: PathBuf,
 }
 

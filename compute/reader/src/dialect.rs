@@ -102,7 +102,7 @@ impl Reading {
     }
 }
 
-/// Returns the first record of the table, and the number of fields that most of its records have.
+/// Returns the index of the table's first record, and the number of fields that most of its records have.
 fn table_in(records: &[Record]) -> (usize, usize) {
     // Look for a title first. It can have more lines than a short table has rows, and then the most frequent
     // number of fields would be that of the title.
@@ -180,8 +180,8 @@ impl SniffedCsv {
     }
 }
 
-/// Skips the lines of the option `skip`, and a line like `sep=;`, which tells spreadsheets the separator.
-/// Returns the offset after them, and that separator.
+/// Skips as many lines as the option `skip` says, and a line like `sep=;`, which tells spreadsheets the
+/// separator. Returns the offset after them, and that separator.
 fn after_preface(sample: &[u8], options: &Options) -> (usize, Option<u8>) {
     let mut from = 0;
     for _ in 0..options.skip.unwrap_or(0) {
@@ -193,7 +193,7 @@ fn after_preface(sample: &[u8], options: &Options) -> (usize, Option<u8>) {
         [s, e, p, b'=', separator] if [*s, *e, *p].eq_ignore_ascii_case(b"sep") => {
             (from + end, Some(*separator))
         }
-        // `sep=` with a tab, which the trimming has removed as white space.
+        // The line is `sep=` and a tab. `trim_ascii_end` has removed the tab, so look for it in `rest`.
         [s, e, p, b'='] if [*s, *e, *p].eq_ignore_ascii_case(b"sep") && rest.get(4) == Some(&b'\t') => {
             (from + end, Some(b'\t'))
         }

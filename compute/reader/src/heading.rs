@@ -60,7 +60,7 @@ pub struct Lines<'a> {
 }
 
 impl Lines<'_> {
-    /// Returns true if the records with an unusual number of fields are a title.
+    /// Returns true if there are records before `first`, and all of them belong to a title.
     pub fn has_title(&self) -> bool {
         self.first > 0 && self.heading(&Options::default()).title >= self.first
     }

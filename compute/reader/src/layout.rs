@@ -73,7 +73,7 @@ pub struct FileLayout {
     pub form: Form,
     /// Offsets of record boundaries at which the file can be split, if all records were examined.
     pub cuts: Option<Vec<u64>>,
-    /// Columns of the table whose value is in the name of a folder.
+    /// The columns whose value comes from a folder name such as `year=2026`, each with that value.
     pub constants: Vec<(usize, String)>,
     /// JSON member names that differ from their column's name only in case, each with that column.
     pub aliases: Vec<(String, usize)>,

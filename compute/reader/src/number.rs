@@ -17,16 +17,16 @@ pub struct Shape {
     pub whole: u8,
     /// The maximum number of digits after the point, among numbers that have a point.
     pub fraction: Option<u8>,
-    /// Some number ends with a zero that a floating-point number would not show, as 5.50 does.
+    /// Whether some number ends with a zero that a floating-point number would not show, as 5.50 does.
     pub has_zeros: bool,
     /// Whether some number has a form that only floating-point numbers have: 1e9, NaN, inf.
     pub is_floating: bool,
-    /// Some number has more digits than a floating-point number keeps.
+    /// Whether some number has more digits than a floating-point number keeps.
     pub is_precise: bool,
-    /// Some number is too precise to be a floating-point number that a program has printed. Its digits are
-    /// meant exactly, so it must not be rounded.
+    /// Whether some number is so precise that it cannot have come from printing a floating-point value. All
+    /// its digits are then significant, so it must not be rounded.
     pub is_exact: bool,
-    /// Some number is not within the range of `i64`.
+    /// Whether some integer is not within the range of `i64`.
     pub is_large: bool,
 }
 

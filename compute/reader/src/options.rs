@@ -17,7 +17,7 @@ pub enum Format {
     Text,
 }
 
-/// How dates are written, other than 2026-12-31.
+/// The format of dates that is accepted besides the ISO format, 2026-12-31.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub enum Dates {
     #[default]
@@ -31,7 +31,7 @@ pub enum Dates {
 /// How numbers and dates are written.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Notation {
-    /// 1.234,56 instead of 1234.56.
+    /// Whether numbers are written as 1.234,56 instead of 1234.56.
     pub has_decimal_comma: bool,
     pub dates: Dates,
 }

@@ -27,7 +27,7 @@ pub struct Dialect {
 pub enum Fault {
     /// The record's quotes are never closed.
     Open,
-    /// Something comes between the end of quotes and the separator.
+    /// There is text between a field's closing quote and the separator.
     AfterQuote,
 }
 

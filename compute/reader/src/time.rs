@@ -16,7 +16,7 @@ pub struct TimestampShape {
     pub has_offsets: bool,
     /// The number of digits in the fraction of a second.
     pub digits: u8,
-    /// Some time is outside the range of nanosecond timestamps, the years 1677 to 2262.
+    /// Whether some time is outside the range of nanosecond timestamps, the years 1677 to 2262.
     pub is_far: bool,
 }
 

@@ -345,7 +345,8 @@ fn late_values() {
 
 #[test]
 fn records_are_never_cut() {
-    // Texts that look like records, some of them longer than the window in which a split point is searched.
+    // The quoted values contain lines that look like records. Some values are longer than the window that is
+    // searched for a split point.
     let mut text = "id,text\n".to_owned();
     for at in 0..800 {
         let lines = if at % 200 == 9 { 9000 } else { [0, 1, 3, 20][at % 4] };

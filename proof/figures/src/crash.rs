@@ -8,13 +8,14 @@
 //!
 //! # What the paper leaves open
 //!
-//! The paper does not say how these 15 ms divide. Votes are split depending on the time that a request needs
-//! to *reach* the other servers and reset their timers, not on the round trip. If a request took half of the
-//! 15 ms, all timeouts of 150–155 ms would expire before the first request arrives, and an election would
-//! take more than a second; the paper found a median of 287 ms. So most of the 15 ms must pass after the
-//! request has arrived, perhaps while the vote is written to disk. This experiment varies the time until the
-//! request arrives; the reply takes the rest of the 15 ms. The table has the result of each assumption for
-//! all four lines of the paper. One value ([`ARRIVAL`]) nearly reproduces all four, and the charts use it.
+//! The paper does not say how these 15 ms are divided between request and reply. Votes are split depending on
+//! the time that a request needs to *reach* the other servers and reset their timers, not on the round trip.
+//! If a request took half of the 15 ms, all timeouts of 150–155 ms would expire before the first request
+//! arrives, and an election would take more than a second; the paper found a median of 287 ms. So most of the
+//! 15 ms must pass after the request has arrived, perhaps while the vote is written to disk. This experiment
+//! varies the time until the request arrives; the reply takes the rest of the 15 ms. The table has the result
+//! of each assumption for all four lines of the paper. One value ([`ARRIVAL`]) nearly reproduces all four,
+//! and the charts use it.
 //!
 //! # Refused votes
 //!
@@ -39,10 +40,10 @@ use crate::stats::{Times, trials};
 use crate::svg::{Axis, Chart, Line, Scale, Stroke};
 use crate::world::{Delay, MS, Time};
 
-/// A quarter of a millisecond.
+/// The length of a tick.
 const TICK: Time = MS / 4;
 
-/// "A broadcast time of roughly 15 ms".
+/// The round trip to all servers. The paper gives "a broadcast time of roughly 15 ms".
 const BROADCAST: Time = 15 * MS;
 
 /// The one-way delay of a request. The charts and the comparison with the paper both use this value.

@@ -45,7 +45,7 @@ impl Axis {
 
     /// Creates a linear axis with a tick at every `step`.
     pub fn linear(label: &'static str, range: std::ops::Range<f64>, step: f64, unit: &str) -> Self {
-        // Rounded, so that three steps of 0.1 are 0.3.
+        // Round away floating-point error, so that three steps of 0.1 give 0.3.
         let ticks = (0..).map(|count| ((range.start + f64::from(count) * step) * 1e6).round() / 1e6);
         let ticks: Vec<f64> = ticks.take_while(|tick| *tick <= range.end).collect();
         Axis::new(label, Scale::Linear(range.start, range.end), &ticks, unit)

@@ -60,7 +60,7 @@ struct Run<D: CoreAdapter> {
     cluster: Cluster<D>,
     random: Random,
     faults: Faults,
-    /// The number of commands and reads so far, which makes each one unique.
+    /// The number of commands and reads so far. It gives each of them a unique number.
     asked: u64,
     /// The node whose log was damaged last.
     damaged: Option<NodeId>,

@@ -53,7 +53,7 @@ pub struct Settings {
     pub max_uncommitted_bytes: usize,
     /// As in [`Config`].
     pub lease_drift_percent: Option<u8>,
-    /// The priorities that are not 0, as in [`Config`].
+    /// The replicas' priorities for leadership, as in [`Config`]. A replica that is not listed has 0.
     pub priority: BTreeMap<NodeId, u8>,
     pub planted: Option<Planted>,
 }
@@ -302,7 +302,7 @@ impl<D: CoreAdapter> Cluster<D> {
         node.core = Some(D::Core::recover(config, node.disk.recovered(), random));
     }
 
-    /// Replaces a replica's disk, as if it had run before.
+    /// Replaces a replica's disk by a prepared one, as if the replica had run before.
     pub fn preset(&mut self, id: NodeId, mut disk: Disk) {
         disk.log.sparse = D::Core::CAPS.sparse_log;
         let (base, entries) = (disk.log.base, disk.log.entries.clone());

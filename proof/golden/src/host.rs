@@ -112,7 +112,7 @@ impl<D: CoreAdapter> Cluster<D> {
     }
 
     /// Puts pending writes on the disk, one after the other, and sends the messages that waited for each.
-    /// Returns the last write.
+    /// Returns the sequence number of the last of these writes.
     pub(crate) fn write_out(&mut self, id: NodeId, n: usize) -> Option<Seq> {
         let n = n.min(self.node(id).pending.len());
         let writes: Vec<_> = self.node(id).pending.drain(..n).collect();

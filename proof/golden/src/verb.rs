@@ -18,10 +18,10 @@ pub enum Verb {
         /// Further nodes, which are not members yet.
         #[arg(key)]
         spares: Option<u64>,
-        /// The drift bound in percent, for reads by lease.
+        /// Enables reads by lease, with this bound on clock drift in percent.
         #[arg(key)]
         lease: Option<u8>,
-        /// The node of priority 1; the others have 0.
+        /// The node that is preferred as leader: it gets priority 1, and the others 0.
         #[arg(key)]
         priority: Option<u64>,
         #[arg(key)]
@@ -97,7 +97,7 @@ pub enum Verb {
     Cut {
         a: u64,
         b: u64,
-        /// Only from the first to the second.
+        /// Whether to cut only the link from `a` to `b`.
         #[arg(key)]
         oneway: Option<bool>,
     },
@@ -115,7 +115,7 @@ pub enum Verb {
     Autosync(String, #[arg(pos, many, optional)] Vec<u64>),
     /// Set whether snapshots are made at once: `autoimage off 1`.
     Autoimage(String, #[arg(pos, many, optional)] Vec<u64>),
-    /// Make a requested snapshot: `image 1 2` is node 1's for node 2.
+    /// Make a requested snapshot: `image 1 2` makes the one that node 1 is to send to node 2.
     Image(u64, u64),
     /// Crash nodes, which lose what is not durable.
     Crash(#[arg(pos, many)] Vec<u64>),
@@ -139,5 +139,6 @@ pub enum Verb {
     Expect(#[arg(pos, many)] Vec<String>, #[arg(key, many, optional)] Pick),
 }
 
-/// `key=value` arguments that select messages: from, to, at, n, kind; and bounds in `expect sent`.
+/// `key=value` arguments. They select messages (`from`, `to`, `at`, `n`, `kind`) or, in `expect sent`, give
+/// the expected count (`n`, `max`).
 pub type Pick = Vec<(String, String)>;

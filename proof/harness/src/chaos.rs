@@ -35,14 +35,14 @@ use crate::{Cluster, TIMEOUT, records};
 /// The result of a run.
 #[derive(Debug)]
 pub struct Report {
-    /// Loaded records, each found exactly once.
+    /// The number of records loaded. Each was found in the store exactly once.
     pub records: usize,
     pub answered: usize,
     /// Attempts with an unknown outcome.
     pub unknown: usize,
     /// The store's last revision.
     pub revision: u64,
-    /// The HashKV of all members.
+    /// The hash of the history (HashKV), which is the same on all members.
     pub hash: u32,
     /// Number of times the watch was opened again.
     pub resumed: u64,

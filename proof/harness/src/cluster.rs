@@ -336,7 +336,7 @@ impl Cluster {
         self.agree_among(&self.all()).await
     }
 
-    /// Waits until all members have the same history up to the first one's present revision. This suits a
+    /// Waits until all members have the same history up to the current revision of member 0. This suits a
     /// cluster under load, whose members may never be observed at the same revision.
     pub async fn agree_so_far(&self) {
         let (hash, revision, _) = raw::hash_kv(&self.endpoint(0), 0).await.expect("the first member answers");

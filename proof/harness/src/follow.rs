@@ -23,9 +23,9 @@ const BEGINNING: Duration = Duration::from_secs(3);
 struct Seen {
     revision: AtomicU64,
     resumed: AtomicU64,
-    /// Set to switch to the next member.
+    /// When set, the task switches to the next member.
     cut: AtomicBool,
-    /// Set to stop.
+    /// When set, the task stops.
     over: AtomicBool,
 }
 
@@ -109,7 +109,7 @@ async fn listen(endpoint: &str, seen: &Seen, stream: &mut Stream) -> Result<(), 
     let Ok(watch) = watch else { return Ok(()) };
     let mut watch = watch?;
     loop {
-        // Checks now and then whether to stop.
+        // Wait with a timeout, so that `over` and `cut` are checked while no message arrives.
         let Ok(message) = tokio::time::timeout(Duration::from_millis(200), watch.message()).await else {
             if seen.over.load(Ordering::SeqCst) || seen.cut.swap(false, Ordering::SeqCst) {
                 return Ok(());

@@ -153,7 +153,7 @@ impl Storm {
     /// Checks that the healed cluster works after the faults.
     fn judge(&mut self, report: &mut Report) -> Result<(), Violation> {
         let healed = Instant::now();
-        // The clients continue for a moment, so that they observe the healed cluster too.
+        // The clients keep running during this wait, so that they observe the healed cluster too.
         let calm = self.runtime.block_on(verdict::serves_everywhere(&self.cluster, healed));
         report.served_in = healed.elapsed();
         self.history.stop();

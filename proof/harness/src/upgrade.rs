@@ -176,7 +176,7 @@ impl Upgrade<'_> {
         }
     }
 
-    /// Forbids or allows raising the level.
+    /// Keeps the cluster from raising its level if `hold` is true, and otherwise allows that again.
     fn hold(&self, hold: bool) {
         match hold {
             true => self.command(0, &["downgrade", "enable", "3.6"]),

@@ -22,7 +22,8 @@ enum Verb {
     Compare(compare::Compare),
     #[cfg(feature = "faults")]
     Faults(crate::faults::Faults),
-    /// Inject faults into real processes. Through `cargo lab`, this first builds what that needs
+    /// Inject faults into real processes. When run through `cargo lab`, it first builds the binaries that it
+    /// needs
     #[cfg(not(feature = "faults"))]
     #[command(disable_help_flag = true)]
     Faults {
@@ -30,7 +31,7 @@ enum Verb {
         words: Vec<std::ffi::OsString>,
     },
     Doubt(doubt::Doubt),
-    /// Measure lookups per second of each placement function, beside a public crate's
+    /// Measure lookups per second of each placement function, and compare them with public crates
     Lookups,
 }
 

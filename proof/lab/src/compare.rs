@@ -20,7 +20,7 @@ pub(crate) struct Compare {
     /// Run few trials: quick, but rough
     #[arg(long)]
     brief: bool,
-    /// Also load real clusters of each protocol, this many rounds of about a minute each
+    /// Also benchmark a real cluster of each protocol, for this many rounds of about a minute each
     #[arg(long, value_name = "ROUNDS", default_value_t = 0)]
     processes: u32,
     /// The quorate binary for these clusters [default: the one in this binary's directory]

@@ -62,7 +62,7 @@ enum Fault {
         seed: u64,
         #[arg(long, default_value_t = 20_000)]
         keys: u64,
-        /// Clusters at a time
+        /// How many clusters run in parallel
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
         jobs: u64,
     },

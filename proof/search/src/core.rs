@@ -79,7 +79,7 @@ enum Bug {
     ReportsNothing,
     /// A candidate becomes the leader with only its own promise, without a quorum.
     ElectsAlone,
-    /// The initial history counts as committed before a quorum has it.
+    /// A new Zab leader treats its initial history as committed before a quorum has it.
     EstablishesAlone,
 }
 

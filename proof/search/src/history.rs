@@ -25,7 +25,7 @@ pub(crate) type EntryNumber = u32;
 #[derive(Clone, Debug)]
 pub(crate) struct View {
     pub id: u64,
-    /// The log in memory, from index 1.
+    /// The log in memory, from index 1, as the interned numbers of its entries.
     pub log: Vec<EntryNumber>,
     /// For sparse logs, each entry with its ballot: index, rank of the ballot, entry.
     pub accepted: Vec<(u64, u64, EntryNumber)>,

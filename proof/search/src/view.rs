@@ -1,4 +1,4 @@
-//! A node as the properties see it, in numbers.
+//! Builds the view of a node on which properties are checked. Entries are replaced by interned numbers.
 
 use bytes::Bytes;
 use quorate_protocol::codec::Writer;
@@ -9,7 +9,7 @@ use crate::intern::Interner;
 use crate::node::{Core, Node, describe_entry, rank};
 use crate::world::NODES;
 
-/// Returns the number of an entry. In a sparse log its ballot is ignored.
+/// Interns an entry, and returns its number. In a sparse log the entry's ballot is ignored.
 pub(crate) fn entry_number<C: Core>(entries: &mut Interner<Bytes, Entry>, entry: &Entry) -> u32 {
     let mut entry = entry.clone();
     if C::CAPS.sparse_log {

@@ -98,7 +98,7 @@ impl Past {
     }
 }
 
-/// See the [module](self).
+/// A state of the world. The nodes, the set of sent messages and the history are interned numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct State {
     nodes: [u32; NODES],
@@ -119,7 +119,7 @@ impl Hash for State {
     }
 }
 
-/// How much of the limits is used.
+/// How many actions of each kind have been taken. They count against the `Limits`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Spent {
     proposals: u8,
@@ -405,7 +405,7 @@ impl<C: Core> System for World<C> {
             }
             for (action, spent) in self.actions(state, at) {
                 if let Some(next) = self.follow(state, at, action, spent) {
-                    // Skip an action that changes nothing but the use of the limits.
+                    // Skip an action that changes nothing but the counters in `spent`.
                     let same = State { spent: state.spent, ..next } == *state;
                     found.extend((!same).then_some(((at, action), next)));
                 }

@@ -1,8 +1,8 @@
 //! Counts words with the two functions of MapReduce.
 //!
-//! `map` makes a pair of each word and 1. Before the shuffle, `combine` sums a word's counts within one part
-//! of the input. `reduce` gets a word with its sum from each part. Within a partition, the words reach
-//! `reduce` in sorted order.
+//! `map` turns each word into the pair `(word, 1)`. Before the shuffle, `combine` sums a word's counts within
+//! one part of the input. `reduce` gets a word with its sum from each part. Within a partition, the words
+//! reach `reduce` in sorted order.
 
 use quorate_dataset::{Context, Dataset, MapReduce, Out, Text};
 

@@ -143,7 +143,7 @@ fn clusters_answer_alike() {
     for format in ["csv", "table"] {
         let ask = ["sql", fits, "--table", &a, "--partitions", "3", "--cluster", "--format", format];
         let printed = cluster.printed(&ask);
-        // One heading, whatever the number of partitions.
+        // The heading appears once, whatever the number of partitions.
         assert_eq!(printed.matches("place").count(), 1, "{printed}");
         assert!(printed.contains('b') && printed.contains("21"), "{printed}");
     }

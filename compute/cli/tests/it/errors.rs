@@ -133,7 +133,7 @@ fn read_ids(file: &Path) -> Vec<String> {
 fn assert_ended(pids: &[String]) {
     let start = Instant::now();
     while pids.iter().any(|pid| is_running(pid)) {
-        // By themselves they would run for 1,000 seconds.
+        // Unless they were killed, the processes would run for 1,000 seconds.
         assert!(start.elapsed() < Duration::from_secs(20), "{pids:?} are still running");
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -182,7 +182,7 @@ fn a_command_need_not_read_everything() {
         let lines = cx.parallelize((0..200_000u64).map(|number| Text::from(number.to_string())));
         assert_eq!(lines.pipe("head -n 1").take(1).unwrap(), ["0"]);
         assert_eq!(lines.pipe("cat").count().unwrap(), 200_000);
-        // Only the first record is needed, and the command waits for more.
+        // `take` needs only the first record, so it must not wait for the command to exit.
         assert_eq!(lines.pipe("cat; sleep 1000").take(1).unwrap(), ["0"]);
     }
 }

@@ -1,4 +1,4 @@
-//! A folder is read whole, or the skipped files are reported.
+//! Tests that all files of a folder are read, or else that the skipped ones are reported.
 
 use crate::shell::Shell;
 

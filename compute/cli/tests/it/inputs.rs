@@ -1,4 +1,4 @@
-//! Text files, split at any offset.
+//! Tests of reading text files, which may be split among tasks at any offset.
 
 use quorate_dataset::Text;
 

@@ -1,4 +1,4 @@
-//! Every step and action against a naive model on `Vec`.
+//! Tests every step and action against a naive model on `Vec`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -252,7 +252,7 @@ fn a_rename_whose_answer_is_lost_has_succeeded() {
 fn without_renames_an_output_is_read_only_with_its_mark() {
     let (mut cluster, bucket) = start();
     bucket.put("in", "a a\n");
-    // Behave like a server that ignores the query string.
+    // Simulate a server that ignores the query string, and so answers a rename with 200 without renaming.
     disturb(&mut cluster, Fault::AnswersRenames("200 OK"));
     let query = ["sql", "SELECT line FROM t", "--format", "csv", "--partitions", "1", "--table"];
     cluster.printed(&[&query[..], &["t=s3://data/in", "--output", "s3://data/out/x"]].concat());

@@ -108,7 +108,7 @@ fn executors_run_commands_only_if_they_are_allowed_to() {
     assert_eq!(names(folder.path()), ["in"]);
 }
 
-/// Different builds would make different stages for the same job.
+/// Different builds must refuse to work together: they might make different stages for the same job.
 #[test]
 fn different_builds_do_not_meet() {
     let mut cluster = Cluster::start(program(), 0);

@@ -45,7 +45,7 @@ fn a_map_command_starts_for_each_file() {
     assert!(error.contains("ended with exit code 3; the last record it was given: \"x\""), "{error}");
 }
 
-/// A command that prints those of a task's environment variables that do not depend on where the task runs.
+/// A command that prints a task's environment variables, except those that depend on where the task runs.
 const VARIABLES: &str = r#"cat >/dev/null
 echo "$mapreduce_task_is_map $mapreduce_task_partition ${mapreduce_map_input_file:-none} ${mapreduce_task_id#task_$mapreduce_job_id}""#;
 
@@ -120,7 +120,7 @@ fn a_terminal_shows_how_a_job_gets_on() {
         text(Command::new("script").args(["-qec", &job, "/dev/null"]).output().unwrap().stdout)
     };
     // If the program stalls for a second, its progress line skips a number, or appears for a short job. So a
-    // run with wrong output is repeated, up to four times, if it took a second longer than its sleep.
+    // run with wrong output is retried, up to four times, if its duration shows such a stall.
     let check = |seconds: f64, is_right: fn(&str) -> bool| {
         for _ in 0..5 {
             let begun = Instant::now();

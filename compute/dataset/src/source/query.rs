@@ -91,7 +91,7 @@ impl Failed {
         };
         let sparse: Vec<&FileTable> = tables.iter().filter(|table| !empty(table).is_empty()).collect();
         for table in &sparse {
-            // The column may have values beyond the sample.
+            // A column that is empty in the sample may have values later, so infer its type from all rows.
             table.layouts.complete().await?;
         }
         let names: Vec<String> = sparse.iter().flat_map(|table| empty(table)).collect();

@@ -95,7 +95,7 @@ impl Source for Columns {
         self.0.describe()
     }
 
-    /// See [`Rows`].
+    /// Returns false, as for [`Rows`]: a query may contain shuffles, whose errors must keep their types.
     fn is_leaf(&self) -> bool {
         false
     }

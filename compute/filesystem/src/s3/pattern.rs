@@ -79,7 +79,7 @@ fn shown(folder: &Location, name: &str) -> PathBuf {
     format!("{}/{}", folder.path().display(), name.escape_debug()).into()
 }
 
-/// Adds what is visible in a folder, to any depth.
+/// Adds the files of a folder and of all its subfolders, except hidden ones.
 fn add_folder(found: &mut Matches, folder: &Location, listing: Listing, depth: usize) -> io::Result<()> {
     let is_visible = |name: &str| !is_hidden(name.as_bytes());
     add_files(found, folder, &listing, depth, is_visible)?;
@@ -91,8 +91,8 @@ fn add_folder(found: &mut Matches, folder: &Location, listing: Listing, depth: u
     folders.iter().zip(listings).try_for_each(|(below, listing)| add_folder(found, below, listing, depth + 1))
 }
 
-/// Adds those of a folder's files whose names `is_wanted` accepts. Fails if there are such files and the
-/// folder is an output that is not yet completely published.
+/// Adds each file of a folder if `is_wanted` accepts its name. Fails if there are such files and the folder
+/// is an output that is not yet completely published.
 fn add_files(
     found: &mut Matches,
     folder: &Location,

@@ -258,7 +258,8 @@ pub fn virtual_loads(nodes: usize, each: usize, keys: usize, seed: u64) -> Loads
 }
 
 /// Makes some of the nodes fail simultaneously, and lets the others stabilise. Returns the share of lookups
-/// that do not find the previous owner, and the share that do not find the current one.
+/// that do not return the key's owner from before the failures, and the share that do not return its current
+/// owner.
 pub fn failures(nodes: usize, percent: u64, lookups: usize, seed: u64) -> (f64, f64) {
     let successors = list_length(nodes);
     let config = |own| Config { tries: 1, timeout_ticks: 3, ..Config::new(own, successors) };

@@ -19,7 +19,7 @@ use crate::world::Delay;
 pub(crate) struct RecoveryCost {
     messages: u64,
     bytes: u64,
-    /// Message delays since the election, or since the follower is reachable again.
+    /// The time in message delays, counted from the election or from when the follower became reachable.
     delays: f64,
 }
 

@@ -59,7 +59,7 @@ pub struct Rot {
     pub tally: BTreeMap<(String, &'static str), u64>,
     /// Flips with an unacceptable outcome.
     pub bad: Vec<(Flip, FlipResult)>,
-    /// One example of each message that a member ended with.
+    /// The messages with which members exited, each with its count and one flip that caused it.
     pub texts: BTreeMap<String, (u64, Flip)>,
     pub flips: u64,
     /// Members that did not recover after the bit was flipped back.

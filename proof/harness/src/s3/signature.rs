@@ -13,7 +13,7 @@ const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 pub(super) struct Signer {
     key_id: String,
     secret: String,
-    /// The key that was derived last, with its scope. It is valid for a day.
+    /// The cached signing key, with its credential scope. It is valid for the date in that scope.
     derived: Option<(String, Key)>,
 }
 

@@ -106,7 +106,7 @@ impl History {
         self.with(|seen| {
             judge(&seen.operations, &seen.stale, &seen.transactions, history)?;
             streams.iter().try_for_each(|stream| watch::check(stream, history))?;
-            // A client's own finding comes last, since it is often only a consequence of a violation above.
+            // A violation that a client detected is reported last: it often only follows from one above.
             seen.broken.clone().map_or(Ok(()), Err)
         })
     }

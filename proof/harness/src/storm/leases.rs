@@ -80,7 +80,7 @@ impl Holder {
         if self.random.percent(50) {
             return self.revoke(&held).await;
         }
-        // Lets the lease expire, and keeps reading.
+        // Let the lease expire, and keep reading its key until it is gone.
         for _ in 0..4 * held.ttl_s {
             tokio::time::sleep(Duration::from_millis(300)).await;
             if self.history.over() || !self.look(&held).await.unwrap_or(true) {

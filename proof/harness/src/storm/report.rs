@@ -30,7 +30,7 @@ pub struct Report {
     pub leases: u64,
     pub events: usize,
     pub revision: u64,
-    /// The HashKV of all members.
+    /// The hash of the history (HashKV), which is the same on all members.
     pub hash: u32,
     pub faults: BTreeMap<&'static str, u64>,
     /// True if the full-disk fault was left out.

@@ -10,43 +10,43 @@ use quorate_sim::{Effort, Options, Plan, PlanError, Plant, Protocol, Sites};
 /// Run seeded worlds in which networks, disks, clocks and processes fail, and check what the cluster promises
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SimArgs {
-    /// How many worlds, one for each seed from --start on
+    /// How many worlds to run, one for each seed from --start on
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     /// The first seed
     #[arg(long, default_value_t = 0)]
     start: u64,
-    /// Run this one world only
+    /// Run only the world of this seed
     #[arg(long, conflicts_with_all = ["seeds", "start", "jobs"])]
     pub(super) seed: Option<u64>,
-    /// Worlds at a time [default: one for each core]
+    /// How many worlds run in parallel [default: one for each core]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// What the nodes speak: raft, paxos or zab, two-phase or three-phase, chord, or files, the object store;
-    /// "consensus" for the first three one after the other, "all" for all of these [default: raft]
+    /// The protocol to simulate: raft, paxos, zab, two-phase, three-phase, chord, or files (the object
+    /// store). "consensus" runs the first three in turn, and "all" runs all of them [default: raft]
     #[arg(long, value_name = "NAME")]
     pub(super) protocol: Option<String>,
-    /// Of two-phase and three-phase: by what each site is replicated, raft, paxos or zab, or "none" for
-    /// single processes. Of files: by what the buckets are replicated [default: as the seed says]
+    /// The consensus protocol (raft, paxos or zab) that replicates the sites of two-phase and three-phase, or
+    /// the buckets of files. With "none", each site is a single process [default: drawn from the seed]
     #[arg(long, value_name = "NAME")]
     pub(super) groups: Option<String>,
-    /// Replicas, or sites [default: as the seed says]
+    /// The number of nodes or, for two-phase and three-phase, of sites [default: drawn from the seed]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50))]
     pub(super) nodes: Option<u8>,
-    /// Allow these faults only, as far as the seed draws them: classes, groups, all or none; "list" names
-    /// them
+    /// Allow only these faults; the seed still decides which of them occur. Takes fault classes, groups of
+    /// classes, all or none; "list" names them
     #[arg(long, value_name = "LIST")]
     pub(super) faults: Option<String>,
-    /// Put this bug in, to see it caught; "list" names them
+    /// Plant this bug, to see that it is caught; "list" names the bugs
     #[arg(long, value_name = "BUG")]
     pub(super) plant: Option<String>,
-    /// Set numbers that the seed would draw: name=number, separated by commas; "list" names them
+    /// Override settings that the seed would draw: name=number, separated by commas; "list" names them
     #[arg(long, value_name = "LIST")]
     pub(super) set: Option<String>,
-    /// Run only these actions of the nemesis, such as a1-7,s3, or none
+    /// Run only these actions of the nemesis (the fault injector), such as a1-7,s3, or none
     #[arg(long, value_name = "LIST", requires = "seed")]
     pub(super) actions: Option<String>,
-    /// Seconds to spend on finding a smaller run that fails as the first one does; 0 for none
+    /// Seconds to spend on finding a smaller run that reproduces the first failure; 0 for none
     #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     shrink: u64,
     /// Write all that happens to this file, as JSON lines (docs/develop/trace.md)
