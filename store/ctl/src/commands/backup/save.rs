@@ -109,7 +109,8 @@ impl Run<'_> {
         let no_majority = pb::BackupEntry { failure: NO_MAJORITY.into(), ..Default::default() };
         let mut entries = vec![Some(no_majority); groups.len()];
         let mut pending = Vec::from_iter(0..groups.len());
-        let (mut number, mut deadline) = (0, None);
+        let mut number = 0;
+        let mut deadline = None;
         loop {
             let stuck = without_majority(self.session);
             for at in mem::take(&mut pending) {
