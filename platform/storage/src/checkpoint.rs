@@ -81,8 +81,9 @@ impl Checkpoint {
 
     fn write_records(&self, txn: &WriteTransaction, tally: &mut Tally) -> Result<(), redb::Error> {
         let mut table = txn.open_table(database::RECORDS)?;
-        // First delete the removed records, and any that a new record replaces. A record is replaced when the
-        // load of a snapshot was discarded, and its revisions are used again.
+        // First delete the removed records, and any that a new record replaces. Replacing happens only after
+        // an unfinished load of a snapshot was discarded: new records then reuse the revisions of its
+        // records.
         let last = table.last()?.map(|(key, _)| layout::revision(key.value()));
         let is_stale = |(revision, record): &(&Revision, &Option<Record>)| {
             record.is_none() || last.is_some_and(|last| **revision <= last)

@@ -10,9 +10,8 @@
 //! with until it is dropped. Reading through a handle takes no lock that a commit holds. The engine verifies
 //! its page checksums when a file is opened, not when a page is read, so everything stored has a checksum of
 //! its own, and the tally shows whether anything is missing. The engine is designed not to panic on a damaged
-//! file, and no such panic is known. Opening is guarded nevertheless, so that a panic there is reported as
-//! damage and does not end the process: a panic hook that would end the process must call
-//! [`is_panic_expected`] first.
+//! file, and no such panic is known. Nevertheless, a panic while a file is opened is caught and reported as
+//! damage. So a panic hook must not end the process if [`is_panic_expected`] returns true.
 
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -64,7 +63,7 @@ impl Default for Options {
 pub(crate) struct Db {
     pub(crate) engine: Database,
     pub(crate) path: PathBuf,
-    /// The number of bytes between two syncs, if the backend is a file.
+    /// The number of bytes that are written between two syncs, if the backend is a file.
     pub(crate) portion: Portion,
 }
 
@@ -187,7 +186,7 @@ impl Db {
             .map_err(|error| StorageError::damaged(&self.path, error))?;
         let tally = Tally::decode(self.unseal_item(&metadata, TALLY, "tally")?)
             .map_err(|error| StorageError::damaged(&self.path, error))?;
-        // A backend that is not a file has no length; the size in use is the best estimate.
+        // If the backend is not a file, `path` does not exist. The bytes in use then stand in for the length.
         let total = fs::metadata(&self.path).map_or(tally.in_use, |metadata| metadata.len());
         Ok(Reading { records, leases, meta, tally, total })
     }

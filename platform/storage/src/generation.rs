@@ -45,7 +45,7 @@ pub(crate) fn current_path(dir: &Path) -> PathBuf {
     dir.join(CURRENT)
 }
 
-/// Parses `state-<n>.<suffix>` into (n, suffix). Each number has only one valid spelling.
+/// Parses `state-<n>.<suffix>` into (n, suffix). Rejects other spellings of `n`, such as `01` or `+1`.
 fn parse(name: &str) -> Option<(u64, &str)> {
     let (digits, suffix) = name.strip_prefix("state-")?.split_once('.')?;
     let number: u64 = digits.parse().ok()?;

@@ -15,11 +15,11 @@
 //! | 4 end | the number of records (8) and of leases (8), crc32c of all blocks' checksums (4) |
 //!
 //! The begin block comes first, then records in ascending order, leases in ascending order, and the end
-//! block. A block has about [`BLOCK_BYTES`], or a single larger record. Sequence numbers and the counts at
-//! the end detect lost, duplicated and reordered blocks.
+//! block. A block holds up to [`BLOCK_BYTES`] of payload, or a single record that is larger. Sequence numbers
+//! and the counts at the end detect lost, duplicated and reordered blocks.
 //!
 //! [`encode`] and [`decode`] work on any [`Storage`], completely in memory: for simulated members and tests.
-//! Members with files stream with [`ImageReader`](crate::ImageReader) and
+//! Real members stream the image from and to files, with [`ImageReader`](crate::ImageReader) and
 //! [`ImageWriter`](crate::ImageWriter); the encoding is the same.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};

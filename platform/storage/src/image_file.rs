@@ -139,7 +139,7 @@ impl Image {
     /// Deletes an image that will not be installed.
     ///
     /// # Errors
-    /// A disk error; the next [`Store::open`](crate::Store::open) deletes the image.
+    /// A disk error. The image then stays until the next [`Store::open`](crate::Store::open) deletes it.
     pub fn discard(self) -> Result<(), StorageError> {
         generation::remove(&self.path)
     }

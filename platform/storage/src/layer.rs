@@ -27,7 +27,8 @@ impl Layer {
         }
     }
 
-    /// Removes a record. `below` means that an older layer or the file may have the record too.
+    /// Removes a record. If `below` is true, an older layer or the file may have the record too, so the
+    /// removal is stored as `None`, which hides that copy.
     pub(crate) fn remove(&mut self, revision: Revision, below: bool) {
         let before = match below {
             true => self.records.insert(revision, None),

@@ -26,7 +26,7 @@ pub(crate) const FORMAT: u32 = 2;
 /// The size of a record without its body: its key and its checksum.
 pub(crate) const RECORD_OVERHEAD: u64 = 16 + 4;
 
-/// The size of a lease.
+/// The size of a stored lease: its id, its checksum and its granted seconds.
 pub(crate) const LEASE_BYTES: u64 = 8 + 4 + 8;
 
 /// Returns the key of a revision. Keys sort in the same order as revisions.
@@ -49,7 +49,7 @@ pub(crate) fn body_len(record: &Record) -> usize {
     }
 }
 
-/// Returns the size of a record in [`Size::in_use`](quorate_kv::Size).
+/// Returns the number of bytes that a record adds to [`Size::in_use`](quorate_kv::Size).
 pub(crate) fn record_bytes(record: &Record) -> u64 {
     RECORD_OVERHEAD + body_len(record) as u64
 }
@@ -137,9 +137,9 @@ pub(crate) fn take_record(key: u128, value: &[u8]) -> Result<Record, Malformed> 
     take_body(Bytes::copy_from_slice(unseal(key, value)?))
 }
 
-/// The tags of the metadata's optional parts. These parts follow the members, in ascending order of tags,
-/// each as its tag and its content. A part not in use is left out, so that earlier releases can read the
-/// file.
+/// The tags of the metadata's optional parts. These parts follow the fixed fields, in ascending order of
+/// tags. Each is written as its tag and then its content. An unused part is left out, so that releases that
+/// do not know it can read the file.
 const MAINTENANCE: u8 = 1;
 const AUTH: u8 = 2;
 const DIRECTORY: u8 = 3;

@@ -1,8 +1,8 @@
 //! The state machine's storage on disk.
 //!
-//! The log is authoritative; this crate stores a checkpoint of the state machine. A newer one replaces it
-//! every few seconds, after which the older part of the log may be removed. After a crash the last durable
-//! checkpoint is opened and the log replayed from its applied index on.
+//! The log is authoritative; this crate stores a checkpoint of the state machine. A new checkpoint replaces
+//! the previous one every few seconds, after which the older part of the log may be removed. After a crash
+//! the last durable checkpoint is opened and the log replayed from its applied index on.
 //!
 //! ```text
 //!   get, scan ──▶ pending ──▶ frozen ──▶ read handle          all of it behind &self, from many threads
@@ -23,7 +23,7 @@
 //! Invariants:
 //! 1. A reopened store has exactly the state as of one `begin_checkpoint`: records, leases and
 //!    [`Meta`](quorate_kv::Meta) together.
-//! 2. It is at least as new as the last checkpoint committed with `durable`.
+//! 2. That state is at least as new as the last checkpoint committed with `durable`.
 //! 3. Every record and lease on disk has a checksum over its key and its content; one that does not match is
 //!    never returned. The metadata has a *tally* (counts, and a sum over all checksums), so missing records
 //!    and leases are detected when the store is opened or an image is read from it.
@@ -32,9 +32,10 @@
 //! Damage is reported when a store is opened ([`StorageError::is_damage`]); the store can then be [set
 //! aside](set_aside) and its state fetched from another member. The host must also compare the applied index
 //! of an opened store with the beginning of its log, and treat the store as damaged if entries between the
-//! two are missing. That is the last defence against two faults that leave a valid but outdated state. The
-//! file may have been replaced by an older copy of itself. Or, after a crash, the bit in redb's header that
-//! selects one of its last two commits may have flipped; it is the only bit without a checksum.
+//! two are missing. That check is the last defence against two faults that leave a valid but outdated state.
+//! First, the file may have been replaced by an older copy of itself. Second, after a crash, the bit in
+//! redb's header that selects one of its last two commits may have flipped; it is the only bit without a
+//! checksum.
 #![forbid(unsafe_code)]
 
 mod checkpoint;

@@ -50,8 +50,8 @@ impl From<CallError> for Error {
     }
 }
 
-/// Converts a `RequestError` to the volumes' error type. Use it only if the request has certainly had no
-/// effect.
+/// Converts a `RequestError` to the volumes' error type. Use it only for a request that certainly had no
+/// effect, because the returned errors tell the caller so.
 pub fn unavailable(error: RequestError) -> Error {
     if error == RequestError::Overloaded { Error::Overloaded } else { Error::Unavailable }
 }

@@ -1,7 +1,7 @@
 //! Stores the position of the background scrub in the file `scrub` of the data directory.
 //!
-//! The file is overwritten in place and never synced: if it is lost or torn, some blocks are read earlier
-//! or later than planned.
+//! The file is overwritten in place and never synced: if it is lost or torn, the only harm is that some
+//! blocks are scrubbed earlier or later than planned.
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;

@@ -15,8 +15,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub async fn watch_folder(cluster: Arc<Cluster>, folder: Arc<Folder>, volumes: Volumes) {
     let mut is_confirmed = false;
     loop {
-        // The linearizable read is needed only while it is undecided who owns the folder. `has_failed` is
-        // true for such a folder, so skip the read if it is false.
+        // To decide who owns the folder, `check` may need a directory that a linearizable read has confirmed
+        // as current. An undecided folder counts as failed, so only a failed folder needs that read.
         is_confirmed = is_confirmed || (folder.has_failed() && cluster.first.confirm_read().await.is_ok());
         let Some(known) = known(&cluster, is_confirmed) else { return };
         let checked = Arc::clone(&folder);
@@ -30,8 +30,8 @@ pub async fn watch_folder(cluster: Arc<Cluster>, folder: Arc<Folder>, volumes: V
     }
 }
 
-/// Gives the object store an id, and returns once it has one. The leader proposes `id`, which is random, when
-/// there are volumes and the cluster's level allows it.
+/// Gives the object store an id, and returns once it has one. If this member is the leader, it proposes the
+/// random `id` as soon as there are volumes and the cluster's level allows the command.
 pub async fn identify_store(cluster: Arc<Cluster>, id: u64) {
     let command = Command::Keyspace(DirectoryChange::IdentifyStore { id });
     loop {
