@@ -4,7 +4,7 @@
 //! cargo run --example stages -- run lengths '{"files": "/data/*.txt", "commands": ["cat", "cat", "cat"]}'
 //! ```
 //!
-//! The tests pass commands that block, and kill executors while they do.
+//! The tests pass commands that block, and kill executors while those commands are blocked.
 
 use std::fmt::Debug;
 use std::process::ExitCode;
@@ -99,7 +99,7 @@ fn steps(cx: &Context, files: &str) -> Dataset<Text> {
     all.into_iter().reduce(|a, b| a.union(&b)).expect("some steps")
 }
 
-/// Returns a dataset that fails with an error in the program.
+/// Returns a dataset whose closure panics at any line that is not a number, like a bug in a user's program.
 fn broken(cx: &Context, files: &str) -> Dataset<u64> {
     cx.text_file(files).map(|line| line.parse().expect("a line that is a number"))
 }

@@ -7,7 +7,8 @@ use quorate_dataset::{Context, Dataset, Text};
 /// store's revision is inserted, as in `keys@7:PREFIX`.
 const KEYS: &str = "keys:";
 
-/// Pins an input for a job, so that it means the same wherever and whenever the job runs.
+/// Pins an input, so that it means the same wherever and whenever the job runs: `keys:PREFIX` gets the
+/// store's current revision, and a path for a cluster is made absolute.
 pub fn fixed(input: &str, place: &RunTarget) -> Result<String, Error> {
     match input.strip_prefix(KEYS) {
         Some(prefix) => Ok(format!("keys@{}:{prefix}", place.revision()?)),

@@ -1,4 +1,4 @@
-//! Answers as JSON, with an object on each line.
+//! Writes the answer to a query as JSON Lines: one object for each row.
 
 use std::io::{self, Write};
 use std::sync::{Arc, LazyLock};
@@ -24,7 +24,7 @@ impl TableWriter for Json {
         }
         let rows =
             RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec()).map_err(io::Error::other)?;
-        // Every object has all columns, so that a reader knows the columns from any of them.
+        // Write nulls explicitly, so that every object names all columns.
         let builder =
             WriterBuilder::new().with_explicit_nulls(true).with_encoder_factory(Arc::new(NotFinite));
         let mut lines = vec![];
@@ -37,7 +37,8 @@ impl TableWriter for Json {
     }
 }
 
-/// Writes NaN and infinity as Python does. Arrow's JSON writer would turn them into null.
+/// Writes `NaN`, `Infinity` and `-Infinity` without quotes, as Python's `json` module does. Arrow's JSON
+/// writer would turn them into null.
 #[derive(Debug)]
 struct NotFinite;
 

@@ -72,8 +72,8 @@ impl Format {
     }
 }
 
-/// Makes column names unique, because a join can have two columns of one name. The second gets the name that
-/// it would get when read from CSV.
+/// Makes column names unique, because a join can return two columns with the same name. A repeated name gets
+/// the suffix `_2`, `_3` and so on, as it would in the header of a CSV file that is read.
 fn with_unique_names(schema: &SchemaRef) -> SchemaRef {
     let mut fields: Vec<FieldRef> = vec![];
     for field in schema.fields() {

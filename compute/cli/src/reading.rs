@@ -1,4 +1,5 @@
-//! The options for reading files, and `quorate-compute schema`, which shows what is inferred without them.
+//! The options for reading files, and the command `quorate-compute schema`, which shows the format and the
+//! column types that are inferred from files.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -84,7 +84,8 @@ impl Query {
         Ok(())
     }
 
-    /// Prints answers as tables with a heading.
+    /// Runs the queries in this process, and prints their answers, by default as tables. If no query was
+    /// given, it reads queries from the standard input.
     pub fn print(self, place: &RunTarget) -> Result<(), quorate_cluster::Error> {
         let cx = place.context(self.query.is_none())?;
         self.register(&cx)?;

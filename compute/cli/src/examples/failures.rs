@@ -1,4 +1,4 @@
-//! Joins two logs: one has the path of a request, the other its response status.
+//! Joins two logs: one has the path of each request, and the other has the status of its response.
 //!
 //! `join` brings the lines of a request together. Only failures matter, so the log of responses is filtered
 //! before the join, not after it.

@@ -1,7 +1,7 @@
 //! Finds the files in which each word occurs: the index of a search engine.
 //!
-//! Each line comes with the path of its file. `distinct` drops repetitions before they are grouped, so that a
-//! frequent word has one entry for each file, not for each time it occurs.
+//! Each line comes with the path of its file. `distinct` drops repeated pairs of word and path before the
+//! pairs are grouped. So a word has one entry for each file, however often it occurs in that file.
 
 use quorate_dataset::{Context, Dataset, Text};
 

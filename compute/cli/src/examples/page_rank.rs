@@ -25,7 +25,8 @@ pub fn page_rank(cx: &Context, files: &str, rounds: usize) -> Dataset<(Text, f64
             .join(&ranks)
             .emit(|(page, (targets, rank)), out| {
                 let share = rank / targets.len() as f64;
-                // A page without incoming links stays in the result.
+                // Emit a share of zero for the page itself, so that it stays in the result even if no page
+                // links to it.
                 out((page, 0.0));
                 targets.into_iter().for_each(|target| out((target, share)));
             })

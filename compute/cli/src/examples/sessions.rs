@@ -1,5 +1,5 @@
-//! Finds visits in a log. A visit is what a user did without a long pause. Each timestamp is compared with
-//! the previous one, which is easier to write with closures than in SQL.
+//! Finds visits in a log. A visit is a series of one user's lines with no long pause between them. Each
+//! timestamp is compared with the previous one, which is easier to write with closures than in SQL.
 //!
 //! `group_by_key` brings the times of a user together, in no particular order, so they are sorted first. The
 //! times of one user must fit into memory.

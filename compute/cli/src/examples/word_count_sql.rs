@@ -1,7 +1,7 @@
 //! Counts words with SQL.
 //!
-//! The lines become a table, and the answer is a dataset again. DataFusion plans the query: it, too, counts
-//! in each part of the input before it brings equal words together.
+//! The lines become a table, and the query's result becomes a dataset again. Like `reduce_by_key`, DataFusion
+//! counts within each part of the input before the shuffle brings equal words together.
 
 use quorate_dataset::{Context, Dataset, Error, Text};
 

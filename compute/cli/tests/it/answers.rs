@@ -1,4 +1,4 @@
-//! Answers to queries: sums that do not fit, and rows as text.
+//! Tests of the answers to queries: sums that overflow, and the text formats in which rows are written.
 
 use std::fs;
 use std::path::Path;
@@ -105,7 +105,7 @@ fn answers_have_the_format_that_is_asked_for() {
         printed(&[&ask[..], &["--output", &output]].concat());
         assert_eq!(lines(Path::new(&output)), expected);
         assert_eq!(names(Path::new(&output)), [format!("part-00000.{extension}")]);
-        // Without rows there are still columns.
+        // An answer without rows still has its heading, except in JSON.
         let heading = if format == "json" { "" } else { &expected[..expected.find("1").unwrap()] };
         let heading = heading.trim_end_matches("| ");
         assert_eq!(printed(&["sql", &query("WHERE id > 9"), "--table", &table, "--format", format]), heading);

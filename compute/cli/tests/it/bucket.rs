@@ -48,7 +48,7 @@ impl Bucket {
         self.runtime.block_on(self.store.put(&key, content.as_ref().to_vec().into())).unwrap();
     }
 
-    /// Puts an empty object whose key is not a valid path. The key is escaped as in a URL.
+    /// Puts an empty object whose key `object_store` would refuse as a path. `key` must be percent-encoded.
     pub fn put_odd(&self, key: &str) {
         put_empty(&self.runtime, &format!("{}/data/{key}", self.endpoint));
     }
@@ -93,7 +93,7 @@ pub enum Fault {
     AnswersRenames(&'static str),
     /// Forwards the first request that contains this text, but closes the connection instead of answering.
     LosesAnswerTo(&'static str),
-    /// Refuses renames, and answers each copy with a failure in the body of a 200.
+    /// Refuses renames, and answers each copy request with status 200 and an error in the body, as S3 may.
     FailsCopies,
     /// Answers each listing with 403.
     DeniesListings,
@@ -117,7 +117,8 @@ pub fn disturb(cluster: &mut Cluster, fault: Fault) -> Arc<AtomicBool> {
     has_occurred
 }
 
-/// Forwards one connection. A client writes the head of a request at once, so one read has all of it.
+/// Forwards one connection, and injects `fault`. It assumes that a request's headers arrive in a single read,
+/// because the client sends them in a single write.
 fn forward(mut client: TcpStream, port: u16, fault: Fault, has_occurred: &AtomicBool) -> std::io::Result<()> {
     let mut server = TcpStream::connect(("127.0.0.1", port))?;
     let (mut answers, mut back) = (server.try_clone()?, client.try_clone()?);

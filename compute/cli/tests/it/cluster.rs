@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::data::{folder, names};
 
-/// The store's program, from the main workspace. It is built if it is not there.
+/// The path of the `quorate` binary of the main workspace. The binary is built if it is missing.
 static STORE: LazyLock<PathBuf> = LazyLock::new(|| {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let program = root.join("target/debug/quorate");
@@ -144,7 +144,7 @@ impl Cluster {
         self.schedulers.push(start(&mut command, self.folder.path(), &name));
     }
 
-    /// Starts an executor, and waits until it serves the scheduler.
+    /// Starts an executor, and waits until its log says that it works for the scheduler.
     pub fn add_executor(&mut self, flags: &[&str]) {
         let name = self.start_executor(flags);
         wait_until("an executor serves the scheduler", || self.says(&name, "serves"));
@@ -181,14 +181,14 @@ impl Cluster {
         wait_for_output(command.spawn().unwrap())
     }
 
-    /// Runs the store's own client.
+    /// Runs a client command of the `quorate` binary against the store, and returns its output.
     pub fn store(&self, arguments: &[&str]) -> String {
         let output = Command::new(&*STORE).args(arguments).args(["--endpoints", &self.url]).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Runs a command that must fail, and returns its message.
+    /// Runs a command that must fail, and returns the last line of its standard error.
     #[track_caller]
     pub fn error(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
@@ -271,14 +271,15 @@ impl Gate {
         )
     }
 
-    /// Returns true if `began` commands have begun, and the first `ended` have ended.
+    /// Returns true if at least `began` tasks have reached the gate, and the first `ended` of them have
+    /// passed it and copied their input.
     pub fn has(&self, began: usize, ended: usize) -> bool {
         let is_there = |name: String| self.0.path().join(name).exists();
         (1..=began).all(|at| is_there(format!("began-{at}/executor")))
             && (1..=ended).all(|at| is_there(format!("ended-{at}")))
     }
 
-    /// Returns the id of the process that started command number `at`.
+    /// Returns the process id of the executor whose task was number `at` to reach the gate, counted from 1.
     pub fn executor(&self, at: usize) -> u32 {
         let id = fs::read_to_string(self.0.path().join(format!("began-{at}/executor"))).unwrap();
         id.trim().parse().unwrap()

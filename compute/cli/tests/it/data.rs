@@ -22,8 +22,8 @@ impl Random {
     }
 }
 
-/// Returns six lists of pairs. They have no pair, one pair, a single key, one frequent key among others, few
-/// distinct keys, and many distinct keys.
+/// Returns six lists of pairs: an empty list, one with a single pair, one with a single key, one in which one
+/// key is far more frequent than the others, one with few distinct keys, and one with many.
 pub fn shapes(seed: u64) -> Vec<Vec<Pair>> {
     let mut random = Random(seed);
     let mut make = |count: usize, keys: u64, frequent: u64| -> Vec<Pair> {
@@ -39,7 +39,8 @@ pub fn shapes(seed: u64) -> Vec<Vec<Pair>> {
     vec![vec![], make(1, 9, 0), make(300, 1, 0), make(2000, 100, 90), make(500, 7, 0), make(10_000, 5000, 0)]
 }
 
-/// Contexts with one partition, and with more partitions than some data has records.
+/// Contexts with 1, 3 and 8 partitions. The smallest test inputs have fewer records than that, which leaves
+/// some partitions empty.
 pub static CONTEXTS: LazyLock<[Context; 3]> = LazyLock::new(|| [1, 3, 8].map(with_partitions));
 
 pub fn with_partitions(partitions: usize) -> Context {
@@ -78,7 +79,7 @@ pub fn folder(files: &[(&str, &[u8])]) -> TempDir {
     folder
 }
 
-/// Returns a path below a folder, as a pattern.
+/// Returns the path of `name` in `folder` as a string, for use as an argument or a file pattern.
 pub fn below(folder: &TempDir, name: &str) -> String {
     folder.path().join(name).to_str().unwrap().to_owned()
 }

@@ -209,7 +209,8 @@ fn difference<'a>(found: &'a [Row], expected: &'a [Row]) -> Option<(&'a Row, &'a
     found.iter().zip(expected).find(|(a, b)| a != b)
 }
 
-/// These files are longer than the sample, and the types inferred from the sample do not fit later rows.
+/// These files are longer than the sample from which the reader infers column types, and the inferred types
+/// do not fit the later rows.
 #[test]
 fn one_answer_for_long_files() {
     let rows = rows(7, 3000, 100);

@@ -1,4 +1,5 @@
-//! Bad input and broken steps: the error names the step and the record, and nothing is left behind.
+//! Tests of bad input and failing steps. The error must name the step and the record, and no file or process
+//! may be left behind.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -7,7 +8,7 @@ use quorate_dataset::{Context, Dataset, Error, Text};
 
 use crate::data::{CONTEXTS, below, folder, names, with_partitions};
 
-/// Returns the error of a dataset, and checks that it leaves no output.
+/// Returns the error with which computing a dataset fails. Also checks that a failed save leaves no files.
 fn error_of(data: &Dataset<Text>) -> String {
     let folder = folder(&[]);
     let saved = data.save_as_text(below(&folder, "out")).unwrap_err();
@@ -127,13 +128,13 @@ fn read_ids(file: &Path) -> Vec<String> {
     }
 }
 
-/// Asserts that the processes have ended. A command's children are killed with it, but cannot be waited for:
-/// the system may take a moment to end them.
+/// Asserts that the processes end soon. It has to poll: a command's children are killed with the command, but
+/// the job cannot wait for them, and the system may take a moment to end them.
 #[track_caller]
 fn assert_ended(pids: &[String]) {
     let start = Instant::now();
     while pids.iter().any(|pid| is_running(pid)) {
-        // Unless they were killed, the processes would run for 1,000 seconds.
+        // Processes that were not killed sleep for 1,000 seconds, far beyond this limit.
         assert!(start.elapsed() < Duration::from_secs(20), "{pids:?} are still running");
         std::thread::sleep(Duration::from_millis(1));
     }

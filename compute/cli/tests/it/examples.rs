@@ -21,7 +21,7 @@ pub fn printed(arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Returns the lines of all parts, sorted.
+/// Returns the lines of all files in an output folder, sorted.
 fn saved(folder: &Path) -> Vec<String> {
     let mut lines = vec![];
     for part in std::fs::read_dir(folder).unwrap() {

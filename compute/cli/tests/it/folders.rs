@@ -1,4 +1,4 @@
-//! Tests that all files of a folder are read, or else that the skipped ones are reported.
+//! Tests that each file of a folder is either read or reported as skipped.
 
 use crate::shell::Shell;
 
