@@ -1,9 +1,9 @@
 //! Files for what does not fit into memory.
 //!
-//! DataFusion's own spill files stay open until they are read. The files of this module are
-//! closed in between. A shuffle writes one file for each record batch (see
-//! [`configuration`](crate::engine::configuration)), so it could otherwise exceed the
-//! process's limit on open files.
+//! DataFusion's own spill files stay open until they are read. This module closes each file after writing it,
+//! and opens it again for reading. A shuffle writes one file for each record batch (see
+//! [`configuration`](crate::engine::configuration)), so it could otherwise exceed the process's limit on open
+//! files.
 
 use std::fs::{File, OpenOptions, metadata};
 use std::io;

@@ -28,7 +28,7 @@ pub type Run = Arc<dyn Fn(&Task, &mut [Input], &mut dyn FnMut(RecordBatch) -> Fl
 
 /// What all partitions of a stage share.
 pub struct Stage {
-    /// The job's name. Together with the number, it lets another process find this stage.
+    /// The job's name. With this name and the stage's `number`, another process can find this stage.
     pub job: Arc<str>,
     pub number: usize,
     /// The steps, in the order in which a record passes them; at least one.
@@ -43,7 +43,8 @@ impl fmt::Debug for Stage {
     }
 }
 
-/// The threads of one job. A job ends when they all have ended, so that nothing writes or runs afterwards.
+/// The threads of one job. A job ends only when all its threads have ended, so that none of its code runs or
+/// writes afterwards.
 pub struct Threads(Arc<Semaphore>);
 
 impl Threads {

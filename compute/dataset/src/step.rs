@@ -2,8 +2,9 @@
 //! panics.
 //!
 //! A fused chain of closures runs as one loop, so only the stack shows which closure panicked. Each closure
-//! is called under a guard that costs nothing until the stack unwinds through it: the innermost guard notes
-//! its step, and the guard around the record notes the record.
+//! is called under a guard that costs nothing until the stack unwinds through it: the innermost such guard
+//! then saves its step for the error message. A second kind of guard (`with_record`) saves the record that
+//! was being processed.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;

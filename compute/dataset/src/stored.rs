@@ -1,4 +1,5 @@
-//! `persist` on a cluster: a file for each partition, in a folder that all machines reach.
+//! Implements `persist` on a cluster: each partition is saved as a file, in a folder that all machines can
+//! reach.
 
 use std::path::Path;
 use std::sync::Arc;

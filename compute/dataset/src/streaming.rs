@@ -38,9 +38,9 @@ impl Streaming {
 }
 
 impl Dataset<(Text, Text)> {
-    /// Runs one command for the lines of each file, as [`named_text_file`](crate::Context::named_text_file)
-    /// yields them. Lines without a file name get one command per partition. No command runs if there are no
-    /// lines.
+    /// Pipes the lines of each file through a separate run of the command. The records are pairs of a file
+    /// name and a line, as from [`named_text_file`](crate::Context::named_text_file). Lines without a file
+    /// name get one command per partition. No command runs if there are no lines.
     #[track_caller]
     pub fn stream(&self, streaming: Streaming) -> Dataset<Text> {
         let (step, produce) = (Step::here("pipe"), self.produce.clone());
@@ -50,8 +50,8 @@ impl Dataset<(Text, Text)> {
                 let mut current = None;
                 produce(task, inputs, &mut |(file, line)| {
                     if current.as_ref() != Some(&file) {
-                        // Lines without a file name all go to one command, so `is_last` is true for it. After
-                        // the lines of a named file, another file may follow and need another command.
+                        // The second argument tells `begin` that no further command will follow. That is
+                        // known only for lines without a file name, which all go to one command.
                         lines.begin(streaming.variables(task, &file), file.is_empty())?;
                         current = Some(file);
                     }
@@ -64,7 +64,8 @@ impl Dataset<(Text, Text)> {
     }
 }
 
-/// Updates a counter if the line reports one, and otherwise forwards the line to standard error.
+/// Handles a line of a command's standard error: adds a counter report to its counter, drops a status report,
+/// and forwards any other line to this process's standard error.
 fn report(task: &Task, line: &[u8]) {
     let text = std::str::from_utf8(line).unwrap_or_default().trim_end();
     if text.starts_with("reporter:status:") {

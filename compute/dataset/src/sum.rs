@@ -1,4 +1,5 @@
-//! `sum` in queries: DataFusion's, but a sum that its type cannot hold is an error instead of a wrong number.
+//! The SQL function `sum`. It works like DataFusion's, except that an overflow is an error instead of a wrong
+//! number.
 //!
 //! DataFusion adds 64-bit integers and durations modulo 2^64. Here they are added as 128-bit integers, which
 //! hold the sum of any number of rows, and travel between partitions as `DECIMAL(38, 0)`. Only the result is

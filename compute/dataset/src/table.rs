@@ -37,7 +37,8 @@ impl<K: Key, V: Row> Table<K, V> {
         });
     }
 
-    /// Combines a value with the key's current one. Returns the value that `combine` does not absorb, if any.
+    /// Like `add`, but `combine` may hand back a value that it cannot merge. That value is returned with its
+    /// key.
     #[inline]
     pub fn merge(
         &mut self,

@@ -1,4 +1,4 @@
-//! Patterns and publishing on a disk.
+//! Finds the files that match a pattern, and publishes outputs, on a disk.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -71,7 +71,8 @@ fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Gives the files their final names, and then renames their folder to the output.
+/// Moves the files into a subfolder of `partial` under their final names, and then renames that subfolder to
+/// `output`.
 pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io::Result<()> {
     publish_with(partial, names, output, |path| File::open(path)?.sync_all())
 }
@@ -87,7 +88,8 @@ fn publish_with(
     let complete = partial.join(COMPLETE);
     let is_left = |(name, _): &(String, String)| partial.join(name).exists();
     if output.exists() && !complete.exists() && !names.iter().any(is_left) {
-        // An earlier attempt may have ended between the rename and this sync.
+        // An earlier attempt has renamed the folder to `output`, but may have ended before it synced the
+        // parent.
         return sync(parent);
     }
     fs::create_dir_all(&complete)?;

@@ -19,7 +19,7 @@ use crate::error::{SchemaMismatch, unreadable};
 use crate::source::find::Files;
 use crate::warnings::Warnings;
 
-/// The inferred layouts of a table of files.
+/// The files of a table and their inferred layout, which `complete` can replace with a better one.
 pub struct FileLayouts {
     files: Files,
     format: Format,
@@ -36,7 +36,7 @@ impl FileLayouts {
         self.options.has_header.is_none()
     }
 
-    /// Infers the layout from all values, unless that has been done.
+    /// Infers the layout from all values instead of a sample, unless that has been done already.
     pub async fn complete(&self) -> Result<()> {
         if !self.layout().is_complete {
             let layout = infer_files(&self.files, self.format, &self.options, Depth::All).await?;
@@ -128,7 +128,8 @@ impl Inputs {
         Ok(())
     }
 
-    /// Returns a regular file: a copy of the content for a pipe, and otherwise the file itself.
+    /// Returns the path of a file that can be read more than once: a temporary copy if `path` is a pipe, a
+    /// socket or a character device, and otherwise `path` itself.
     pub fn regular(&self, path: &Path) -> io::Result<PathBuf> {
         if is_in_bucket(path) {
             return Ok(path.to_owned());

@@ -1,5 +1,5 @@
-//! Warns if a query orders or compares a column of numbers or times that was inferred as text because of
-//! some of its values. As text, 9.5 is greater than 100.
+//! Warns if a query orders or compares a column that holds numbers or times, but was inferred as text because
+//! of some other values. Text has a different order: "9.5" is greater than "100".
 
 use std::sync::Arc;
 
@@ -85,9 +85,9 @@ fn compared(expression: &Expr) -> Vec<&Expr> {
 fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),
-        // Look through casts to integers, too. DataFusion inserts such a cast when text is compared with an
-        // integer. If the cast fails, its error names the first value that is not an integer, such as 1.5.
-        // Only our warning names the value that made the column text.
+        // Look through casts to text, and also through casts to integers, which DataFusion inserts when text
+        // is compared with an integer. The warning is needed there, too: a failed cast names the first value
+        // that is not an integer, such as 1.5, and not the value that made the column text.
         Expr::Cast(cast) if cast.field.data_type().is_string() || cast.field.data_type().is_integer() => {
             sources(node, &cast.expr)
         }

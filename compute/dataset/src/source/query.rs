@@ -1,5 +1,6 @@
-//! Plans queries leniently. One that fails to plan is tried again: with column names in the case that the
-//! files use, with `.tsv` files read as lines, and with empty columns typed as numbers.
+//! Plans queries leniently. A query that cannot be planned is tried again in three ways: with its column
+//! names capitalized as in the files, with `.tsv` files read as lines, and with empty columns typed as
+//! numbers.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -83,7 +84,8 @@ impl Failed {
     /// Plans the statement with empty columns typed as numbers. By default a column without any value is
     /// text, which the statement may not accept.
     async fn plan_with_empty_columns(&self, tables: &[FileTable]) -> Result<Option<LogicalPlan>> {
-        /// The maximum number of column subsets that are tried, the full set first.
+        /// The maximum number of attempts. Each types another subset of the empty columns as numbers, and the
+        /// first attempt types all of them so.
         const CHOICES: usize = 64;
         let empty = |table: &FileTable| -> Vec<String> {
             let columns = table.layout().columns.clone().into_iter().filter(is_empty);
@@ -123,7 +125,7 @@ impl Failed {
         self.plan_with(|table| Some(table.with_empty_numbers(empty_columns))).await
     }
 
-    /// Plans the statement with some tables replaced by others.
+    /// Plans the statement, replacing each table of files for which `other` returns a substitute.
     async fn plan_with(&self, other: impl Fn(&FileTable) -> Option<FileTable>) -> Result<LogicalPlan> {
         let (catalogs, defaults) = (MemoryCatalogProviderList::new(), &self.state.config().options().catalog);
         for (name, table) in &self.tables {

@@ -120,7 +120,7 @@ impl Source for Whole {
     fn plan(&self, context: Arc<TaskContext>) -> BoxFuture<'_, Result<Plan>> {
         async move {
             let plan = self.0.plan(context).await?;
-            // Merge only if there are several partitions. A sorted answer has just one, and a
+            // Merge only if there are several partitions. A sorted result has just one partition, and a
             // `CoalescePartitionsExec` on top of it would tell a cluster that the order does not matter.
             let is_whole = plan.properties().output_partitioning().partition_count() == 1;
             Ok(if is_whole { plan } else { Arc::new(CoalescePartitionsExec::new(plan)) })

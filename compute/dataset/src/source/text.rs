@@ -2,8 +2,8 @@
 //!
 //! The plan's leaf is a table of splits, each a file and a range of bytes. Both DataFusion and Ballista can
 //! divide such a table among tasks. All files together are split into as many equal parts as there are
-//! partitions; the lines keep their order. A split has the lines that begin in it. A file that is compressed
-//! or not in UTF-8 is not split.
+//! partitions; the lines keep their order. A line belongs to the split in which it begins. A file that is
+//! compressed or not in UTF-8 is not split.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
