@@ -1,4 +1,5 @@
-//! Histories of a bucket that are linearizable, and others that differ from them in one answer.
+//! Tests the check of a bucket's histories. It must accept linearizable histories, and reject variants of
+//! them in which one answer is wrong.
 
 use quorate_checker::objects::{Change, Condition, Operation, Step, check};
 

@@ -1,5 +1,5 @@
-//! Revision order, event history, acknowledged writes and replay: each accepts a correct history and fails on
-//! planted bad ones.
+//! Tests four checks: revision order, event history, acknowledged writes and replay. Each must accept a
+//! correct history, and reject histories with a planted fault.
 
 use crate::common::*;
 use quorate_checker::events::Event;
@@ -104,13 +104,13 @@ fn acknowledged_fails_on_lost_repeated_and_failed_writes() {
     broken_by(&|bad| bad[2] = event(4, "k", "other", 2, 2), "the store has revision 4: put b\"k\"=\"other\"");
     broken_by(&|bad| bad.truncate(2), "no such revision");
     broken_by(&|bad| bad.push(event(4, "k", "c", 2, 2)), "2 times");
-    // A retry applies a put a second time, at another revision. The put of "a" was acknowledged, and that of
-    // "x" was ambiguous.
+    // A retry must not apply a put a second time, at another revision. This holds both for an acknowledged
+    // put (of "a") and for one whose outcome the client never learned (of "x").
     broken_by(&|bad| bad.push(event(7, "k", "a", 7, 1)), "written 2 times where 1 were");
     broken_by(&|bad| bad.push(event(7, "k", "x", 7, 1)), "written 2 times where 1 were");
     broken_by(&|bad| bad.push(event(7, "k", "failed", 7, 1)), "written 1 times where 0 were");
     broken_by(&|bad| bad.push(event(7, "k", "never", 7, 1)), "written 1 times where 0 were");
-    // An ambiguous write may be absent.
+    // A write whose outcome the client never learned may be absent from the events.
     let mut without = good.clone();
     without.remove(3);
     acknowledged::check(&operations, &without).unwrap();
@@ -131,7 +131,7 @@ fn replay_fails_on_answers_the_history_does_not_give() {
     broken_by(cas((20, 21), 2, "z", 6), "mod 5");
     broken_by(refused_cas((20, 21), 5, 5, Some(record("x", 2, 5, 3))), "leaves \"x\"");
     broken_by(refused_cas((20, 21), 1, 5, Some(record("c", 2, 4, 2))), "leaves \"x\"");
-    // A stale, serializable read is right at its own revision.
+    // A serializable read may be stale: its answer need only be right for the revision that it reports.
     let stale = get((20, 21), 3, Some(record("a", 2, 2, 1)));
     replay::check(&[&operations[..], &[stale]].concat(), &good).unwrap();
 }

@@ -120,8 +120,8 @@ fn leader_without_a_committed_entry_fails() {
     broken(check.clone().observe_leader(4, log(3, 0, &[1])), name, "holds nothing at index 2");
     broken(check.clone().observe_leader(4, log(3, 0, &[1, 1])), name, "ballot (1, 1)");
     check.observe_leader(4, log(3, 2, &[])).unwrap();
-    // The leader of round 2 may be reported late. Its log need not have the entries that were committed in
-    // its own round or later.
+    // The check may learn of round 2's leader only after later commits. That leader's log need not have the
+    // entries that were committed in round 2 or later.
     check.observe_leader(2, log(3, 0, &[1])).unwrap();
     // A node in round 2 learns of a commit after the leader of round 3 was elected. That leader's log must
     // have the entry, too.
@@ -227,7 +227,7 @@ fn promises_are_kept() {
     broken(kept.clone().observe(1, promise(ballot(3, 2), 3)), name, "node 1 promises a round twice");
     broken(kept.clone().observe(1, promise(ballot(4, 2), 2)), name, "goes from epoch 3 to 2");
     broken(kept.clone().observe(1, promise(ballot(4, 2), 5)), name, "goes from epoch 3 to 5");
-    // A write that was not durable is not a promise.
+    // A promise that was not yet durable does not bind the node after a restart.
     kept.restarted(1, promise(ballot(2, 0), 0));
     kept.observe(1, promise(ballot(2, 2), 0)).unwrap();
     let mut whole = PromiseKept::of_whole_ballots();
@@ -255,8 +255,8 @@ fn a_leaders_proposals_keep_their_order() {
     [of(5, 50), of(6, 60), of(7, 70)].iter().for_each(|entry| order.observe_proposal(entry));
     order.observe_commit(1, &of(5, 50)).unwrap();
     let name = "LocalPrimaryOrder";
-    // The second proposal is lost, and its slot stays empty or gets another entry. The third proposal is
-    // delivered nevertheless.
+    // The leader's second proposal is lost, and its slot stays empty or gets another entry. In both cases,
+    // delivering the third proposal violates the order.
     broken(
         order.clone().observe_commit(2, &of(7, 70)),
         name,

@@ -1,5 +1,6 @@
-//! Compares the linearizability check with brute force, which tries on a concrete store all orders, all
-//! subsets of the ambiguous operations, and all their possible revisions.
+//! Compares the linearizability check with a brute-force search. The search runs the operations on a model
+//! store in every order. It also tries every subset of the ambiguous operations (those without an answer), at
+//! every revision that they could have got.
 
 use crate::common::b;
 use proptest::prelude::*;
@@ -13,7 +14,7 @@ struct Store {
 }
 
 impl Store {
-    /// Runs a call; a write that changes something does so at revision `at`.
+    /// Runs a call. If the call changes the store, the change gets revision `at`.
     fn run(&mut self, call: &Call, at: u64) -> Return {
         let found = self.live.clone();
         let mut put = |value: &bytes::Bytes| {
@@ -51,7 +52,7 @@ impl Store {
     }
 }
 
-/// Returns true if some order explains the remaining operations.
+/// Returns true if the remaining operations, run on `store` in some order, give their recorded answers.
 fn brute(remaining: &[Operation], store: &Store, newest: u64) -> bool {
     let answered = || remaining.iter().filter(|operation| operation.answer().is_some());
     if answered().next().is_none() {
@@ -103,8 +104,8 @@ fn twin(operations: &[Operation]) -> bool {
     brute(&operations, &Store { revision: 1, live: None }, newest.unwrap_or(0))
 }
 
-/// One client's operation: the call, how long it takes before and after its effect, and whether it is
-/// answered.
+/// The plan for one client's operation: the call, the instant at which it takes effect, how long it lasts
+/// before and after that instant, and whether it is answered.
 #[derive(Clone, Debug)]
 struct Plan {
     kind: u8,

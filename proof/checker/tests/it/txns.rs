@@ -1,4 +1,4 @@
-//! Short names for building histories of transactions.
+//! Helpers with short names, for building histories of transactions.
 
 use bytes::Bytes;
 use quorate_checker::isolation::{Op, Status, Transaction};
@@ -27,7 +27,7 @@ pub fn nothing(name: &str) -> Op {
     Op::Read { key: key(name), value: None, version: None }
 }
 
-/// Adds a version to an operation on a register.
+/// Sets the version of the register that a read has seen or a write has created.
 pub fn at(version: u64, mut op: Op) -> Op {
     if let Op::Write { version: place, .. } | Op::Read { version: place, .. } = &mut op {
         *place = Some(version);
@@ -35,8 +35,8 @@ pub fn at(version: u64, mut op: Op) -> Op {
     op
 }
 
-/// Returns a committed transaction with a process of its own. All transactions that this function returns are
-/// concurrent.
+/// Returns a committed transaction that is the only one of its client (`process`). All transactions that this
+/// function returns overlap in time.
 pub fn txn(id: u64, ops: &[Op]) -> Transaction {
     Transaction {
         id,

@@ -142,7 +142,7 @@ fn reliable_fails() {
     broken(run(vec![given(vec![event(3, "b", "other", 3, 1)])]), "WatchReliable", "never made");
     let outside = history().into_iter().filter(|event| event.key == b("z")).collect();
     broken(run(vec![given(outside)]), "WatchReliable", "outside the range");
-    // Nothing is required beyond the last revision seen, unless `complete_through` is set.
+    // Events after the last revision received may be missing, unless `complete_through` demands them.
     let short = stream(vec![events(3..=5)]);
     reliable::check(&short, &history()).unwrap();
     let claimed = Stream { complete_through: 7, ..short };
@@ -163,14 +163,14 @@ fn reliable_starts_after_creation_when_watching_from_now() {
 #[test]
 fn resumable_fails() {
     let run = |received| resumable::check(&stream(received), &history());
-    // The server's planted bug: it resumes one revision late.
+    // A bug in the server: it resumes one revision later than the client asked.
     broken(
         run(vec![events(3..=3), reconnected(4), events(5..=5)]),
         "WatchResumable",
         "was due\n  revision 4",
     );
     broken(run(vec![events(3..=4), reconnected(5), events(4..=4)]), "WatchResumable", "first event is");
-    // The client's planted bug: it asks for too late a revision.
+    // A bug in the client: it asks to resume at revision 5, although it has not received revision 4.
     broken(
         run(vec![events(3..=3), reconnected(5), events(5..=5)]),
         "WatchResumable",

@@ -1,8 +1,8 @@
 //! Sends the same random requests to a genuine etcd and to Quorate, and expects the same answers. Some
 //! requests manage users, roles and permissions. Others try to read and write keys as these users.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes. Every
-//! sequence is named by its seed.
+//! The test looks for a genuine etcd in `$ETCD_BIN` and on PATH. If there is none, it prints a note and
+//! passes. Each sequence of requests is determined by its seed.
 //!
 //! The requests avoid the cases in which Quorate follows later releases of etcd: permissions that cover no
 //! key, what the role `root` permits, and what a caller without a token may ask.

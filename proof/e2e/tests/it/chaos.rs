@@ -1,5 +1,6 @@
-//! Members are killed under load: nothing acknowledged is lost, nothing is there twice, and a watch misses
-//! nothing (see `quorate_harness::chaos`; `quorate-lab faults records` is the same at full size).
+//! Kills members under load, and checks that no acknowledged write is lost, no write is applied twice, and a
+//! watch misses no event. See `quorate_harness::chaos`. `quorate-lab faults records` runs the same test at
+//! full size.
 
 use std::path::Path;
 
@@ -7,7 +8,7 @@ use quorate_harness::{Cluster, chaos, records};
 
 use crate::common::setup;
 
-/// The number of records: enough for a load that lasts through every kill, and few enough for a test.
+/// The number of records to write: enough that the load lasts through every kill, yet few enough for a test.
 const RECORDS: usize = 4_000;
 
 quorate_harness::under_each_protocol!(records_survive_the_loss_of_the_leader_of_each_follower_and_of_all);

@@ -1,8 +1,9 @@
 //! Compares the client's commands with etcdctl's: on equal servers, the same requests must give the same
 //! output.
 //!
-//! etcdctl is looked for in `$ETCDCTL_BIN` (paths separated by colons) and on PATH, etcd as for the other
-//! tests; a missing program is reported, and its part is skipped. Ids, ports and times are masked.
+//! The tests look for etcdctl in `$ETCDCTL_BIN` (paths separated by colons), for etcd in `$ETCD_BIN`, and for
+//! both on PATH. If a program is missing, they print a note and skip the comparisons that need it. Ids, ports
+//! and times are masked before outputs are compared.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -140,7 +141,7 @@ impl Side {
             return Err(text(output.stderr));
         }
         let mut out = text(output.stdout);
-        // etcdctl 3.4 prints this on standard error.
+        // etcdctl 3.4 prints the result of `endpoint health` on standard error.
         if out.is_empty() && line == "endpoint health" {
             out = text(output.stderr);
         }
@@ -194,7 +195,7 @@ impl Side {
     }
 }
 
-/// Runs the steps with two clients, each at a server of its own, and compares.
+/// Runs the steps with two clients, each against a server of its own, and compares their outputs.
 fn compare(
     authority: Option<&Path>,
     clients: [&Path; 2],
@@ -293,7 +294,7 @@ fn every_command_prints_the_same_at_a_genuine_etcd() {
     }
 }
 
-/// Runs every command with every etcdctl against both servers.
+/// Runs every command with every etcdctl that is found, against etcd and Quorate, and compares the outputs.
 #[test]
 fn etcdctl_sees_the_same_at_etcd_and_here() {
     for etcdctl in etcdctls() {
@@ -332,7 +333,7 @@ fn etcdctl_sees_the_same_over_tls() {
     }
 }
 
-/// Starts a command at the first member.
+/// Starts a client command that connects to the first member, and does not wait for it to exit.
 fn begin(cluster: &Cluster, words: &[&str]) -> Process {
     Process::start(quorate().args(["--endpoints", &cluster.endpoint(0)]).args(words))
 }
@@ -368,7 +369,7 @@ fn a_lock_passes_from_holder_to_holder_with_a_rising_revision() {
     assert!(first.0.starts_with("backup/") && first.0 != second.0, "{first:?} {second:?}");
     assert!(first.1 < second.1 && second.1 < last.1, "{first:?} {second:?} {last:?}");
 
-    // A holder that does not release the lock loses it with its lease.
+    // A holder that is killed cannot release the lock. It loses the lock when its lease expires.
     third.signal(Signal::KILL);
     begin(&one, &["lock", "backup", "--ttl", "30", "true"]).ends_with(0, &[]);
     assert_eq!(one.ok(0, &["get", "backup/", "--prefix"]), "");
@@ -446,7 +447,7 @@ fn exit_codes_tell_scripts_what_to_do() {
     assert!(refused(&["put", "a", "b", "--endpoints", &nobody], 3).contains(&nobody));
 }
 
-/// A user's requests carry a token; requests that the user is not permitted are refused.
+/// The client takes a password from a file, from an environment variable, or from `--user`.
 #[test]
 fn passwords_come_from_files_and_variables() {
     let Some(binary) = etcd::find().pop() else { return };

@@ -1,4 +1,4 @@
-//! Whatever goes wrong, a client command ends in time, and says what to do.
+//! Whatever goes wrong, a client command ends within its timeout, and tells the user what to do.
 
 use std::io::Write;
 use std::process::Stdio;
@@ -38,9 +38,9 @@ fn no_command_waits_beyond_its_deadline() {
     // The commands' timeout is shorter than the members' request timeout.
     let flags = ["--endpoints", &endpoints, "--command-timeout=6s"];
     let mut commands = SHORT.map(|line| spawn(line, &flags));
-    // A reference command serves as the clock. It starts last and times out after 10 s. A command that
-    // waits 6 s once ends before it, however long processes take to start. A command that waits twice
-    // ends after it.
+    // Each command must use its 6 s once in total, not once per request. A reference command serves as the
+    // clock: it starts last and times out after 10 s. However long processes take to start, a command that
+    // waits 6 s ends before the reference, and one that waits 12 s ends after it.
     let hung = cluster.endpoint(0);
     let mut reference = spawn("get a", &["--endpoints", &hung, "--command-timeout=10s"]);
     reference.ends_with(1, &["no answer within 10s"]);

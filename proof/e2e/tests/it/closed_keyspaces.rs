@@ -66,7 +66,7 @@ fn watch(key: &'static str) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest { key: key.into(), ..Default::default() }
 }
 
-/// Returns a request that passes the validation of a method.
+/// Returns an encoded request that is valid for the gRPC method `method`.
 fn valid_request(method: &str) -> Bytes {
     let leader = Some(election::LeaderKey { name: "k".into(), key: "k/1".into(), rev: 1, lease: 1 });
     match method {
@@ -118,7 +118,7 @@ async fn the_clusters_roles_apply(setup: Setup) {
     for at in 0..2 {
         let raw = cluster.raw(at).with_keyspace("t");
         let alice = log_in(&raw, "alice").await;
-        // A token of the default keyspace is valid, too, also at another member.
+        // A token that the default keyspace issued is valid in `t`, too, even if another member issued it.
         let login = pb::AuthenticateRequest { name: "root".into(), password: "secret".into() };
         let root = raw.with_token(&cluster.raw(1 - at).call(login).await.expect("a token").token);
         let id = root.call(pb::LeaseGrantRequest { ttl: 600, id: 0 }).await.expect("a lease").id;
@@ -237,7 +237,8 @@ fn a_keyspaces_own_port_stays_closed_after_a_restart_and_can_be_followed() {
     let from = source.endpoint(0);
     let to = cluster.endpoint(0);
     ok(&words(&format!("follow --from {from} --to {to} --to-keyspace t --to-user root:secret --switch")));
-    // After a kill the member recovers the setting from its log; after a graceful stop, from its checkpoint.
+    // The member must remember that keyspaces are closed. After a kill it recovers this setting from its log,
+    // and after a graceful stop from its checkpoint.
     for end in [Cluster::kill, Cluster::stop] {
         end(&mut cluster, 0);
         cluster.restart(0);

@@ -15,8 +15,9 @@ pub fn program() -> &'static str {
     &LINK
 }
 
-/// Gives this package's binary the product's name, in a folder of its own. The link is a hard one, because
-/// `quorate dev` puts the folder of its executable on the `PATH` of the command that it runs.
+/// Links this package's binary as `quorate` into a folder of its own. `quorate dev` puts the folder of its
+/// executable on the `PATH` of the command that it runs. So the link is a hard link: a symbolic one would be
+/// resolved to a folder that does not have this binary under that name.
 fn link_binary() -> String {
     let binary = Path::new(env!("CARGO_BIN_EXE_quorate-e2e"));
     let folder = binary.with_file_name("e2e");
@@ -39,14 +40,14 @@ pub fn start(members: usize) -> Cluster {
     Cluster::start(setup(members))
 }
 
-/// Returns a command for the binary under test, without the environment's settings.
+/// Returns a command for the binary under test, without the environment variables that would configure it.
 pub fn quorate() -> Command {
     let mut command = quorate_harness::cluster::bare(program().as_ref());
     command.stdin(Stdio::null());
     command
 }
 
-/// Runs the binary until it exits, which must happen soon.
+/// Runs the binary and waits for it to exit. Panics if that takes too long.
 pub fn run(words: &[&str]) -> Output {
     quorate_harness::process::output(quorate().args(words))
 }
@@ -65,7 +66,7 @@ pub fn refused(words: &[&str], code: i32) -> String {
     String::from_utf8(output.stderr).expect("text")
 }
 
-/// Copies a directory with all that is below it.
+/// Copies a directory recursively.
 pub fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("a directory");
     for entry in std::fs::read_dir(from).expect("a directory").flatten() {

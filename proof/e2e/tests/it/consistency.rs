@@ -1,5 +1,5 @@
-//! Which consistency levels a member serves while it has a majority, and which without one (the trade-off of
-//! the CAP theorem).
+//! Tests which consistency levels a member serves while it can reach a majority, and which it still serves
+//! when it cannot (the trade-off of the CAP theorem).
 
 use std::time::{Duration, Instant};
 

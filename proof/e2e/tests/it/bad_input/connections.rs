@@ -88,7 +88,8 @@ async fn connections_that_dawdle() {
     let mut cluster = start(3);
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    // Open more connections than a peer listener keeps, each with the beginning of a frame or of HTTP/2.
+    // Open more connections than a peer listener keeps open. Each will slowly send the beginning of a frame
+    // (to the peer port) or of HTTP/2 (to the client port).
     let mut idle: Vec<(TcpStream, &[u8])> = Vec::new();
     for _ in 0..300 {
         idle.push((connect(cluster.peer_port(leader)), FRAME));
@@ -103,7 +104,8 @@ async fn connections_that_dawdle() {
     };
     dawdle(&mut idle);
     unharmed(&cluster, "connections that say nothing").await;
-    // The idle connections keep sending an occasional byte, while a member restarts and must be accepted.
+    // While the idle connections keep sending an occasional byte, a follower restarts. The leader must still
+    // accept the follower's connection.
     cluster.kill(follower);
     cluster.launch(follower);
     let begun = Instant::now();
@@ -127,8 +129,8 @@ async fn neighbours_of_another_cluster() {
     list.push_str(&third);
     let mut other = quorate_harness::Process::start(quorate().args(&words));
     cluster.launch(0);
-    // The member that starts later finds the other's cluster and exits. If both start at the same time, both
-    // keep running and log the mismatch.
+    // The member that starts later finds that the other belongs to a different cluster, and exits. If both
+    // start at the same time, both keep running and log the mismatch.
     let begun = Instant::now();
     loop {
         let (one, two) = (cluster.member_mut(0), &mut other);

@@ -97,8 +97,8 @@ async fn senseless(raw: &raw::Raw) {
     raw.call(alarm).await.expect_err("no such action");
 }
 
-/// Abandons requests before their answers. Nothing may pile up; a request in flight may or may not be
-/// executed.
+/// Abandons requests before their answers arrive. They must not pile up in the members. Each of them may or
+/// may not be executed.
 async fn given_up(cluster: &Cluster) {
     for round in 0..200u64 {
         let raw = cluster.raw((round % 3) as usize);
