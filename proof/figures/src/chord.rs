@@ -103,7 +103,7 @@ fn mistakes(effort: Effort, report: &mut Report) {
     }
 }
 
-/// Returns the mean of several samples.
+/// Calls `draw` with `DRAWS` different seeds, and returns the mean of the results.
 fn mean(draw: impl Fn(u64) -> Loads) -> Loads {
     let sum = (1..=DRAWS).map(draw).fold((0.0, 0.0), |sum, load| (sum.0 + load.p99, sum.1 + load.most));
     Loads { p99: sum.0 / DRAWS as f64, most: sum.1 / DRAWS as f64 }

@@ -12,7 +12,8 @@
 //!
 //! # Invariants
 //!
-//! 1. No experiment depends on a protocol; a [`Contender`] is made from the type of a core.
+//! 1. No experiment has code for a particular protocol; a [`Contender`] instantiates the generic experiments
+//!    with the type of a core.
 //! 2. Results are deterministic: they depend only on the number of trials.
 //!
 //! # Caveats

@@ -3,8 +3,9 @@
 //! The papers measured the basic algorithm of Raft: a follower starts a term as soon as its timeout expires,
 //! refusing a vote does not reset the timer, and each experiment chooses its range of timeouts. The core as
 //! shipped uses PreVote (dissertation §9.6), resets its timer whenever a later term begins, and draws
-//! timeouts between one and two times the shortest. All three are methods of [`Rules`], so the same core can
-//! be measured both ways. Of the modules for consensus, this is the only one that names a protocol.
+//! timeouts between one and two times the shortest. Each of these three differences is a method of [`Rules`],
+//! so the same core can be measured both ways. Among this crate's modules about consensus, only this one uses
+//! the type of a particular core.
 
 use quorate_paxos::Paxos;
 use quorate_protocol::{Index, Random};

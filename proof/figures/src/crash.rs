@@ -8,14 +8,15 @@
 //!
 //! # What the paper leaves open
 //!
-//! The paper does not say how these 15 ms are divided between request and reply. Votes are split depending on
-//! the time that a request needs to *reach* the other servers and reset their timers, not on the round trip.
-//! If a request took half of the 15 ms, all timeouts of 150–155 ms would expire before the first request
-//! arrives, and an election would take more than a second; the paper found a median of 287 ms. So most of the
-//! 15 ms must pass after the request has arrived, perhaps while the vote is written to disk. This experiment
-//! varies the time until the request arrives; the reply takes the rest of the 15 ms. The table has the result
-//! of each assumption for all four lines of the paper. One value ([`ARRIVAL`]) nearly reproduces all four,
-//! and the charts use it.
+//! The paper does not say how these 15 ms are divided between request and reply. Whether votes are split
+//! depends on the time that a request needs to *reach* the other servers and reset their timers, not on the
+//! round trip. If a request took half of the 15 ms, all timeouts of 150–155 ms would expire before the first
+//! request arrives, and an election would take more than a second; the paper found a median of 287 ms. So
+//! most of the 15 ms must pass after the request has arrived, perhaps while the vote is written to disk. This
+//! experiment varies the time until the request arrives; the reply takes the rest of the 15 ms. The table
+//! shows, for each assumed arrival time, the results for the four ranges of timeouts for which the paper
+//! gives numbers. One value ([`ARRIVAL`]) nearly reproduces the paper's numbers for all four, and the charts
+//! use it.
 //!
 //! # Refused votes
 //!
@@ -120,8 +121,8 @@ fn downtimes(timeouts: Timeouts, variant: Variant, arrival: Time, n: u64) -> Tim
     Times::new(trials(n, trial))
 }
 
-/// Returns the median of the maximum downtime in a batch of a thousand trials. For a batch of n, that is the
-/// quantile 0.5^(1/n) of single trials.
+/// Returns the median of the maximum downtime in a batch of a thousand trials. For a batch of n trials, this
+/// median equals the quantile 0.5^(1/n) of the downtimes of single trials.
 fn worst_of_a_batch(times: &Times) -> Option<f64> {
     times.quantile(0.5_f64.powf(1.0 / BATCH as f64))
 }
@@ -155,8 +156,9 @@ impl Four {
         ]
     }
 
-    /// Returns, for each range, whether it roughly agrees with the paper: no leader without randomness,
-    /// medians and means within 25 %, the worst of a thousand within 50 %.
+    /// Returns, for each range, whether it roughly agrees with the paper: without random timeouts no leader
+    /// may be elected, medians and means must be within 25 %, and the worst of a thousand trials must be
+    /// within 50 %.
     fn agrees(&self) -> [bool; 4] {
         let near = |value: Option<f64>, published: f64, by: f64| {
             value.is_some_and(|value| (1.0 - by..=1.0 + by).contains(&(value / published)))

@@ -1,4 +1,5 @@
-//! Sequential operations: the gain of a leader that sends entries before its own disk has synced them.
+//! Measures how much faster sequential operations are if the leader sends entries before its own disk has
+//! synced them.
 //!
 //! A client of a group of three nodes proposes an entry, waits for the commit, and proposes the next. The
 //! leader either syncs first and then sends, or does both in parallel (dissertation §10.2.1) as the core
@@ -6,8 +7,9 @@
 //! are durable.
 //!
 //! With a constant sync time f and a one-way delay n, an operation takes 2f+2n with the first variant and
-//! f+2n with the second. If the sync time varies, both change slightly: the first depends on the faster of
-//! two followers, the second on the second fastest of three nodes.
+//! f+2n with the second. If the sync time varies, both times change slightly: the first variant waits for the
+//! leader and then for the faster of the two followers, and the second variant waits for the two fastest of
+//! the three nodes.
 
 use bytes::Bytes;
 use quorate_protocol::{Config, Event, NodeId, Random};

@@ -51,7 +51,7 @@ pub use report::{Drawing, Report, Row};
 pub enum Effort {
     /// Enough trials for all tolerances. Takes some minutes, most of them for Chord under churn.
     Full,
-    /// A fiftieth of the trials, for tests with wider tolerances.
+    /// A fiftieth of the trials, but at least 100, for tests with wider tolerances.
     Brief,
 }
 

@@ -3,8 +3,8 @@
 //! On the machine that this was developed on, a write with fdatasync takes 92 µs in the median and rarely
 //! less than 80 µs, a round trip over loopback 13 µs, and a switch to another thread and back 7 µs. A minimal
 //! prototype with three replicas made 4,400 sequential operations a second if the leader synced while it
-//! sent, and 2,600 if it synced first: a factor of 1.75. Both variants were slower than the sum of these
-//! times predicts, so the simulated factor is slightly higher.
+//! sent, and 2,600 if it synced first: a factor of 1.75. Both variants of the prototype were slower than the
+//! sum of the times above predicts. The simulation lacks this overhead, so its factor is slightly higher.
 
 use crate::Effort;
 use crate::core::time_per_op;

@@ -1,9 +1,9 @@
 //! The balance of the hashing methods, compared with a published reference for a hundred nodes and a million
 //! keys.
 //!
-//! The reference is one sample of the distribution of each method. So it is compared with several samples,
-//! and must be within four of their standard deviations of their mean, plus a tolerance for the rounding of
-//! the reference.
+//! Each published number is only one random sample of its method's balance. So several samples are measured,
+//! and the published number may differ from their mean by at most four standard deviations, plus a tolerance
+//! because it was rounded.
 
 use quorate_protocol::NodeId;
 use quorate_ring::{Jump, Key, Maglev, Node, Placement, Rendezvous, Ring, mix};
@@ -14,7 +14,7 @@ use crate::svg::{Axis, Chart, Line, Scale, Stroke};
 
 const NODES: u64 = 100;
 
-/// Returns the nodes of a sample. Every sample has other node ids, and so other hashes.
+/// Returns the nodes of a sample. Each sample has different node ids, and therefore different hashes.
 fn nodes(draw: u64) -> Vec<Node> {
     (1..=NODES).map(|number| Node::new(draw * 1_000 + number)).collect()
 }

@@ -24,8 +24,8 @@ use crate::common::{ok, setup};
 
 quorate_harness::under_each_protocol!(async no_money_appears_or_vanishes_while_members_are_killed);
 
-/// The number of members. It is one more than the replicas of a keyspace, so that each member
-/// lacks some keyspaces.
+/// The number of members. It is one more than the number of replicas of a keyspace, so that each member has
+/// no replica of some keyspaces.
 const MEMBERS: u64 = 4;
 const KEYSPACES: usize = 5;
 const BALANCE: i64 = 1_000;
@@ -87,7 +87,7 @@ struct Bank {
 
 impl Bank {
     /// Records a transaction. `outcome` has its reads and writes if it committed, and is `None` if its
-    /// outcome is unknown.
+    /// outcome is unknown. In that case only `writes`, the writes that it attempted, are recorded.
     fn record(&self, process: u64, invoked: u64, outcome: Option<Vec<Recorded>>, writes: Vec<Recorded>) {
         let (completed, mut history) = (self.now(), self.history.lock().expect("a list"));
         let (id, status) =
@@ -214,7 +214,7 @@ impl Bank {
         Ok(answer?.succeeded)
     }
 
-    /// Reads all balances at one moment.
+    /// Reads all balances in one transaction, and returns their sum.
     async fn audit(&self, member: usize) -> Result<i64, Status> {
         let part = |at| TransactionPart { keyspace: name(at), success: vec![get()], ..Default::default() };
         let invoked = self.now();
@@ -263,7 +263,7 @@ async fn audit(bank: Bank, ends: Arc<AtomicBool>, audits: Arc<AtomicU64>) {
 }
 
 /// Kills and restarts random members for `duration`. If `is_enough` is still false then, as on a slow
-/// machine, it continues for up to five times `duration`.
+/// machine, the kills go on until it is true, but for at most five times `duration` in total.
 async fn kill_members(cluster: &mut Cluster, duration: Duration, is_enough: impl Fn() -> bool) {
     let (begun, mut random) = (Instant::now(), Random::new(7));
     while begun.elapsed() < duration * if is_enough() { 1 } else { 5 } {

@@ -1,5 +1,5 @@
-//! When a watch begins. Some client libraries return from `watch` as soon as they have the response headers,
-//! and their users then expect to see every later write.
+//! Tests of the moment at which a watch takes effect. Some client libraries return from `watch` as soon as
+//! they have the response headers, and their users then expect to see every later write.
 
 use ::etcd_client::Client;
 use quorate_api::rpc::{Outgoing, Untyped};

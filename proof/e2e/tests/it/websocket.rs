@@ -1,5 +1,5 @@
 //! The gateway's streams as WebSockets, tested with a minimal client that controls every byte. Answers are
-//! compared with those of a genuine etcd, if there is one.
+//! compared with those of a genuine etcd, if one is available.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::common::{ok, setup, start};
 use crate::http::post;
 
-/// The handshake of RFC 6455, section 1.3.
+/// The headers of the example handshake in RFC 6455, section 1.3.
 const HANDSHAKE: &str = "Connection: keep-alive, Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
     Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 const ACCEPTED: &str = "Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=";
@@ -23,7 +23,7 @@ const CLOSE: u8 = 0x88;
 struct Socket(TcpStream);
 
 impl Socket {
-    /// Returns the response's head, and the socket if it was opened.
+    /// Sends a handshake. Returns the response's head, and the socket if the server accepted the upgrade.
     fn open(endpoint: &str, path: &str, headers: &str) -> (String, Option<Socket>) {
         let host = endpoint.trim_start_matches("http://");
         let mut stream = TcpStream::connect(host).expect("the server listens");
@@ -56,7 +56,8 @@ impl Socket {
         self.0.write_all(&frame).expect("sent");
     }
 
-    /// Returns the next message, which must not be fragmented.
+    /// Returns the first byte (FIN bit and opcode) and the payload of the next message, which must not be
+    /// fragmented.
     fn receive(&mut self) -> (u8, Vec<u8>) {
         let mut head = [0; 2];
         self.0.read_exact(&mut head).expect("a message");
@@ -121,7 +122,8 @@ fn streams_are_those_of_etcd() {
     status.send(TEXT, b"{}");
     assert!(status.answer()["dbSize"].is_string());
     assert_eq!(status.receive().0, CLOSE);
-    // An error is an answer too. As in etcd, an error about the first message is not wrapped in `error`.
+    // An error also arrives as a message on the socket. As in etcd, an error about the first message is not
+    // wrapped in `error`.
     let mut bad = Socket::connect(&endpoint, "/v3/watch");
     bad.send(TEXT, b"bad");
     assert_eq!(bad.answer()["code"], 3);

@@ -8,8 +8,8 @@
 //! | lookups under churn | [`churn`] | §6.5, figure 12 |
 //!
 //! Each result depends only on the arguments of its function, including the seed. No parameter is tuned to
-//! fit. The lookups of the paper use fingers only and never retry. Both these lookups and those of the core
-//! as shipped are measured.
+//! fit. The lookups of the paper use fingers only and never retry. The experiments measure both the paper's
+//! kind of lookup and the kind that the core uses by default.
 //!
 //! The identifiers of the nodes are random, like hashes of their addresses. A message takes one tick and is
 //! never lost; a failed node does not reply.
@@ -182,7 +182,8 @@ pub struct Paths {
     pub wrong: f64,
 }
 
-/// Looks up random keys in stable rings; in several rings if they are small, since small rings vary more.
+/// Looks up random keys in a stable ring. For a small ring the lookups are spread over several random rings,
+/// since the results vary more between small rings.
 pub fn paths<R: Rules>(nodes: usize, lookups: usize, manner: Manner, seed: u64) -> Paths {
     let rings = (1 << 14) / nodes.clamp(256, 1 << 14);
     let successors = list_length(nodes);
@@ -290,7 +291,8 @@ pub fn failures(nodes: usize, percent: u64, lookups: usize, seed: u64) -> (f64, 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Churn {
     pub lookups: u64,
-    /// Lookups without a result, or whose result was not the owner when it arrived.
+    /// Lookups without a result, or whose result named a node that did not own the key when the result
+    /// arrived.
     pub failed: u64,
     /// Lookups without a result.
     pub unanswered: u64,

@@ -1,4 +1,4 @@
-//! A small part of the experiments, with wider tolerances.
+//! Runs a small part of the Chord experiments, with wider tolerances than the full run has.
 
 use super::measure::{Paper, churn, failures, loads, paths, virtual_loads};
 use quorate_chord::{Corrected, Manner};

@@ -1,8 +1,8 @@
 //! The cost of an operation without faults.
 //!
 //! A client proposes an entry, waits until its node knows that the entry is committed, and proposes the next
-//! one. Entries that are proposed at once share messages. Times are in message delays, each in one direction:
-//! a round trip is two.
+//! one. Entries that are proposed at once share messages. The unit of time is the one-way delay of a message,
+//! so a round trip takes two units.
 
 use quorate_protocol::{Consensus, Event, NodeId};
 
@@ -17,7 +17,7 @@ const OPERATIONS: u64 = 1_000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setting {
     nodes: u64,
-    /// Entries that are proposed at once.
+    /// The number of entries that are proposed at once.
     batch: u64,
     /// Whether the client's node is a follower, which forwards the proposals.
     through_follower: bool,

@@ -9,8 +9,8 @@
 //!   other end receives no heartbeats.
 //!
 //! Clients propose at every node. The experiment measures the time until an entry is committed again, up to
-//! fifty election timeouts, and the number of leaders elected in these fifty timeouts, since a protocol whose
-//! leaders depose each other has not recovered.
+//! fifty election timeouts, and the number of leaders elected in these fifty timeouts. That number matters
+//! because a protocol whose leaders keep deposing each other has not recovered.
 
 use quorate_protocol::{Consensus, NodeId};
 

@@ -23,7 +23,8 @@ pub(crate) struct RecoveryCost {
     delays: f64,
 }
 
-/// Measures how a new leader commits this number of uncertain entries.
+/// Measures what it costs a new leader to commit `entries` uncertain entries: entries that the old leader had
+/// replicated, but did not yet know to be committed.
 pub(super) fn recover<C: Consensus>(entries: u64) -> RecoveryCost {
     let (mut world, leader) = with_leader::<C>(3, Delay::Fixed(DELAY), 1);
     let known = world.commit(leader);
@@ -45,7 +46,7 @@ pub(super) fn recover<C: Consensus>(entries: u64) -> RecoveryCost {
     RecoveryCost { messages: traffic.messages, bytes: traffic.bytes, delays }
 }
 
-/// Measures how a follower that missed this number of entries catches up.
+/// Measures what it costs a follower to catch up after it has missed `entries` entries.
 pub(super) fn catch_up<C: Consensus>(entries: u64) -> RecoveryCost {
     let (mut world, leader) = with_leader::<C>(3, Delay::Fixed(DELAY), 1);
     let away = world.up().into_iter().find(|&node| node != leader).expect("there are three nodes");
