@@ -153,8 +153,8 @@ impl Store {
         &self.db.path
     }
 
-    /// Returns the size of the records added since the last `begin_checkpoint`, which indicates when a
-    /// checkpoint is due.
+    /// Returns the size of the records added since the last `begin_checkpoint`. The host uses this size to
+    /// decide when a checkpoint is due.
     pub fn pending_bytes(&self) -> u64 {
         self.pending.bytes
     }
@@ -181,8 +181,8 @@ impl Store {
         Checkpoint { db: Arc::clone(&self.db), layer, tally: self.reading.tally }
     }
 
-    /// Finishes a committed checkpoint: its changes are read from the file from now on. Free the returned
-    /// value after the lock is released: it may have many records.
+    /// Finishes a committed checkpoint: its changes are read from the file from now on. Drop the returned
+    /// value only after the store's lock is released, because freeing its records can take long.
     ///
     /// # Panics
     /// `done` is not the checkpoint in progress.

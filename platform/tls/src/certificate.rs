@@ -1,4 +1,4 @@
-//! Fields of certificates and revocation lists, beyond what `rustls` checks.
+//! Reads the fields of certificates and revocation lists, for the checks that `rustls` does not make.
 //!
 //! The fields are read with `yasna`, which `rcgen` needs anyway; `x509-parser` would add 15 crates to the
 //! build.
@@ -71,7 +71,7 @@ pub(crate) fn malformed() -> ASN1Error {
     ASN1Error::new(ASN1ErrorKind::Invalid)
 }
 
-/// Returns the subject's common name, the last one if there are several, as in Go. `None` if there is none.
+/// Returns the subject's common name, if it has one. If it has several, returns the last, as Go does.
 pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let subject = fields(certificate).ok()?.subject;
     let wanted = ObjectIdentifier::from_slice(&COMMON_NAME);
@@ -156,9 +156,9 @@ pub(crate) fn is_valid_for(certificate: &CertificateDer<'_>, host: &str) -> bool
         .is_ok_and(|certificate| certificate.verify_is_valid_for_subject_name(&name).is_ok())
 }
 
-/// Checks that a peer's certificate is valid for the address that the peer dials from, as etcd does: one of
-/// its IP addresses is this one, or one of its host names matches this address by a forward or a reverse
-/// lookup. A certificate without any names is accepted.
+/// Checks that a peer's certificate is valid for the address that the peer dials from, as etcd does. The
+/// certificate must either list `address`, or list a host name that matches `address` in a forward or a
+/// reverse DNS lookup. A certificate without any names is accepted.
 ///
 /// # Errors
 /// The certificate does not match the address. The text says why.

@@ -40,8 +40,8 @@ pub(crate) fn identity(pair: &KeyPair, provider: &CryptoProvider) -> Result<Arc<
     })?;
     let chain = certificates(&pair.cert_file)?;
     let certified = if is_legacy(&chain[0]) {
-        // `rustls` reads the public key only from certificates of version 3. So check here that the
-        // certificate matches the private key.
+        // `CertifiedKey::from_der` checks that the certificate matches the private key, but can read only
+        // certificates of version 3. So make that check here.
         provider.key_provider.load_private_key(key).and_then(|key| {
             match key.public_key().is_none_or(|own| public_key(&chain[0]).as_ref() == Some(&own)) {
                 true => Ok(CertifiedKey::new(chain, key)),

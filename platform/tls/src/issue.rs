@@ -102,7 +102,7 @@ impl Authority {
     /// Returns a revocation list with these certificates, in PEM.
     ///
     /// # Errors
-    /// A file is not a certificate.
+    /// One of the files in `revoked` does not hold a certificate.
     pub fn revocation_list(&self, revoked: &[&Path]) -> Result<String, TlsError> {
         let entry = |path: &&Path| {
             let certificate = &files::certificates(path)?[0];

@@ -2,9 +2,10 @@
 //! extensions. Go accepts them from clients, so many users of etcd have such certificates; `webpki` accepts
 //! only version 3.
 //!
-//! These certificates have no alternative names and no key usage. So they are never accepted from a server,
-//! and only their signature and validity period remain to be checked (RFC 5280, section 6.1). Their issuers
-//! are checked as in Go: each must be an authority that may sign certificates.
+//! These certificates have no alternative names and no key usage. Without a name they cannot identify a
+//! server, so they are accepted only from clients. Only their signature and validity period need to be
+//! checked (RFC 5280, section 6.1). Their issuers are checked as in Go: each must be an authority that may
+//! sign certificates.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -29,7 +30,7 @@ const CLIENT_AUTH: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 3, 2];
 /// The bit of the key usage that allows signing certificates.
 const SIGNS_CERTIFICATES: usize = 5;
 
-/// Returns true for a certificate without extensions, of version 1 or 2.
+/// Returns true if the certificate has version 1 or 2, and no extensions.
 pub(crate) fn is_legacy(certificate: &CertificateDer<'_>) -> bool {
     fields(certificate).is_ok_and(|fields| !fields.is_version_3 && fields.extensions.is_none())
 }

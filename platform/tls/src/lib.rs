@@ -10,9 +10,9 @@
 //! | [`certificate`] | the fields of certificates and revocation lists |
 //! | [`issue`] | certificates that Quorate makes itself |
 //!
-//! The rules are etcd's (`client/pkg/transport`): a revocation list is a list of serial numbers, whose
-//! signature is not checked; allowed names are compared with verified certificates only; a peer's certificate
-//! must fit the address it comes from.
+//! The rules are etcd's (`client/pkg/transport`): only the serial numbers of a revocation list are used, and
+//! the list's signature is not checked. The allowed names are checked only on certificates that have been
+//! verified. A peer's certificate must be valid for the address that the peer connects from.
 //!
 //! Sessions are never resumed: a client whose certificate was revoked or has expired could otherwise
 //! reconnect without presenting it.

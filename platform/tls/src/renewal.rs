@@ -45,7 +45,8 @@ impl<T> Renewed<T> {
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Self, TlsError> {
-        // Take the fingerprints before reading the files, so that the next check sees a change in between.
+        // Take the fingerprints before reading the files, so that the next check notices a change during the
+        // read.
         let seen = files.iter().map(|path| stamp(path)).collect();
         let value = Arc::new(load()?);
         Ok(Renewed { files, load: Box::new(load), state: Mutex::new(State { seen, value }) })

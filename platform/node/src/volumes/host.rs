@@ -51,7 +51,7 @@ impl From<CallError> for Error {
 }
 
 /// Converts a `RequestError` to the volumes' error type. Use it only for a request that certainly had no
-/// effect, because the returned errors tell the caller so.
+/// effect, because both possible results promise that nothing has changed.
 pub fn unavailable(error: RequestError) -> Error {
     if error == RequestError::Overloaded { Error::Overloaded } else { Error::Unavailable }
 }

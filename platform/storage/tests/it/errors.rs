@@ -42,7 +42,7 @@ fn open_changed(change: impl FnOnce(&WriteTransaction), options: &Options) -> Re
     Store::with_backend("disk", disk, options)
 }
 
-/// Returns the error of a store with one item of its metadata replaced or removed.
+/// Replaces or removes one item of a store's metadata, and returns the error from opening that store.
 fn with_item(name: u128, value: Option<&[u8]>) -> StorageError {
     let change = |txn: &WriteTransaction| {
         let mut table = txn.open_table(METADATA).unwrap();
@@ -207,7 +207,7 @@ fn an_obstructing_file_is_reported() {
     );
 }
 
-/// An existing file is not overwritten.
+/// Two concurrent writers get separate staging files, and each deletes only its own.
 #[test]
 fn a_staging_file_in_use_is_left_alone() {
     let home = tempfile::tempdir().unwrap();

@@ -73,7 +73,7 @@ fn a_flipped_bit_after_a_crash_does_not_restore_an_old_commit() {
         let mut bytes = good.clone();
         bytes[at] ^= 1 << bit;
         match Store::with_backend("disk", Disk::with_bytes(bytes), &options()) {
-            // The header bit that selects the current one of redb's last two commits has no checksum.
+            // One bit of the header selects which of redb's last two commits is current. It has no checksum.
             // Flipping it does restore the whole previous checkpoint, so the test allows that. If the log has
             // purged the entries after that checkpoint, the host notices the gap between state and log, and
             // treats the state as damaged.
@@ -199,8 +199,8 @@ fn a_file_shrinks_unless_it_is_read() {
     assert_eq!(contents(&restarted), expected);
 }
 
-/// Each run makes a later write of `shrink` fail. Then the power is cut, and the disk keeps all unsynced
-/// writes, none of them, or every second one.
+/// Makes `shrink` fail at its first write, in the next run at its second, and so on. Then the power is cut,
+/// and the disk keeps all unsynced writes, none of them, or every second one.
 #[test]
 fn a_file_that_fails_to_shrink_loses_nothing() {
     for after in 0.. {

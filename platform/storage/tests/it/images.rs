@@ -90,7 +90,7 @@ proptest! {
     fn arbitrary_bytes_never_panic(data in vec(any::<u8>(), 0..100), kind in 0u8..6) {
         let mut copy = Model::default();
         prop_assert!(image::decode(&[data.clone().into()], &mut copy).is_err());
-        // Also use the bytes as a block's payload, to reach the code behind the checksum.
+        // Also use the bytes as a block's payload, with a valid checksum, so that they reach the parser.
         let begin = image::encode(&Model::default()).remove(0);
         prop_assert!(image::decode(&[block(kind, 0, &data)], &mut copy).is_err());
         prop_assert!(image::decode(&[begin, block(kind, 1, &data)], &mut copy).is_err());
@@ -218,7 +218,8 @@ fn installing_an_image_leaves_another_that_arrives_meanwhile() {
     assert!(!first.path.exists(), "the older generation is deleted");
 }
 
-/// Returns a state that uses every feature.
+/// Returns a state with keys, a lease, an alarm, users, a keyspace and more, as a cluster at `level` stores
+/// it.
 fn full_state(level: u32) -> Model {
     let member =
         Member { id: 7, name: "m7".into(), peer_urls: vec!["http://m7:2380".into()], ..Member::default() };

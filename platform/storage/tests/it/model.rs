@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use quorate_kv::{KeyValue, Member, Members, Record, Storage};
 use quorate_storage::{Checkpoint, Committed, Store};
 
-/// One thing a host does.
+/// One operation on the store, or a restart.
 #[derive(Clone, Debug)]
 enum Step {
     /// A transaction: records with these values; `None` is a tombstone.
@@ -25,7 +25,7 @@ enum Step {
     Reopen,
     /// A power failure. The number is a bit mask of the unsynced writes that had reached the disk.
     PowerCut(u64),
-    /// A scan that begins at this position among the records, and stops after this many.
+    /// A scan. The fields are the position of its first record, and the number of records to read.
     Scan(usize, usize),
 }
 

@@ -105,7 +105,7 @@ pub fn in_use(model: &Model) -> u64 {
     (records + 20 * model.leases.len()) as u64
 }
 
-/// Bytes as the disk holds them and as the process sees them.
+/// The content of a `Disk`: the bytes that are durable (`synced`), and those that a read returns (`seen`).
 #[derive(Debug, Default)]
 struct Inner {
     synced: Vec<u8>,
@@ -146,7 +146,8 @@ impl Disk {
         self.0.lock().unwrap()
     }
 
-    /// Returns the disk after a power failure now. `keep` decides which unsynced writes had reached it.
+    /// Returns the disk as it would be if the power failed now. `keep` decides which unsynced writes had
+    /// reached it.
     pub fn after_power_cut(&self, mut keep: impl FnMut() -> bool) -> Disk {
         let inner = self.inner();
         let mut bytes = inner.synced.clone();
@@ -160,7 +161,7 @@ impl Disk {
         Disk::with_bytes(bytes)
     }
 
-    /// Makes writes fail from the `after`-th write on.
+    /// Lets `after` more writes succeed. From then on, all writes and syncs fail with `kind`.
     pub fn fail_after(&self, after: u64, kind: ErrorKind) {
         self.inner().fault = Some((after, kind));
     }
