@@ -1,7 +1,8 @@
 //! The cluster as one member knows it: the directory, the members, the level, and the services that run here.
 //!
-//! Directory, members and level are in the state of the first group. That group is the default keyspace,
-//! whose host proposes the cluster's commands as a [`FirstGroup`].
+//! The directory, the members and the level are in the state of the first group, which is the default
+//! keyspace. The host of that keyspace implements [`FirstGroup`], through which the cluster proposes its
+//! commands.
 
 mod announcement;
 mod history;
@@ -101,12 +102,12 @@ impl Cluster {
         self.read_meta(|meta| meta.directory.clone()).flatten().unwrap_or_default()
     }
 
-    /// Reads the first group's state under its lock. Returns `None` unless that group runs.
+    /// Reads the first group's state under its lock. Returns `None` if that group is not running.
     pub fn read_meta<T>(&self, read: impl FnOnce(&Meta) -> T) -> Option<T> {
         Some(self.first.machine()?.read(|state| read(state.meta())))
     }
 
-    /// Returns true if this member believes that it leads a group.
+    /// Returns true if this member believes that it leads `group`.
     pub fn leads(&self, group: GroupId) -> bool {
         match group == self.first.id {
             true => self.first.leadership.is_leader(),
@@ -143,7 +144,7 @@ impl Cluster {
         }
     }
 
-    /// Begins to answer the other members' requests for this member's report and history.
+    /// Begins to answer the other members' requests for this member's status report and recent metrics.
     pub fn serve_peers(self: &Arc<Self>) {
         self.serve_reports();
         self.serve_history();
@@ -167,7 +168,7 @@ impl Cluster {
         self.services.read().iter().map(|(_, service)| Arc::clone(service)).collect()
     }
 
-    /// Returns the service of a kind, or `None` once the member stops.
+    /// Returns the service that runs groups of this kind, or `None` once the member is stopping.
     pub fn service(&self, kind: GroupKind) -> Option<Arc<dyn Service>> {
         self.services.read().iter().find(|(own, _)| *own == kind).map(|(_, service)| Arc::clone(service))
     }
@@ -186,7 +187,7 @@ impl Cluster {
         drop(removed);
     }
 
-    /// Returns the volumes, or `None` once the member stops.
+    /// Returns the volumes, or `None` once the member is stopping.
     pub fn volumes(&self) -> Option<VolumeAccess> {
         self.volumes.read().clone()
     }
@@ -195,8 +196,8 @@ impl Cluster {
         *self.volumes.write() = volumes;
     }
 
-    /// Stops the services and drops them and the replicas' hosts. Each holds a reference to the cluster, so
-    /// this breaks the reference cycles.
+    /// Stops the services, and then drops the services and the replicas' hosts. They hold references to the
+    /// cluster, so dropping them breaks the reference cycles.
     pub fn stop(&self) {
         let services = std::mem::take(&mut *self.services.write());
         services.iter().for_each(|(_, service)| service.stop());

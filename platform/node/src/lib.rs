@@ -2,7 +2,8 @@
 //!
 //! A *member* has one log, one connection to each peer, and the client ports; the code calls this shared part
 //! the *node*. A member holds replicas of *groups*, and each group belongs to the [`Service`] of its kind.
-//! This crate knows no service. Imports point down this list only; `cargo xtask verify` enforces it:
+//! This crate knows no service. A folder may import only from the folders below it in this table, which
+//! `cargo xtask verify` enforces:
 //!
 //! | folder | what it is |
 //! |---|---|
@@ -19,7 +20,7 @@
 //! | to a peer, from a peer | a socket | [`peers`] |
 //! | clients (tokio) | listeners, the tasks of requests, most workers | [`ports`] |
 //! | files (tokio) | repair, and the threads that wait for the disk of blocks | [`volumes`] |
-//! | consensus, one for each group | the core's clock, and the core when there is much to do | [`replica::consensus`] |
+//! | consensus, one for each group | the core's ticks; it runs the core under load | [`replica::consensus`] |
 //! | apply, one for each group | large batches for the state machine | [`replica::apply`] |
 //! | checkpoint, one for each group | writes to the state file | [`replica::checkpoint`] |
 //!

@@ -130,7 +130,7 @@ fn the_last_voter_stays() {
 #[test]
 fn a_quorum_of_started_voters_remains() {
     let lone = Members::founding([started(10, "a")]);
-    // A single started voter may get a second voter, but a third only after the second has started.
+    // A cluster of one started voter may add a second voter, but a third only after the second has started.
     let two = with(lone, &[add(20, "b")]);
     assert_eq!(refused(&two, add(30, "c")), Error::NotEnoughStarted);
     assert_eq!(refused(&two, remove(10)), Error::NotEnoughStarted, "the one left has not started");
@@ -138,8 +138,8 @@ fn a_quorum_of_started_voters_remains() {
     let lax =
         MemberChange::Add { id: 30, peer_urls: url("c"), is_learner: false, max_learners: 0, strict: false };
     drop(with(two.clone(), &[lax, add_learner(40, "d"), MemberChange::Remove { id: 10, strict: false }]));
-    // Only one of the two voters has started. The promotion is allowed, because a learner counts as started:
-    // that makes two of three voters.
+    // Only one of the two voters has started. The promotion is allowed, because the promoted learner counts
+    // as started, so two of the three voters have started.
     let two = with(two, &[add_learner(40, "d"), promote(40)]);
     assert_eq!(ids(&two).0, [10, 20, 40]);
     let mut none = Members::founding([Member { client_urls: Vec::new(), ..started(10, "a") }]);

@@ -1,5 +1,6 @@
-//! The hub's six guarantees hold for any interleaving of writes, slow clients, compactions, catching up and
-//! snapshots. The `watch` module lists the guarantees, and the test module `client` checks them.
+//! The six guarantees of the `Hub`, which delivers watch events, hold for any interleaving of writes, slow
+//! clients, compactions, catching up and snapshots. The `watch` module lists the guarantees, and the test
+//! module `client` checks them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -26,7 +27,7 @@ enum Step {
     Tick,
     Take(u64, usize),
     CatchUp(usize),
-    /// A revision's changes never reach the hub, but the next one's do.
+    /// A revision's changes never reach the hub, but those of the next revision do.
     Lose,
     /// The hub skips all unpublished changes, as it does when a snapshot replaces the state.
     Jump,
@@ -256,7 +257,7 @@ proptest! {
         world.settle();
     }
 
-    /// A watcher from the first revision receives the complete history, unless it is compacted.
+    /// Without compactions, a watcher that starts at the first revision receives the complete history.
     #[test]
     fn history_and_live_events_are_equal(steps in steps(), range in random::key_range()) {
         let mut world = World::new();

@@ -1,7 +1,7 @@
-//! Compares the state machine with answers recorded from etcd 3.4.23 and 3.5.1, as far as it decides them.
-//! Each assertion names its row in the tables below; a letter after a number marks a related case. The rows
-//! of each table run in order, and the first table begins with an empty store. r is the revision in the
-//! header.
+//! Compares the state machine with answers recorded from etcd 3.4.23 and 3.5.1. Parts of an answer that the
+//! server adds outside the state machine are not checked. Each assertion names its row in the tables below; a
+//! letter after a number marks a related case. The rows of each table run in order, and the first table
+//! begins with an empty store. In the tables, `r` is the revision in the response header.
 //!
 //! # Keys
 //!
@@ -342,8 +342,8 @@ fn rows_60_to_68_leases() {
     assert_eq!(store.state.leases().collect::<Vec<_>>(), [(123, 2)]);
 }
 
-/// The same commands were given to etcd 3.5.1, which answered with these hashes. (At the compact revision it
-/// refuses to answer, unlike later releases.)
+/// The same commands were given to etcd 3.5.1, which answered with these hashes. (Unlike later releases,
+/// 3.5.1 refuses to compute a hash at the compact revision.)
 #[test]
 fn hashes_of_a_small_history() {
     let mut store = Store::new();
@@ -401,7 +401,7 @@ fn hashes_where_nothing_is_live() {
     }
 }
 
-/// If several errors apply, a client sees the one that etcd 3.5.1 returned.
+/// If several errors apply, a client sees the same error as etcd 3.5.1 returns.
 #[test]
 fn the_order_of_checks() {
     let mut store = kv_block();

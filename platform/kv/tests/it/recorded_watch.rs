@@ -1,6 +1,6 @@
-//! Compares the hub with answers recorded from etcd 3.4.23 and 3.5.1 on one watch stream, and tests related
-//! rules. The store begins at revision 28, compacted at 5. Each assertion names its row in the table below. r
-//! is the revision in the header.
+//! Compares the `Hub`, which delivers watch events, with answers recorded from etcd 3.4.23 and 3.5.1 on one
+//! watch stream, and tests related rules. The store begins at revision 28, compacted at 5. Each assertion
+//! names its row in the table below. In the table, `r` is the revision in the response header.
 //!
 //! | row | request | answer |
 //! |---|---|---|
@@ -22,7 +22,7 @@ use quorate_kv::*;
 
 const STREAM: StreamId = StreamId(1);
 
-/// A store, a hub and one stream, whose client takes everything at once.
+/// A store, a hub and one stream, whose client reads all messages immediately.
 struct Watching {
     store: Store,
     hub: Hub,
@@ -88,7 +88,8 @@ fn progress(watch_id: i64, revision: i64) -> WatchMessage {
     WatchMessage { watch_id, revision, ..WatchMessage::default() }
 }
 
-/// Watch id, header revision, and per change: key, whether it is a put, and its revision.
+/// A summary of a message: the watch id, the header's revision, and `(key, is_put, revision)` for each
+/// change.
 type Brief = (i64, i64, Vec<(String, bool, i64)>);
 
 fn brief(messages: &[WatchMessage]) -> Vec<Brief> {
@@ -320,7 +321,7 @@ fn a_stream_is_also_full_of_bytes() {
     assert_eq!(on.hub.outstanding(STREAM), 4, "created, and three of more than 300 bytes");
 }
 
-/// A watcher that is far behind takes turns with one that has nearly caught up.
+/// A watcher that is far behind takes turns with a watcher that has nearly caught up.
 #[test]
 fn the_slowest_watcher_does_not_delay_others() {
     let mut store = Store::new();
@@ -338,7 +339,7 @@ fn the_slowest_watcher_does_not_delay_others() {
     assert!(on.take().iter().any(|message| message.watch_id == 1 && !message.events.is_empty()));
 }
 
-/// When many watchers reconnect, their section of history is read once for all of them.
+/// When many watchers reconnect, the history that they have missed is read once for all of them.
 #[test]
 fn lagging_watchers_share_a_read() {
     let mut store = Store::new();

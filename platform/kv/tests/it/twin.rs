@@ -1,4 +1,4 @@
-//! The state compared with a simple model, over random histories.
+//! Runs random histories on the state machine and on a simple model, and compares the results.
 
 use crate::common::random;
 use crate::model::Model;
@@ -25,7 +25,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..60)
 }
 
-/// Two members that compact at different rates, and the model.
+/// The states of two members that run physical compaction at different rates, and the model.
 struct Members {
     brisk: State<MemoryStorage>,
     idle: State<MemoryStorage>,
@@ -156,8 +156,8 @@ proptest! {
             members.step(step);
         }
         members.compare(&probe, &reads);
-        // Finishing the physical removal changes nothing visible, and afterwards both members
-        // have identical storage.
+        // Finishing the physical compaction changes nothing visible, and afterwards both members have
+        // identical storage.
         while members.brisk.compact_step(2) {}
         members.compare(&probe, &reads);
         while members.idle.compact_step(1000) {}

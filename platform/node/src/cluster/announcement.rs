@@ -15,9 +15,9 @@ use super::Cluster;
 use crate::node::ManagerInput;
 use crate::node::workers::report_failure;
 
-/// The timeout of one announcement. A proposal of a member that has just started is easily lost on a
-/// connection that is not ready yet, and repeating it is harmless. So it is repeated sooner than other
-/// requests time out.
+/// The timeout of one announcement. It is shorter than the timeout of other requests, because a member that
+/// has just started easily loses a proposal on a connection that is not ready yet, and repeating the
+/// announcement is harmless.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,7 +1,8 @@
-//! Keeps the last minutes of a few metrics of each member, so that the console's charts do not begin empty.
+//! Keeps a few metrics of each member for the last five minutes, so that the console's charts do not begin
+//! empty.
 //!
 //! A member samples itself, keeps the samples in memory only, and sends them when another member asks.
-//! Samples have ages instead of times, so the members' clocks need not agree.
+//! Samples are sent with their ages instead of timestamps, so the members' clocks need not agree.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,7 +27,7 @@ const MAX_SAMPLES: usize = 150;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A name and a value. The name of a counter ends in `_total`.
+/// A metric's name and value. The name of a counter ends in `_total`.
 pub type Reading = (&'static str, u64);
 
 /// A member's release and its recent samples. For a member that does not support level 6, only `max_level` is
@@ -35,11 +36,11 @@ pub type Reading = (&'static str, u64);
 pub struct History {
     pub release: String,
     pub max_level: u32,
-    /// The last entry of the first group that the member has applied.
+    /// The index of the last entry that the member has applied in the first group.
     pub applied: u64,
     /// How long ago each sample was taken, the oldest first.
     pub ages_ms: Vec<u64>,
-    /// The name of each reading, and its value in each sample.
+    /// The name of each metric, and its value in each sample.
     pub series: Vec<(String, Vec<u64>)>,
 }
 
@@ -110,7 +111,7 @@ impl Cluster {
         });
     }
 
-    /// Returns the histories of the members that answer in time, by id.
+    /// Returns the histories of the members that answer in time, by member id.
     pub async fn histories(self: &Arc<Self>) -> BTreeMap<u64, History> {
         let ask = |member: u64| {
             // An RPC's future must not be dropped before it completes (see `Rpc::call`), so it runs in a task

@@ -1,8 +1,8 @@
-//! Raises the cluster's [level](quorate_protocol::level), once all members support the next one.
+//! Raises the cluster's [level](quorate_protocol::level), once all members support the next level.
 //!
-//! The leader asks all members, learners included. A member that does not answer may run any release, so it
-//! blocks the raise. A downgrade blocks it too: an operator begins one with `quorate upgrade hold`, to keep
-//! the option of returning to the previous release.
+//! The leader asks all members, learners included. A member that does not answer might run an old release, so
+//! it blocks the raise. So does a downgrade in progress. An operator begins a downgrade with `quorate upgrade
+//! hold`, to keep the option of returning to the previous release.
 
 use std::sync::Arc;
 use std::time::Duration;

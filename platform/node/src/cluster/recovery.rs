@@ -1,4 +1,4 @@
-//! Carries out the [recovery](quorate_group::cluster::recovery) from members that are lost for good.
+//! Carries out the [recovery](quorate_group::cluster::recovery) after members have been lost permanently.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +49,8 @@ impl Cluster {
     /// Plans the recovery from the loss of these members. Changes nothing.
     ///
     /// # Errors
-    /// It is not certain which replicas are left.
+    /// The cluster's level is too low, a lost member is still running, or it is not certain which replicas
+    /// are left.
     pub async fn plan_recovery(self: &Arc<Self>, lost: &[u64]) -> Result<Plan, NotRecovered> {
         if self.node.level.get() < LEVEL {
             return Err(NotRecovered::Level);
@@ -75,7 +76,8 @@ impl Cluster {
     /// Returns the plan that it has followed.
     ///
     /// The replicas to rebuild from are chosen only after the lost members have been fenced off. Otherwise a
-    /// lost member could return meanwhile, and commit entries with a replica that is not the chosen one.
+    /// lost member could return meanwhile, and commit entries with a replica that was not chosen, and the
+    /// rebuild would lose those entries.
     ///
     /// # Errors
     /// No plan can be made, or the first group does not commit it.
@@ -91,7 +93,7 @@ impl Cluster {
             self.commit(last.recovery()).await?;
         }
         // Take the affected volumes from the first plan. When the second plan was made, the lost members had
-        // already left the directory, so it does not show which volumes they held.
+        // already left the directory, so that plan does not show which volumes they held.
         plan.affected.retain(|group| !group.kind.has_consensus());
         plan.affected.splice(..0, last.affected.into_iter().filter(|group| group.kind.has_consensus()));
         Ok(plan)

@@ -1,4 +1,4 @@
-//! Checks whether the members that would hold a new group can start its replica.
+//! Checks whether the members that would hold a new group have the resources to start a replica of it.
 //!
 //! The check runs before the group is proposed, so that the client learns the reason for a refusal. The check
 //! reserves nothing. If file descriptors or threads have run out by the time the replica starts, the replica

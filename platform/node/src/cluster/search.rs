@@ -6,8 +6,8 @@ use quorate_protocol::NodeId;
 use super::Cluster;
 use crate::node::rpc::{Answer, CallError, Interface};
 
-/// Returns the other members that serve a group. Their order is rotated by member and group, to spread the
-/// load.
+/// Returns the other members that serve a group. The list is rotated by an amount that depends on the ids of
+/// this member and of the group, to spread the load.
 pub fn by_preference(group: &DirectoryEntry, own: u64) -> Vec<NodeId> {
     let mut members: Vec<NodeId> = group.serving().filter(|member| *member != own).map(NodeId).collect();
     if let Some(turn) = own.wrapping_add(group.id.into()).checked_rem(members.len() as u64) {
@@ -17,8 +17,8 @@ pub fn by_preference(group: &DirectoryEntry, own: u64) -> Vec<NodeId> {
 }
 
 impl Cluster {
-    /// Calls the first other member that serves a group and can be reached. A request that may have arrived
-    /// is not sent again.
+    /// Tries the other members that serve `group` in turn, and sends the request to the first that can be
+    /// reached. A request that may have arrived is not sent again.
     ///
     /// # Errors
     /// No member could be reached, or the one that may have received the request did not answer.

@@ -50,7 +50,7 @@ pub trait Service: Any + Send + Sync {
     /// Creates the state machine of a replica, and whatever serves its clients.
     ///
     /// # Errors
-    /// The state is not one of this kind.
+    /// The stored state is not valid for this kind of group.
     fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError>;
 
     /// Runs the service's startup check; an error stops the member. Called once, when the member has caught
@@ -59,8 +59,8 @@ pub trait Service: Any + Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// Called before replicas are started and stopped to match the directory. That happens after each change,
-    /// and every few seconds.
+    /// Called before replicas are started and stopped to match the directory. That happens after each change
+    /// of the directory, and every few seconds.
     fn before_replicas_change(&self, _directory: &Directory) {}
 
     /// Called before a replica is stopped while the member keeps running.
@@ -76,8 +76,8 @@ pub trait Service: Any + Send + Sync {
     }
 
     /// Returns the handle through which the volumes ask a group which blobs it still uses. It is needed for a
-    /// kind that [owns blobs](quorate_kv::GroupKind::owns_blobs). If such a kind returns `None`, the volumes
-    /// keep all blocks of the cluster.
+    /// kind that [owns blobs](quorate_kv::GroupKind::owns_blobs). If the service of such a kind returns
+    /// `None`, the volumes delete no garbage at all, whichever group it belongs to.
     fn owner(&self, _name: &str, _group: GroupId) -> Option<Box<dyn Owner>> {
         None
     }

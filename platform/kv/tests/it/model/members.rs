@@ -1,5 +1,5 @@
-//! A simple model of the members table: an unordered list and a history of each id, with the quorum checks
-//! written as in etcd's source, by counting members.
+//! A simple model of the members table: an unordered list and the ids that were removed, with the quorum
+//! checks written as in etcd's source, by counting members.
 
 use quorate_kv::*;
 
@@ -25,8 +25,8 @@ impl Roster {
     }
 
     /// Counts the voters other than `but`, and the started ones among them (etcd's `nmembers` and
-    /// `nstarted`). The counts begin at `members` and `started`. Returns both, and whether the started voters
-    /// form a quorum.
+    /// `nstarted`). The counts begin at `members` and `started`, so that the caller can include a new voter.
+    /// Returns both counts, and whether the started voters form a quorum.
     fn quorum(&self, mut members: usize, mut started: usize, but: u64) -> (usize, usize, bool) {
         for member in self.members.iter().filter(|member| !member.is_learner && member.id != but) {
             members += 1;

@@ -173,7 +173,7 @@ impl Model {
         if self.holds(txn) { &txn.success } else { &txn.failure }
     }
 
-    /// Checks the puts of the branches that will run against the state before the transaction.
+    /// Validates the puts in the branches that will run. Uses `start`, the state before the transaction.
     fn check_puts(&self, start: &Model, txn: &Txn) -> Result<(), Error> {
         for op in start.ops(txn) {
             match op {
@@ -348,7 +348,7 @@ impl Model {
         crc32c::crc32c(&bytes)
     }
 
-    /// Returns the leases that own keys, for comparisons.
+    /// Returns the leases to which live keys are attached.
     pub fn leased(&self) -> BTreeSet<LeaseId> {
         self.live(i64::MAX).values().map(|kv| kv.lease).filter(|id| *id != 0).collect()
     }
