@@ -179,7 +179,8 @@ impl<D: Disk> Preparer<D> {
         Ok(())
     }
 
-    /// Creates a segment file that is complete and durable under its own name, or creates nothing at all.
+    /// Creates a segment file under a temporary name, and renames it once it is zero-filled and durable. So a
+    /// file with a segment's name is never incomplete.
     fn create(&self, number: u64) -> Result<D::File, WalError> {
         let path = self.disk.path(NEXT);
         let made = (|| {

@@ -1,4 +1,4 @@
-//! The disk on a real file system.
+//! Implements the `Disk` trait on a real file system.
 //!
 //! Opening a [`RealDisk`] takes an exclusive `flock` on the directory itself, so there is no lock file that
 //! could be left behind: the kernel releases it when the process ends in whatever way. The lock also excludes
@@ -256,8 +256,9 @@ fn reserve(file: &File, start: u64, len: u64) -> io::Result<()> {
     }
 }
 
-/// Ignores the harmless errors of an allocation. Some file systems cannot allocate, and a signal may
-/// interrupt the call, in some environments every time. Writing the zeros is enough.
+/// Ignores the harmless errors of `fallocate`: some file systems do not support it, and a signal may
+/// interrupt it (in some environments on every attempt). In these cases the zeros that are written afterwards
+/// allocate the space.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 fn reserved(allocated: rustix::io::Result<()>) -> io::Result<()> {
     use rustix::io::Errno;

@@ -1,9 +1,9 @@
 //! Reads the log back: finds its end, tells torn from damaged frames, and rebuilds every group.
 //!
-//! The rule and the subtle cases are in the crate's documentation. Nothing is written until everything has
-//! been read and checked ([`Walk`], [`Replay`](crate::replay::Replay)), so a refused log stays exactly as it
-//! was. Then [`make_durable`] syncs what was read, removes unused segments, and seals the end; the seal's
-//! summary records the recovered state of each group, if the segment has room for that.
+//! The crate's documentation gives the rule that tells them apart, and its subtle cases. Nothing is written
+//! until everything has been read and checked ([`Walk`], [`Replay`](crate::replay::Replay)), so a refused log
+//! stays exactly as it was. Then [`make_durable`] syncs what was read, removes unused segments, and seals the
+//! end; the seal's summary records the recovered state of each group, if the segment has room for that.
 //!
 //! Recovery overwrites the tail of the log only after it has read the tail and found it torn. It removes only
 //! segments that are newer than the one named in the superblock. Entries that cannot be read are given up
@@ -39,9 +39,9 @@ pub struct RecoveredLog<D: Disk> {
 }
 
 impl<D: Disk> RecoveredLog<D> {
-    /// Fails if entries were lost to damage. Call it if no other member has a copy of the log, because the
-    /// replica would then wait for the entries forever. Besides, a read error may be transient, and the seal
-    /// that recovery writes next would make the loss permanent.
+    /// Fails if entries were lost to damage. Call it if no other member has a copy of the log. Opening the
+    /// log anyway would leave the replica waiting for the entries forever. Besides, a read error may be
+    /// transient, and the seal that recovery writes next would make the loss permanent.
     pub fn refuse_losses(&self) -> Result<(), WalError> {
         match self.damage.iter().find(|damage| damage.why.contains(UNREADABLE)).or(self.damage.first()) {
             Some(Damage { file, offset, .. }) if !self.missing.is_empty() => {
@@ -52,8 +52,9 @@ impl<D: Disk> RecoveredLog<D> {
     }
 }
 
-/// Reads the log whose newest segment in use is `newest`. Returns `None` if it was never completely created.
-/// `applied` gives the positions of the state machines.
+/// Reads the log whose newest segment in use is `newest`. Returns `None` if the creation of the log never
+/// finished. `doubtful` says that a copy of the superblock is lost, so there may be a newer segment.
+/// `applied` gives the last entry that each group's state machine has applied.
 pub fn recover<D: Disk>(
     disk: &D,
     salt: u32,
@@ -89,8 +90,8 @@ pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &RecoveredLog<D>) -> Re
         found.file.write_at(parts, offset).map_err(|error| WalError::write(path(), error))
     };
     let sync = || found.file.sync().map_err(|error| WalError::sync(path(), error));
-    // The last frame may be in the page cache only, and if its fsync failed, the kernel considers it clean.
-    // Only writing the same bytes again makes the sync reliable. All frames before it are durable.
+    // The last frame may be in the page cache only. If its fsync failed, the kernel has marked its pages
+    // clean, and another sync would skip them. So write the same bytes again. Earlier frames are durable.
     let mut last = vec![0; (found.tip.offset - found.last) as usize];
     found.file.read_at(&mut last, found.last).map_err(|error| WalError::io("read", path(), error))?;
     write(&[last.into()], found.last)?;
@@ -115,7 +116,8 @@ pub fn seal(salt: u32, tip: Tip, summary: &Summary) -> [Bytes; 3] {
     [header, summary, padding]
 }
 
-/// Returns a frame's header and summary as bytes, and the header with its checksum.
+/// Builds the beginning of a frame. Returns the encoded header, the encoded summary, and the `Header` value
+/// together with its checksum.
 pub fn frame(
     place: FrameAddress,
     kind: Kind,

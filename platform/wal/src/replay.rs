@@ -14,7 +14,7 @@ use quorate_protocol::{Ballot, Entry, Index, LogId, Recovered, WriteOp};
 use crate::GroupId;
 use crate::group_log::{Change, Form, GroupLog, join};
 
-/// Entries that a group's log had and that cannot be read.
+/// A range of entries that were in a group's log, but can no longer be read.
 ///
 /// The replica must not deny that it had them. [`Recovered::held`] tells it how far its log had reached, and
 /// it fetches the entries from its peers.
@@ -52,11 +52,11 @@ impl fmt::Display for Missing {
 /// A gap in the sequence of frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// The segment where the gap begins; 0 if it begins before the oldest segment.
+    /// The number of the segment where the gap begins; 0 if it begins before the oldest segment.
     pub segment: u64,
-    /// The first frame that is missing.
+    /// The sequence number of the first missing frame.
     pub from: u64,
-    /// The first frame after the gap.
+    /// The sequence number of the first frame after the gap.
     pub to: u64,
     /// True if `lowest_truncated` in the first summary after the gap accounts for all lost frames. That field
     /// describes only one segment, so the gap must lie within that segment.
@@ -85,7 +85,8 @@ pub struct Replay {
     pub log: GroupLog,
     entries: BTreeMap<Index, Entry>,
     possible_loss: PossibleLoss,
-    /// The part of `possible_loss` that is newly found: no later summary shows that a recovery recorded it.
+    /// The part of `possible_loss` that no earlier recovery has recorded, according to the summaries read so
+    /// far. Only this part is reported as missing.
     new: PossibleLoss,
     /// True if a truncation could not lower `log.held`, because the ballots of the entries involved were not
     /// read. So `log.held` may be too great.
@@ -199,8 +200,8 @@ impl Replay {
     }
 
     /// Returns the recovered log, and what is missing from it. Entries up to `applied`, the position of the
-    /// state machine, are not needed. The last gap began with frame `gap`; `sequence` is the next frame's
-    /// number.
+    /// state machine, are not needed. `gap` is the sequence number of the first frame of the last gap, and
+    /// `sequence` that of the next frame to be written.
     pub fn finish(
         mut self,
         group: GroupId,
@@ -246,7 +247,7 @@ impl Replay {
         Some(Missing { group, first: end.next(), last, stale: false })
     }
 
-    /// Finishes a put log: keeps all entries, and records the possible loss.
+    /// Finishes a put log: keeps the entries despite holes, and records which slots may have lost an entry.
     fn finish_put(&mut self, group: GroupId, applied: LogId, sequence: u64) -> Option<Missing> {
         // If a lost frame may have overwritten slots, the entries that were read may be outdated. The replica
         // never compares an applied entry with the chosen value again, so an outdated one would stay in the

@@ -13,8 +13,8 @@ use crate::groups::encode_operations;
 use crate::wal::Wal;
 
 impl<D: Disk> Wal<D> {
-    /// Empties a group's log, durably, so that it begins at index 0 again. [`Recovered::held`] still covers
-    /// the entries it had.
+    /// Empties a group's log, durably, so that it begins at index 0 again. [`Recovered::held`] still reports
+    /// how far the log had reached before.
     ///
     /// This is for a replica that has lost its state machine after the start of its log was purged. The
     /// remaining entries cannot rebuild the state, and the log would refuse the earlier entries from peers.

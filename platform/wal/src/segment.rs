@@ -86,7 +86,7 @@ pub struct Extent {
     pub numbers: Vec<u64>,
     /// The newest segment in use according to the superblock.
     pub newest: u64,
-    /// One copy of the superblock is lost, so there may be a newer segment.
+    /// True if one copy of the superblock is lost, so that a segment newer than `newest` may be in use.
     pub doubtful: bool,
 }
 
@@ -137,7 +137,7 @@ pub struct Window<F> {
     unreadable: Vec<u64>,
 }
 
-/// The read size for a whole segment.
+/// How many bytes to read at a time when a whole segment is read.
 pub const WINDOW_BYTES: u64 = 1 << 20;
 
 /// With more unreadable sectors than this in one segment, reading fails.

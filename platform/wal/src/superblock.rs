@@ -1,4 +1,5 @@
-//! The identity of the log, in two copies that are rewritten in turn.
+//! The superblock, which stores the log's identity, level and newest segment. It has two copies, which are
+//! overwritten alternately.
 //!
 //! A copy is one sector, so after a crash it has either its old or its new content. If a copy is lost
 //! nevertheless, the other copy names the newest segment or the one before it. A copy is first created under

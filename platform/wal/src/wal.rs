@@ -191,8 +191,8 @@ impl<D: Disk> Wal<D> {
         if fresh {
             wal.start_segment()?;
         }
-        // Save the superblock, new log or not. In an existing log, the newer copy may be in the page cache
-        // only. In a new log, the older copy still says that the log is being created.
+        // Always save the superblock. In an existing log, a killed process may have left the newer copy
+        // unsynced. In a new log, this replaces the older copy, which says that creation is unfinished.
         wal.superblock.save(wal.tip.segment)?;
         wal.retire();
         Ok((wal, found.recovered))
@@ -318,14 +318,14 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Returns the places that could not be read when the log was opened, and those that
-    /// [`scrub`](Self::scrub) has found since. They deserve only a warning: their content has been recovered,
-    /// or is listed by [`missing`](Self::missing).
+    /// [`scrub`](Self::scrub) has found since. A warning is enough: whatever opening could not recover is
+    /// listed by [`missing`](Self::missing), and damage that a scrub found is handled by the next start.
     pub fn damage(&self) -> &[Damage] {
         &self.damage
     }
 
-    /// Returns the lost entries that this start has discovered, without those of earlier starts. The replicas
-    /// fetch them from their peers. [`Recovered::held`] covers them at this start and every later one.
+    /// Returns the lost entries that this recovery has found and no earlier one had. The replicas fetch them
+    /// from their peers. [`Recovered::held`] accounts for them now and after every later restart.
     pub fn missing(&self) -> &[Missing] {
         &self.missing
     }
@@ -436,7 +436,7 @@ impl<D: Disk> Wal<D> {
         Ok(tip)
     }
 
-    /// Switches to the next segment, which must have space for a frame of `bytes`.
+    /// Switches to the next segment, and enlarges it if a frame of `bytes` would not fit.
     fn change_segment(&mut self, bytes: u64) -> Result<(), WalError> {
         let (prepared, waited) = self.pool.take()?;
         self.metrics.segments_waited_for += u64::from(waited);

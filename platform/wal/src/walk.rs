@@ -54,8 +54,8 @@ pub fn read_frame<F: DiskFile>(
 
 enum Step {
     Over,
-    /// The frame cannot be used. If known, `next` has the offset of the following frame, and the checksum
-    /// that its header must have in `previous`.
+    /// The frame cannot be used. `next`, if known, is the offset of the following frame and the checksum that
+    /// the `previous` field of that frame's header must contain.
     Stuck {
         why: &'static str,
         next: Option<(u64, u32)>,
@@ -428,7 +428,7 @@ struct Unreadable {
 }
 
 impl Unreadable {
-    /// Describes the damage, citing a later frame as proof.
+    /// Describes the damage, and names the later frame that proves that the unreadable one had been durable.
     fn described_by(&self, witness: &Witness) -> String {
         let Witness { place: FrameAddress { segment, offset, .. }, header } = witness;
         let (why, file, sequence) = (self.why, file_name(*segment), header.sequence);

@@ -1,5 +1,5 @@
-//! Damage of acknowledged frames is always reported. The log still opens if the rest of it contains
-//! the lost information.
+//! Tests that damage to acknowledged frames is reported, and that the log still opens if its intact frames
+//! give each group's promise and the last entry that it held.
 
 use crate::common::*;
 use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation, Options, Wal, WalError};

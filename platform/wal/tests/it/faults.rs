@@ -1,5 +1,5 @@
-//! Tests disk errors. For each kind of disk operation, one run fails its first call, the next run its second
-//! call, and so on.
+//! Tests disk errors. For each kind of disk operation, a scenario is run repeatedly: first with an error
+//! injected into the first such operation, then into the second, and so on.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

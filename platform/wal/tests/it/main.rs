@@ -1,4 +1,4 @@
-//! All integration tests of the crate in one program, which is quicker to build than one each.
+//! All integration tests of the crate in one program, which builds faster than one program per file.
 
 mod common;
 mod damage;

@@ -1,7 +1,8 @@
 //! Compares the log with a simple model, under every kind of crash.
 //!
-//! After a crash, everything committed is there, and all or nothing of the one frame that may have been in
-//! flight. A second crash right after the recovery loses none of the recovered operations.
+//! After a crash, recovery must return everything that was committed. A frame that was in flight must be
+//! recovered completely or not at all. A second crash right after the recovery must lose none of the
+//! recovered operations.
 
 use crate::common::*;
 use proptest::prelude::*;
@@ -119,8 +120,8 @@ impl World {
         self.durable = self.ahead.clone();
     }
 
-    /// Kills the process without a power failure: nothing is lost, synced or not. But the power may fail
-    /// during the next recovery.
+    /// Simulates a killed process. Unlike after a power failure, unsynced writes survive in the page cache.
+    /// But the power may fail during the next recovery.
     fn kill(&mut self) {
         if self.choices.below(2) == 0 {
             self.wal.as_mut().unwrap().write().unwrap();
@@ -172,8 +173,8 @@ impl World {
         self.judge(found);
     }
 
-    /// Checks that the recovered state is the durable one, or includes the complete frame in flight. From now
-    /// on, the recovered state counts as durable.
+    /// Checks that the recovered state is the durable one, either alone or with the whole frame that was in
+    /// flight. From now on, the recovered state counts as durable.
     fn judge(&mut self, mut found: Model) {
         for model in [&mut found, &mut self.durable, &mut self.ahead] {
             model.retain(|_, state| *state != Default::default());
@@ -263,8 +264,8 @@ fn tear(disk: &MemoryDisk, mut wal: Wal<MemoryDisk>, frame: &WriteOp, kept: u64)
     drop(wal);
     let mut sector = 0;
     disk.crash(|n| {
-        // The disk first asks for one of four kinds of crash. If the answer is 2, it then asks for each
-        // sector whether to keep it.
+        // `crash` calls this closure to choose among `n` options. The first call (`n == 4`) chooses the kind
+        // of crash. With kind 2, one call follows for each sector, and decides whether it is kept.
         let answer = if n == 4 { 2 } else { (kept >> sector & 1) * (n - 1) };
         sector += u64::from(n != 4);
         answer
@@ -290,8 +291,8 @@ fn a_frame_torn_in_any_way_is_dropped_whole() {
 
 #[test]
 fn two_torn_frames_do_not_make_a_whole_one() {
-    // The same large frame is written twice, and torn both times: the first sector of the first attempt
-    // reaches the disk, and the other sectors of the second.
+    // The same large frame is written twice, and torn both times. Of the first attempt only the first sector
+    // reaches the disk, and of the second attempt only the remaining sectors.
     let frame = append(1, 4..=4, 2700);
     let (disk, models) = small_log(3, true);
     for kept in [0b000001u64, 0b111110] {

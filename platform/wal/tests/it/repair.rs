@@ -2,10 +2,11 @@
 //! entries again. In between there are crashes, purges, resets and replaced entries.
 //!
 //! [`World::mine`] models the replica's log. Until the replica has fetched the lost entries, that log is a
-//! prefix of its earlier one. At every start, recovery must return the exact promise and the exact last entry
-//! held. The recovered entries must be a prefix of the replica's, and complete if nothing was damaged. A log
-//! of slots must have only entries that were really put, and `held` must cover the slots that are lost or
-//! outdated. `held` increases only as a result of damage, at once or at a later start.
+//! prefix of what it was before the damage. At every start, recovery must return the exact promise and the
+//! exact last entry held. The recovered entries must be a prefix of the replica's, and complete if nothing
+//! was damaged. A log of slots must have only entries that were really put, and its `held` must cover the
+//! slots that are lost or outdated. In such a log, `held` increases only as a result of damage, either at the
+//! start that finds the damage or at a later one.
 
 use crate::common::*;
 use proptest::prelude::*;
@@ -226,7 +227,7 @@ impl World {
         Some(content.chunks(512).nth(byte as usize / 512)?.to_vec())
     }
 
-    /// Makes the damaged places readable again. The results of earlier recoveries stay.
+    /// Repairs the flipped bits. What earlier recoveries have recorded in the log about the damage remains.
     fn heal(&mut self) {
         self.commit();
         self.wal().seal().unwrap();

@@ -36,8 +36,8 @@ fn purged_segments_are_reused() {
         assert_eq!(wal.size_bytes(), segments(&disk).len() as u64 * OPTIONS.segment_bytes);
     }
     let metrics = wal.metrics();
-    // The number of segments stays bounded. At most 25 entries are unpurged, and a segment takes about five
-    // of them. In addition, one segment is prepared and one is spare.
+    // The number of segments stays bounded. At most 25 entries are unpurged, and about five entries fit into
+    // a segment. In addition, one segment is prepared and one is spare.
     assert!(largest <= 9, "{largest}");
     assert!(metrics.segments_recycled > 10 && metrics.segments_removed > 10, "{metrics:?}");
     assert_eq!(metrics.segments_waited_for, 0, "each was ready in time");

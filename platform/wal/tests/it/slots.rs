@@ -280,7 +280,8 @@ fn a_long_log_is_recovered_quickly() {
     assert!(began.elapsed().as_secs() < 20, "{:?}", began.elapsed());
 }
 
-/// After `start_over`, both a log of slots and an appended log are empty, but still report `held`.
+/// After `start_over`, a log is empty, but `held` still reports how far it had reached. This is tested for
+/// logs of slots and for appended logs.
 #[test]
 fn a_log_that_starts_over_accepts_any_entry_and_reports_held() {
     let dense = || vec![append(3, 1..=9, 20), joins(4, 2), purge(3, 6)];

@@ -10,7 +10,7 @@ use quorate_wal::{Disk, GroupId, Identity, MemoryDisk, Options, Wal, WalError};
 /// The expected state of all groups.
 pub type Model = BTreeMap<GroupId, Recovered>;
 
-/// Small segments, so that a test changes them often.
+/// Options with small segments, so that a test often moves on to a new segment.
 pub const OPTIONS: Options = Options { segment_bytes: 4096, spares: 1 };
 
 /// The files of the first two segments.
@@ -41,8 +41,8 @@ pub fn promise(round: u64) -> WriteOp {
     WriteOp::Meta { promised: Ballot { round, node: NodeId(2) }, joined: Default::default() }
 }
 
-/// Returns an operation that records a promise in `round`, and that the history of the leader of round
-/// `joined` was adopted.
+/// Returns an operation that records two things: a promise in `round`, and that the replica has adopted the
+/// history of the leader of round `joined`.
 pub fn joins(round: u64, joined: u64) -> WriteOp {
     let ballot = |round, node| Ballot { round, node: NodeId(node) };
     WriteOp::Meta { promised: ballot(round, 2), joined: ballot(joined, 3) }
@@ -106,7 +106,8 @@ pub fn commit_both<D: Disk>(wal: &mut Wal<D>, model: &mut Model, group: GroupId,
     wal.commit().unwrap();
 }
 
-/// Returns a log with `commits` frames of one small entry each in group 1, sealed if `sealed`.
+/// Returns a log with `commits` frames of one small entry each in group 1, sealed if `sealed`. Also returns
+/// the models: the one at index `n` is the expected state after `n` commits.
 pub fn small_log(commits: u64, sealed: bool) -> (MemoryDisk, Vec<Model>) {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk).unwrap();
@@ -197,8 +198,8 @@ pub fn brief(model: &Model) -> String {
     model.iter().map(group).collect()
 }
 
-/// A source of random choices that computes `random % n`, which [`Random::below`] does not. The seeds of the
-/// regression tests reproduce their bugs only with this method.
+/// A source of random choices that reduces a number to a range with `%`, unlike [`Random::below`]. The seeds
+/// of the regression tests reproduce their bugs only with this reduction.
 pub struct Choices(pub Random);
 
 impl Choices {
@@ -212,7 +213,7 @@ pub fn contents(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
     files.map(|file| (file.clone(), disk.content(&file).unwrap())).collect()
 }
 
-/// The completeness of a recovery.
+/// Whether a recovery returned all entries of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Completeness {
     Whole,
