@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `file` | reading and writing one file |
 //! | `names`, `matches` | rules for names and patterns, which hold on a disk and in a bucket |
-//! | `blocking` | waiting, for one file or for many |
+//! | `blocking` | blocking calls, on one file or on many concurrently |
 //! | `disk` | patterns and publishing on a disk |
 //! | `s3` | the same in a bucket, and the requests behind it |
 
@@ -32,8 +32,9 @@ pub use s3::{is_in_bucket, store};
 use crate::names::{exists_already, is_hidden};
 use crate::s3::Location;
 
-/// Returns the files that match a pattern. A folder means the files in it, to any depth, without those whose
-/// names begin with `.` or `_`: incomplete outputs, and the metadata of other tools.
+/// Returns the files that match a pattern. A matching folder stands for all files in it, to any depth. Within
+/// such a folder, names that begin with `.` or `_` are skipped, because they mark incomplete outputs and the
+/// metadata of other tools.
 ///
 /// # Errors
 /// An I/O error, or no file matches.
@@ -70,7 +71,7 @@ pub fn names_in(folder: &Path) -> io::Result<Vec<String>> {
 /// Returns the files of a folder, in order, without those whose names begin with `.` or `_`.
 ///
 /// # Errors
-/// An I/O error, or there is no such folder. A bucket has no empty folders.
+/// An I/O error, or there is no such folder. In a bucket, a folder without files counts as missing.
 pub fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files: Vec<PathBuf> = match Location::of(folder)? {
         Some(location) => match &location.list()?.files[..] {
@@ -149,8 +150,8 @@ pub fn check_free(output: &Path) -> io::Result<()> {
     if exists { Err(exists_already()) } else { Ok(()) }
 }
 
-/// Returns the name `.OUTPUT.SUFFIX` beside an output. Patterns do not match it, and it can be renamed to the
-/// output.
+/// Returns the path `.OUTPUT.SUFFIX` in the same folder as `output`. The leading dot hides it from wildcards,
+/// and being in the same folder allows it to be renamed to `output`.
 pub fn hidden_beside(output: &Path, suffix: &str) -> io::Result<PathBuf> {
     let name = output.file_name().ok_or_else(|| io::Error::other("it has no name"))?;
     Ok(output.with_file_name(format!(".{}.{suffix}", name.to_string_lossy())))
@@ -162,8 +163,8 @@ pub fn hidden_beside(output: &Path, suffix: &str) -> io::Result<PathBuf> {
 /// Anything else in `partial` is deleted: it comes from failed tasks, some of which may still be writing.
 ///
 /// # Errors
-/// [`ErrorKind::AlreadyExists`] if something else has the name of the output. After other errors in a bucket
-/// a request may still take effect, so `partial` must stay as it is.
+/// [`ErrorKind::AlreadyExists`] if something else has the name of the output. After any other error in a
+/// bucket, a request that seemed to fail may still take effect, so the caller must leave `partial` as it is.
 pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io::Result<()> {
     match (Location::of(partial)?, Location::of(output)?) {
         (Some(partial), Some(output)) => {

@@ -1,4 +1,4 @@
-//! What a pattern means, on a disk and in a bucket alike.
+//! The files that match a pattern, and the rules for them that hold both on a disk and in a bucket.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -17,7 +17,8 @@ pub struct Match {
 pub struct Matches {
     /// The files, sorted and without duplicates.
     pub files: Vec<Match>,
-    /// Files and folders that are left out although the user may have meant them. They get a warning.
+    /// Files and folders that are left out although the user may have meant them. The caller warns about
+    /// them.
     pub skipped: Vec<PathBuf>,
     /// The leading components of the pattern, before the first one that has a wildcard.
     pub root: PathBuf,

@@ -25,8 +25,8 @@ pub fn is_bookkeeping(name: &str) -> bool {
     is_mark(name) || NAMES.contains(&name) || name.starts_with("_committed_") || name.starts_with("_started_")
 }
 
-/// Returns true if a name is that of a marker, a checksum or an unfinished output, so that skipping it needs
-/// no warning.
+/// Returns true if a name is that of a marker such as `_SUCCESS`, a checksum file or an unfinished output.
+/// Such files are skipped without a warning.
 pub fn is_mark(name: &str) -> bool {
     let is_ours = name == ".started" || name.contains(".partial-") || name.contains(".scratch-");
     name == "_SUCCESS"

@@ -54,7 +54,7 @@ enum Builder {
 pub struct Column {
     builder: Builder,
     notation: Notation,
-    /// Whether the user chose the type. If so, lossy parses such as 007 to 7 are accepted.
+    /// Whether the user chose the type. If so, lossy parses such as reading `007` as 7 are accepted.
     is_chosen: bool,
 }
 
@@ -130,7 +130,7 @@ impl Column {
         }
     }
 
-    /// Appends a line of text. An empty line is a value, too.
+    /// Appends a line of a text file. Unlike in `push`, an empty line becomes an empty string, not a null.
     pub fn push_text(&mut self, line: &str) {
         if let Builder::Text(values) = &mut self.builder {
             values.append_value(line);
@@ -170,7 +170,7 @@ impl Column {
         matches!(self.builder, Builder::Int64(_) | Builder::Float64 { .. } | Builder::Decimal { .. })
     }
 
-    /// Appends a value if it has the column's type.
+    /// Appends a value if it fits the column's type, and returns whether it did.
     fn append(&mut self, text: &str) -> bool {
         let is_chosen = self.is_chosen;
         match &mut self.builder {
@@ -220,7 +220,7 @@ impl Column {
         true
     }
 
-    /// Appends a value of a JSON file. If it does not fit, the column is unusable afterwards.
+    /// Appends a value of a JSON file. Returns false if it does not fit; the column is then unusable.
     pub fn push_json(&mut self, json: &str) -> bool {
         let token = Token::of(json);
         if let Token::Null = token {

@@ -10,7 +10,7 @@ use crate::inferred_type::InferredType;
 use crate::options::{Notation, Options};
 use crate::{number, time};
 
-/// Returns the index of the declared column with a name, ignoring case.
+/// Returns the index of the declared column `name`. An exact match is preferred; otherwise case is ignored.
 pub fn by_name(declared: &[(String, InferredType)], name: &str) -> Option<usize> {
     let exact = declared.iter().position(|(known, _)| known == name);
     exact.or_else(|| declared.iter().position(|(known, _)| known.eq_ignore_ascii_case(name)))
@@ -55,7 +55,8 @@ pub fn type_of<'a>(options: &'a Options, name: &str) -> Option<&'a InferredType>
     options.types.get(name).or_else(|| Some(&options.columns[by_name(&options.columns, name)?].1))
 }
 
-/// Returns a value in the form that Arrow parses for a type, or `None` if Arrow would truncate it.
+/// Rewrites a value into the form from which Arrow can parse `data_type`. Returns `None` if Arrow would
+/// truncate the value.
 pub fn for_cast<'a>(text: &'a str, data_type: &DataType, notation: Notation) -> Option<Cow<'a, str>> {
     let digits = |fraction: &str| fraction.trim_end_matches('0').len();
     match data_type {

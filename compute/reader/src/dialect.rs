@@ -27,13 +27,13 @@ pub struct SniffedCsv {
     pub heading: Heading,
 }
 
-/// A sample, read in one dialect.
+/// The result of parsing a sample with one candidate dialect.
 struct Reading {
     dialect: Dialect,
     /// The records, without empty ones.
     records: Vec<Record>,
     fault: Option<Fault>,
-    /// The most frequent number of fields, not counting a title.
+    /// The most frequent number of fields in a record. The lines of a title above the table do not count.
     width: usize,
     /// The index of the first record that has `width` fields, not counting empty fields at its end.
     first: usize,
@@ -73,7 +73,7 @@ impl Reading {
         Reading { dialect, records, fault, width, first, is_regular, are_spaced }
     }
 
-    /// Returns how well the dialect explains the sample.
+    /// Rates how well the dialect fits the sample. A higher score is better.
     fn score(&self) -> u32 {
         match self {
             _ if self.dialect.has_spaces && (!self.are_spaced || self.width == 1) => 0,
@@ -104,8 +104,8 @@ impl Reading {
 
 /// Returns the index of the table's first record, and the number of fields that most of its records have.
 fn table_in(records: &[Record]) -> (usize, usize) {
-    // Look for a title first. It can have more lines than a short table has rows, and then the most frequent
-    // number of fields would be that of the title.
+    // Look for a title first. A title can have more lines than a short table has rows, and the most frequent
+    // number of fields would then be the title's instead of the table's.
     let notes = records.iter().take_while(|record| record.is_note()).count();
     let lines = Lines { records, first: notes, has_separators: true };
     let is_table = |pair: &[Record]| regular_from(pair) == 0 && pair[0].needed() > 1;

@@ -38,8 +38,8 @@ impl<'de> Deserialize<'de> for Given {
 /// Returns a type that holds the values of both types, or `None` if there is none, as for a list and a
 /// number, or for times with and without a zone.
 ///
-/// The type may still not hold every value, such as a long id among fractions. Reading
-/// that value is an error.
+/// Some values may still not fit the result. For example, integers and doubles unite to doubles, which cannot
+/// hold a long integer exactly. Reading such a value is an error.
 pub fn unite(a: &DataType, b: &DataType) -> Option<DataType> {
     use DataType::{Date32, Date64, Dictionary, Duration, Map, Null, Struct, Timestamp};
     Some(match (a, b) {
@@ -89,7 +89,7 @@ pub fn item(data_type: &DataType) -> Option<&FieldRef> {
 }
 
 fn numbers(a: &DataType, b: &DataType) -> DataType {
-    // The digits before and after the point; `None` for floating-point numbers.
+    // Returns a type's number of digits before and after the point, or `None` for a floating-point type.
     let digits = |number: &DataType| match *number {
         DataType::Decimal32(digits, scale)
         | DataType::Decimal64(digits, scale)

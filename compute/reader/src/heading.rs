@@ -1,7 +1,7 @@
 //! The lines above the rows of a CSV file: titles, comments and the header.
 //!
-//! Lines are left out only if they are clearly not rows, and then with a warning. If that is unclear, the
-//! file is refused.
+//! Lines are left out only if they are clearly not rows, and then with a warning. A file is refused if it is
+//! unclear whether a line is a title or the header.
 
 use crate::declared::by_name;
 use crate::inferred_type::InferredType;
@@ -108,7 +108,8 @@ impl Lines<'_> {
                 format!("line {line} has none of the declared names, but is taken for the header. The option header decides that")
             });
         }
-        // Whether a value could name a column: text, a year, or pandas' number for an unnamed column.
+        // Whether a value could name a column: text, a year, or the column's position, which pandas writes as
+        // the name of an unnamed column.
         let is_name = |(at, value): (usize, &String)| {
             !is_typed(value)
                 || value

@@ -1,9 +1,9 @@
 //! Reads an object in pieces.
 //!
-//! Each piece is a request with a range and `If-Match`, so a reader gets one version or an error, and a slow
-//! reader holds no connection. The first piece is small, because many readers want only a file's first
-//! bytes, and later pieces grow. Once pieces have their full size, the next piece is fetched while the
-//! current one is being read.
+//! Each piece is a request with a range and `If-Match`, so a reader never mixes two versions of the object
+//! (it gets an error instead), and a slow reader holds no connection. The first piece is small, because many
+//! readers want only a file's first bytes, and later pieces grow. Once pieces have their full size, the next
+//! piece is fetched while the current one is being read.
 
 use std::io::{self, Read};
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! Lists a folder with ListObjectsV2.
 //!
-//! `object_store` fails a whole listing for one key that is not a valid path, such as `in//b.log`. Here such
-//! keys are set aside.
+//! `object_store` fails a whole listing for one key that is not a valid path, such as `in//b.log`. This
+//! module instead collects such keys in `Listing::unusable`.
 
 use std::collections::HashSet;
 use std::io;
@@ -86,7 +86,7 @@ impl Location {
     }
 
     fn add(&self, listing: &mut Listing, key: &str) {
-        // Some tools mark a folder with an empty object `KEY/`.
+        // Skip an empty name: it comes from the object `KEY/`, with which some tools mark the folder itself.
         let Some(name) = key.strip_prefix(&self.prefix()).filter(|name| !name.is_empty()) else { return };
         match Key::parse(key).ok().filter(|_| name != "/") {
             Some(key) if name.ends_with('/') => listing.folders.push(self.with_key(key)),

@@ -1,6 +1,6 @@
 //! Matches a pattern against objects, as it would match them if they were files on a disk.
 //!
-//! Only the folders that a pattern can lead through are listed, each with a request of its own.
+//! Only the folders that could contain a match are listed, each with a request of its own.
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -74,7 +74,8 @@ pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
     Ok(found)
 }
 
-/// Joins a folder and an unusable name, with special characters escaped, so that a message can show them.
+/// Returns a path for messages: the folder, joined with a name from `Listing::unusable` whose special
+/// characters are escaped.
 fn shown(folder: &Location, name: &str) -> PathBuf {
     format!("{}/{}", folder.path().display(), name.escape_debug()).into()
 }

@@ -5,9 +5,9 @@
 //! | renames folders, as Quorate does | each file is renamed into one folder, and that to the output with `If-None-Match: *` | as soon as any of it is visible |
 //! | does not | [`STARTED`] is created with `If-None-Match: *`, the files are copied, [`SUCCESS`] is written | when it has [`SUCCESS`] |
 //!
-//! Every step may be repeated, also by two processes at a time: a scheduler that has lost its leadership may
-//! not know it yet. For the same reason a failed copy is not undone: the other process might be about to
-//! declare the output complete.
+//! Every step may be repeated, even by two processes at once, because a scheduler that has lost its
+//! leadership may not know it yet and may publish alongside its successor. For the same reason a failed copy
+//! is not undone: the other process might be about to declare the output complete.
 //!
 //! A server that does not know RenameObject may take the request for a PUT of an empty object, and
 //! answer 200. So the status proves nothing, and support is probed by renaming a throwaway folder.
@@ -131,7 +131,7 @@ fn by_copying(partial: &Location, names: &[Names], output: &Location) -> io::Res
     let success = output.join(SUCCESS)?;
     match concurrently(names, |(from, to)| copy(&partial.join(from)?, &output.join(to)?)) {
         Ok(_) => success.put(vec![]),
-        // Another process has completed the output, and removed the files.
+        // The copy failed because another process has completed the output and removed the source files.
         Err(_) if success.is_object()? => Ok(()),
         Err(error) => Err(io::Error::other(format!("{error}. It has no {SUCCESS}: remove what is there"))),
     }

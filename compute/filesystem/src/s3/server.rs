@@ -40,7 +40,8 @@ struct Settings {
 
 impl Settings {
     fn read(variable: impl Fn(&str) -> Option<String>) -> io::Result<Self> {
-        // The values become headers, and the library panics on values that a header cannot hold.
+        // Returns the value of the first of these variables that is set. Control characters are refused,
+        // because the values become HTTP headers, and `object_store` panics on an invalid header.
         let first = |names: &[&str]| {
             let is_set = |value: &String| !value.is_empty();
             match names.iter().find_map(|name| Some((name, variable(name).filter(is_set)?))) {
@@ -170,7 +171,7 @@ impl Server {
         if let Some(cause) = causes.find_map(|cause| cause.downcast_ref::<HttpError>()) {
             return self.unreachable(cause);
         }
-        // The library has the server's answer only as text.
+        // `object_store` exposes the server's answer only within the text of its error.
         let text = error.to_string();
         match error {
             object_store::Error::NotFound { .. } if element(&text, "Code") != Some("NoSuchBucket") => {
@@ -182,7 +183,7 @@ impl Server {
         }
     }
 
-    /// Returns the error for an answer to [`Server::send`].
+    /// Converts an unsuccessful answer to [`Server::send`] into an I/O error.
     pub fn refusal(&self, status: StatusCode, text: &str) -> io::Error {
         io::Error::new(
             if status == StatusCode::FORBIDDEN { ErrorKind::PermissionDenied } else { ErrorKind::Other },

@@ -11,7 +11,7 @@ use crate::s3::location::Location;
 use crate::s3::request::Pending;
 
 /// The initial size of a part. An object has at most 10,000 parts, so the size grows by this much after every
-/// thousand, which allows 429 GiB in all.
+/// 1,000 parts. That allows objects of up to 429 GiB.
 const PART_BYTES: usize = 8 << 20;
 
 pub struct Upload {
