@@ -50,8 +50,8 @@ enum Verb {
 }
 
 impl App {
-    /// Adds a job. Its function must make the same dataset for the same parameters each time, since executors
-    /// call it, too: it runs no action, and reads nothing that may change.
+    /// Adds a job. Executors call the function `job` too, so it must build the same dataset whenever it gets
+    /// the same parameters. It must not run an action (such as `collect`), or read anything that may change.
     #[track_caller]
     pub fn job<P: DeserializeOwned, T: Line + 'static>(
         self,

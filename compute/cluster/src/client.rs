@@ -1,4 +1,4 @@
-//! The client: writes a job into the store, and follows it to its end.
+//! The client: writes a job's record into the store, and watches the record until the job ends.
 
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -32,8 +32,9 @@ pub async fn submit(store: &Client, secret: &Secret, request: Request) -> Result
     let output = absolute(&output)?;
     let state = State::Queued;
     let record = Record { name, parameters, output, keys, partitions, build: build()?, attempts: 0, state };
-    // A signature covers the revision at which the key is created, which is not known yet. So the key is
-    // first created with a cancelled record, which no scheduler runs, and then replaced by the signed one.
+    // A signature covers the revision at which the key is created, which is not known yet. So, with a secret,
+    // the key is first created with a cancelled record, which no scheduler runs, and then gets the signed
+    // one.
     let reserved = Record { state: State::Cancelled, ..record.clone() };
     let value = serde_json::to_vec(if secret.is_set() { &reserved } else { &record })?;
     for number in 1.. {
@@ -195,7 +196,7 @@ pub fn print_and_remove(folder: &Path) -> Result<(), Error> {
         files_in(folder)?.iter().try_for_each(|path| io::copy(&mut File::open(path)?, &mut out).map(drop));
     remove_folder(folder)?;
     match printed {
-        // The reader has closed the pipe.
+        // The reader of the standard output, such as `head`, has closed the pipe.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         printed => Ok(printed?),
     }

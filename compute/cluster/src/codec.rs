@@ -1,6 +1,6 @@
-//! Serializes plans. A stage is encoded as its job and its number, and decoded by building the job's stages
-//! again. So all processes must be the same build. Sending the closures themselves would take machine code or
-//! an interpreted language.
+//! Serializes plans. A stage contains closures, which cannot be sent to another process. So a stage is
+//! encoded as the description of its job and its number within that job, and the receiver builds the job's
+//! stages again. This is why all processes must run the same build of the program.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -31,14 +31,14 @@ use crate::task::for_user;
 const STAGE: &[u8] = b"quorate stage\n";
 const READER: &[u8] = b"quorate reader\n";
 
-/// The encoding of the `sum` function of datasets.
+/// The marker of the overflow-checked `sum` with which `quorate_dataset` replaces DataFusion's.
 const SUM: &[u8] = b"quorate sum";
 
-/// The encoding of the other functions that `quorate_dataset` replaces: the overflow-checked operators, `min`
+/// The marker of the other functions that `quorate_dataset` replaces: the overflow-checked operators, `min`
 /// and `max`. The decoder tells them apart by name.
 const CHECKED: &[u8] = b"quorate checked";
 
-/// The number of jobs whose stages are cached. Others are built again when a task needs them.
+/// The number of jobs whose stages are cached. The stages of other jobs are rebuilt when a task needs them.
 const READY_JOBS: usize = 8;
 
 pub struct Codec {
@@ -51,7 +51,7 @@ pub struct Codec {
     others: BallistaPhysicalExtensionCodec,
 }
 
-/// The start of an encoded stage. If the stage has side data (`Setting::side`), that follows.
+/// The JSON header of an encoded stage. The stage's side data (`Setting::side`), if any, follows the header.
 #[derive(Deserialize, Serialize)]
 struct Header {
     job: String,
@@ -164,8 +164,8 @@ impl PhysicalExtensionCodec for Codec {
         }
     }
 
-    /// Marks this crate's aggregate functions. Without a marker a function is looked up by name, which would
-    /// find DataFusion's function of the same name.
+    /// Writes a marker for the aggregate functions of `quorate_dataset`. Without a marker, the decoder would
+    /// look the function up by name, and find DataFusion's function of the same name.
     fn try_encode_udaf(&self, function: &AggregateUDF, out: &mut Vec<u8>) -> Result<()> {
         if is_sum(function) {
             out.extend_from_slice(SUM);

@@ -33,10 +33,10 @@ pub struct Driver {
     pub access: Access,
     pub jobs: Arc<Jobs>,
     pub scheduler: Scheduler,
-    /// The leader's election key, and its create revision.
+    /// This scheduler's election key and the key's create revision. It leads for as long as that key exists.
     pub leadership: (Vec<u8>, i64),
     pub lease: i64,
-    /// A folder that all machines reach. `None` selects the default folder.
+    /// A folder for the temporary files of jobs, which all machines can reach. For `None`, see `folders`.
     pub folder: Option<PathBuf>,
     pub executors: watch::Receiver<Keys>,
     /// The identity of this program's build: see [`crate::record::build`].
@@ -50,11 +50,11 @@ struct Held {
     entry: Entry,
 }
 
-/// This scheduler no longer owns the job: it was cancelled, or another scheduler leads.
+/// The error that this scheduler no longer owns a job: the job was cancelled, or another scheduler leads.
 struct Taken;
 
 impl Driver {
-    /// Runs a job that has not ended. Drop the future to leave it to another scheduler.
+    /// Runs an unfinished job to its end. If the future is dropped, the job is left to the next scheduler.
     pub async fn drive(&self, id: String, record: Record, entry: Entry) {
         let mut held = Held { id, record, entry };
         log::info!("job {}: {}", held.id, held.record.state);
@@ -102,13 +102,15 @@ impl Driver {
         let Files { folder, counters, lineage, warnings, .. } = files;
         let seconds = begun.elapsed().as_secs_f64();
         self.set(held, State::Done { records, seconds, counters, lineage, warnings }).await?;
-        // Remove the files only after the job is recorded as done. If this scheduler dies before that, the
-        // next one needs them to write the keys again.
+        // Remove the temporary files only after the job is recorded as done. If the output goes into the
+        // store and this scheduler dies before then, the next scheduler needs the files to write the keys
+        // again.
         drop(Scratch(folder));
         Ok(Ok(()))
     }
 
-    /// Puts a complete output into the store. The next scheduler may repeat this, with the same result.
+    /// Writes the lines of a complete output into the store as keys. This is idempotent, so the next
+    /// scheduler may repeat it.
     async fn put(&self, files: &Files, prefix: &str) -> Result<(), Error> {
         let (leadership, revision) = &self.leadership;
         let leads = Compare::create_revision(leadership.clone(), CompareOp::Equal, *revision);
@@ -201,8 +203,8 @@ impl Driver {
         Ok(Files { folder: partial.keep(), lineage, ..files })
     }
 
-    /// Returns an attempt's two folders: one for data that its tasks share, and one for its files until the
-    /// output is complete. The second is beside the output, so that a rename suffices.
+    /// Returns the two folders of one attempt at a job: one for data that its tasks share, and one for output
+    /// files until all are complete. The second is beside `output`, so that renaming can publish the files.
     fn folders(&self, output: &Path, attempt: &str) -> io::Result<(PathBuf, PathBuf)> {
         let scratch = match &self.folder {
             None if is_in_bucket(output) => hidden_beside(output, &format!("scratch-{attempt}"))?,
@@ -225,7 +227,7 @@ impl Driver {
             let now = progress.borrow_and_update().clone();
             let value = serde_json::to_vec(&now).unwrap_or_default();
             let options = PutOptions::new().with_lease(self.lease);
-            // A lost update only affects a progress line.
+            // Errors are ignored: a lost update only leaves the client's progress line out of date.
             let _ = self.store.clone().put(key.clone(), value, Some(options)).await;
             sleep(Duration::from_millis(500)).await;
             if progress.changed().await.is_err() {
@@ -235,7 +237,7 @@ impl Driver {
     }
 }
 
-/// Cancels a job's actions when its driver is dropped.
+/// A guard that cancels the running actions of a job's context when it is dropped.
 struct Cancel(Context);
 
 impl Drop for Cancel {

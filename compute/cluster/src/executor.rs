@@ -1,7 +1,7 @@
-//! An executor's process: it serves whichever scheduler leads.
+//! The executor process, which runs tasks for whichever scheduler leads.
 //!
-//! When another scheduler takes over, everything that belongs to the old scheduler ends: its tasks, and the
-//! data that they left for each other. The new scheduler restarts its jobs.
+//! When another scheduler takes over, the executor drops the old scheduler's tasks and their shuffle data.
+//! The new scheduler starts the unfinished jobs again.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -153,8 +153,8 @@ async fn serve_one(
     let folder = Scratch::new(&options.scratch.clone().unwrap_or_else(std::env::temp_dir))?;
     let listener = options.listen.bind().await?;
     let port = listener.local_addr()?.port();
-    // An executor that restarts on the same port is a new executor: it has neither the tasks nor the data of
-    // the first.
+    // The id includes the lease, so that an executor that restarts on the same port counts as a new one: it
+    // has neither the tasks nor the data of its predecessor.
     let id = format!("{}:{port}#{lease:x}", options.listen.host);
     let cores = options.settings().partitions;
     let executor = executor(options, secret.clone(), &id, port, &folder)?;
@@ -205,8 +205,7 @@ async fn connect(scheduler: &Address, secret: &Secret) -> Result<(String, Channe
     loop {
         match connector.connect().await {
             Ok(channel) => return Ok((endpoint, channel)),
-            // Keep retrying: if the scheduler is dead, its key expires and its successor's
-            // election ends this loop.
+            // Keep retrying. If the scheduler is dead, `serve` drops this future once a successor is elected.
             Err(error) => log::warn!("cannot reach the scheduler at {endpoint}: {error}"),
         }
         sleep(Duration::from_millis(500)).await;

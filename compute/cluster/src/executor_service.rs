@@ -1,5 +1,5 @@
-//! The requests that a scheduler sends to an executor directly. Everything else is sent in reply to the
-//! executor's requests for work.
+//! The executor's gRPC service, which only lets the scheduler cancel tasks. Ballista's other calls are
+//! refused, because the executor polls the scheduler for work and gets its tasks in the replies.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Processes of a cluster are killed while a job runs. The result is that of a run in one process.
+//! Tests that kill processes of a cluster while a job runs. The job's result must equal that of a run in a
+//! single process.
 
 use std::process::{Child, Stdio};
 use std::time::Duration;
@@ -35,7 +36,7 @@ fn sorted(text: &str) -> Vec<&str> {
 }
 
 /// A cluster that runs a job with two [`Gate`]s. The first gate holds the first stage until every executor
-/// has a task, so that each gets a part of that stage's output. The second gate holds a later stage.
+/// has a task, so that every executor stores a part of that stage's output. The second holds a later stage.
 struct Scene {
     cluster: Cluster,
     job: &'static str,
@@ -55,8 +56,8 @@ impl Scene {
         json!({ "files": self.texts.path().join("*"), "commands": commands }).to_string()
     }
 
-    /// Starts the job, and waits until a task of `stage` is held at its gate. Unless `stage` is 0, its first
-    /// `free` tasks pass the gate without waiting.
+    /// Starts the job, and waits until a task of `stage` is held at its gate. If `stage` is not 0, the first
+    /// `free` tasks of that stage pass the gate without waiting.
     fn begin(&mut self, stage: usize, free: usize) {
         let (first, later) = (self.first.command(0), self.later.command(free));
         let mut commands = [&*first, "cat", "cat"];
@@ -72,7 +73,7 @@ impl Scene {
         if stage > 0 {
             self.first.open();
             self.wait_until("the stage waits", |scene| scene.later.has(free + 1, free));
-            // A task ends a little later than its command.
+            // A task ends a little later than its command, so give the free tasks time to finish.
             std::thread::sleep(Duration::from_millis(300));
         }
     }
@@ -91,7 +92,8 @@ impl Scene {
         });
     }
 
-    /// Lets the job end, compares its result with that of a local run, and returns its lineage.
+    /// Lets the job end, compares its result with that of a local run, and returns the output of the
+    /// `lineage` command, which says what was computed again.
     fn end(mut self) -> String {
         self.first.open();
         self.later.open();
@@ -186,7 +188,8 @@ fn all_executors_die() {
     assert!(scene.end().contains("computed again"));
 }
 
-/// The executor's lease ends, and others do its work. Then it resumes where it was frozen.
+/// While the executor is frozen, its lease expires and other executors redo its work. Then it is woken and
+/// continues its old task, which must not affect the result.
 #[test]
 fn an_executor_is_frozen_and_woken() {
     let mut scene = Scene::new("lengths");

@@ -9,7 +9,7 @@ use crate::data::{Random, below, folder};
 const MEMORY_BYTES: usize = 4 << 20;
 const RECORDS: u64 = 150_000;
 
-/// Returns more than 20 MB of pairs, in which each of `RECORDS` keys occurs twice.
+/// Returns more than 20 MB of pairs. There are `RECORDS` distinct keys, and each occurs twice.
 fn pairs(cx: &Context) -> Dataset<(Text, u64)> {
     cx.parallelize(0..2 * RECORDS).map(|number| {
         let key = Random(number % RECORDS).below(u64::MAX);

@@ -38,7 +38,7 @@ impl MapReduce for Sum {
 
 #[test]
 fn reduces_all_values_of_a_key() {
-    // Do not use the shared contexts: other tests change their counters too.
+    // Do not use the shared `CONTEXTS`: this test checks counters, which other tests would change.
     for (cx, pairs) in [1, 3, 8]
         .map(with_partitions)
         .iter()

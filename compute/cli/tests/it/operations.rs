@@ -64,7 +64,7 @@ fn steps_on_two_datasets() {
             .into_iter()
             .flat_map(|left| shapes(4).into_iter().map(move |right| (left.clone(), right)))
         {
-            // Frequent keys on both sides would make millions of pairs.
+            // Truncate both inputs: joining two frequent keys would otherwise make millions of pairs.
             let (left, right) = (&left[..left.len().min(400)], &right[..right.len().min(300)]);
             let (a, b) = (cx.parallelize(left.to_vec()), cx.parallelize(right.to_vec()));
             let others = grouped(right);
@@ -148,7 +148,7 @@ fn actions() {
     });
 }
 
-/// Returns a dataset that counts how often its records are made.
+/// Returns a dataset, and a counter that goes up whenever one of its records is computed.
 fn counted(cx: &Context) -> (quorate_dataset::Dataset<u64>, Arc<AtomicU64>) {
     let made = Arc::new(AtomicU64::new(0));
     let count = made.clone();

@@ -24,7 +24,8 @@ pub fn of_query(query: &str) -> Vec<u8> {
     writer.into_inner().unwrap()
 }
 
-/// Returns a column of times as Spark writes them, each a Julian day and nanoseconds.
+/// Returns a Parquet file with one column of INT96 timestamps, as Spark writes them. Each timestamp is given
+/// as a Julian day and the nanoseconds within that day.
 fn of_int96(times: &[(u32, u64)]) -> Vec<u8> {
     let schema = Arc::new(parse_message_type("message spark { required int96 at; }").unwrap());
     let mut writer = SerializedFileWriter::new(vec![], schema, Arc::default()).unwrap();
@@ -37,7 +38,7 @@ fn of_int96(times: &[(u32, u64)]) -> Vec<u8> {
     writer.into_inner().unwrap()
 }
 
-/// Creates a folder `d` with a file for each query.
+/// Creates a folder `d` in which the answer to each query is one Parquet file.
 fn with_files(queries: &[&str]) -> Shell {
     let shell = Shell::new(&[]);
     queries

@@ -1,4 +1,5 @@
-//! How the processes of a cluster notice that a store is gone, without more pings than etcd allows.
+//! Tests that a cluster's processes notice an unreachable store, without sending more HTTP/2 keepalive pings
+//! than etcd allows.
 
 use std::collections::HashSet;
 use std::io::{self, Read, Write};
@@ -16,11 +17,11 @@ use crate::data::{below, folder};
 struct Proxy {
     url: String,
     pings: Mutex<Vec<Instant>>,
-    /// The number of lease renewals. They are recognized as the only messages that are not the first of
-    /// their HTTP/2 stream.
+    /// The number of lease renewals. Renewals are the only requests that share an HTTP/2 stream, so the proxy
+    /// counts every message that is not the first of its stream.
     renewals: AtomicUsize,
     connections: AtomicUsize,
-    /// Whether the proxy behaves like a machine without power: connections stay, and nothing comes back.
+    /// Whether the proxy acts like a machine that has lost power: connections stay open, but get no answers.
     is_gone: AtomicBool,
     /// Whether pings are still forwarded while `is_gone` is set.
     passes_pings: AtomicBool,
@@ -54,7 +55,7 @@ impl Proxy {
         store.write_all(&preface)?;
         let mut streams = HashSet::new();
         loop {
-            // HTTP/2: three bytes for the length, one for the kind, one for the flags, four for the stream.
+            // An HTTP/2 frame header: 3 bytes of length, 1 of type, 1 of flags, and 4 of stream id.
             let mut frame = vec![0; 9];
             client.read_exact(&mut frame)?;
             let (is_ping, is_answer) = (frame[3] == 6, frame[4] & 1 == 1);
@@ -115,8 +116,8 @@ fn an_executor_outlives_one_of_the_stores_machines() {
     last.passes_pings.store(true, Ordering::Relaxed);
     last.is_gone.store(true, Ordering::Relaxed);
     wait_until("the executor has noticed", || cluster.says("executor-0", "lost the connection"));
-    // The executor reconnects at most once in 1.75 s, and its lease lasts 5 s. A slow machine only lowers the
-    // number of attempts.
+    // The executor reconnects at most once in 1.75 s, and its lease lasts 5 s, so four attempts are an upper
+    // bound. A slow machine only lowers the number.
     let attempts = last.connections.load(Ordering::Relaxed) - before;
     assert!(attempts <= 4, "it dialled {attempts} times before it gave up its lease");
 }

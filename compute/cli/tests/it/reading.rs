@@ -1,5 +1,5 @@
-//! Real-world files, read by queries and datasets: every value is the one in the file, or there is an error
-//! that names the cause.
+//! Tests of reading real-world files with queries and datasets. Either every value is read as it is in the
+//! file, or the read fails with an error that names the cause.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -79,7 +79,7 @@ fn names_of_files_mean_what_they_say() {
     let people = "id,name\n1,Ada\n2,Bob\n";
     let both = ["1\tAda", "2\tBob"];
     assert_finds(&[("DATA.CSV", people)], "DATA.CSV", "SELECT * FROM t", &both);
-    // Taken as a pattern, this name would match data1.csv.
+    // The brackets must be taken literally: as a glob pattern, this name would match `data1.csv`.
     assert_finds(
         &[("data[1].csv", people), ("data1.csv", "id\n3\n")],
         "data[1].csv",
@@ -141,7 +141,7 @@ fn faults_name_file_line_and_cause() {
         let error = cx.register_files("t", &below(&folder, file)).unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
     }
-    // Lines of text are not inspected before they are read.
+    // A file in the format `text` is not inspected when it is registered, so only the query fails.
     cx.register_files_with("t", &below(&folder, "latin.csv"), &options("format", "text")).unwrap();
     let error = answer(&cx, "SELECT * FROM t").unwrap_err().to_string();
     assert!(error.contains("latin.csv, line 2: the byte 0xE9 is not valid UTF-8"), "{error}");
@@ -207,7 +207,8 @@ fn sql_can_say_how_a_file_is_written() {
     assert_eq!(answer(&cx, "SELECT sum(amount) FROM u").unwrap(), ["3"]);
 }
 
-/// The `id` column of a long file has only integers, except in its last row.
+/// The `id` column of a long file has only integers, except in its last row. That row does not fit the
+/// inferred type, so the query must run again with `id` as a float.
 #[test]
 fn late_values_run_a_query_again() {
     let rows: String = (0..40_000).map(|id| format!("{id},{}\n", "x".repeat(40))).collect();

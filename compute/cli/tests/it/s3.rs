@@ -31,7 +31,7 @@ fn add_processes(cluster: &mut Cluster, scheduler_flags: &[&str], executors: usi
     }
 }
 
-/// Puts files below `s3://data/in`, and into a folder.
+/// Writes the same files below `s3://data/in` and into a local folder. Returns that folder.
 fn put_both(bucket: &Bucket, files: &[(&str, &[u8])]) -> TempDir {
     let folder = folder(&[]);
     for (name, content) in files {
@@ -55,7 +55,7 @@ fn parquet<T: quorate_dataset::Row>(values: Vec<T>) -> Vec<u8> {
     fs::read(below(&folder, "out/part-00000.parquet")).unwrap()
 }
 
-/// Returns all lines, sorted, because the order within a part depends on the shuffle.
+/// Returns all lines, sorted, because their order in an output file depends on the shuffle.
 fn sorted<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
     let mut lines: Vec<&str> = texts.into_iter().flat_map(|text| text.lines()).collect();
     lines.sort_unstable();
@@ -170,7 +170,8 @@ fn a_cluster_needs_no_common_folder() {
     assert!(!expected.is_empty());
 }
 
-/// While a job's tasks wait, another writer creates a folder with the name of the job's output.
+/// While a job's task is held at a gate, another writer creates a folder with the name of the job's output.
+/// The job must then fail, and leave that folder as it is.
 #[test]
 fn an_output_is_hidden_until_the_end_and_replaces_nothing() {
     for fault in [None, Some(Fault::AnswersRenames("501 Not Implemented"))] {

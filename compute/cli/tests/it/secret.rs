@@ -69,7 +69,7 @@ fn only_who_has_the_secret_submits_a_job() {
             .contains("at least 16 bytes")
     );
 
-    // Replay a record that the client once wrote.
+    // A replay attack: write back the signed record that the client submitted. The job must not run again.
     let key = "/compute/jobs/mapreduce-3";
     let stored: Value = serde_json::from_str(&cluster.store(&["get", key, "--write-out", "json"])).unwrap();
     let submitted = (stored["kvs"][0]["create_revision"].as_i64().unwrap() + 1).to_string();
@@ -83,8 +83,7 @@ fn only_who_has_the_secret_submits_a_job() {
     assert_eq!(files.read("runs"), "\n");
 }
 
-/// Returns, for a caller without the secret, a scheduler's answer to a request for work, and an executor's
-/// answer to a request for a shuffle file.
+/// Without the secret, asks the scheduler for work and an executor for a shuffle file. Returns both answers.
 fn ask_as_stranger(cluster: &Cluster) -> [String; 2] {
     let address = cluster.store(&["get", "--prefix", "/compute/scheduler", "--print-value-only"]);
     let scheduler = format!("http://127.0.0.1:{}", serde_json::from_str::<Value>(&address).unwrap()["port"]);
@@ -127,7 +126,8 @@ fn the_ports_answer_no_stranger() {
 fn an_open_port_is_said_at_the_start() {
     let files = files();
     for role in ["scheduler", "executor"] {
-        // The process exits because the certificate is missing, before it listens or connects.
+        // The warning comes first. The missing certificate then ends the process before it listens or
+        // connects.
         let warns = |flags: &[&str]| {
             files.run(&[&[role, "--cacert", "missing"], flags].concat()).errors.contains("no authentication")
         };

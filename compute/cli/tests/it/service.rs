@@ -159,7 +159,7 @@ fn cancelling_a_job_kills_its_commands() {
     let cluster = Cluster::start(program(), 1);
     let folder = folder(&[("in", b"x\n" as &[u8])]);
     let (input, id) = (below(&folder, "in"), below(&folder, "id"));
-    // The command ends when the test's folder is removed, at the latest.
+    // The command loops only while its id file exists, so it cannot outlive the test's folder.
     let map = format!("echo $$ >{id}.new; mv {id}.new {id}; while [ -e {id} ]; do sleep 0.1; done");
     let mut job =
         cluster.command(&["mapreduce", "--cluster", "--input", &input, "--map", &map, "--reduce", "cat"]);
@@ -230,7 +230,7 @@ fn keys_are_read_at_one_revision_and_written() {
     let copy = ["mapreduce", "--input", &below(&folder, "large"), "--map", "cat", "--reduce", "cat"];
     cluster.printed(&[&copy[..], &["--partitions", "1", "--output-keys", "/large/"]].concat());
     assert_eq!(cluster.store(&["get", "--prefix", "/large/", "--keys-only"]).split_whitespace().count(), 2);
-    // Compact, so that the revision is gone.
+    // Compact the store, so that revision 1 can no longer be read.
     cluster.store(&["compact", "2"]);
     let error = cluster.error(&["sql", "SELECT key FROM t", "--table", "t=keys@1:/in/", "--cluster"]);
     assert!(error.contains("required revision has been compacted"), "{error}");

@@ -1,4 +1,4 @@
-//! `quorate-compute` in a folder of files, as a user runs it there.
+//! A helper that runs `quorate-compute` in a temporary folder of files, as a user would from a shell.
 
 use std::fs;
 use std::path::PathBuf;
@@ -44,8 +44,8 @@ impl Shell {
         Said { is_success: result.status.success(), output, errors }
     }
 
-    /// Runs a query, over the table `t` if there is a pattern. Options for reading may follow the pattern,
-    /// separated by spaces.
+    /// Runs a query. Unless `pattern` is empty, its first word names the files of the table `t`, and each
+    /// further word is passed as a `--read` option.
     pub fn sql(&self, pattern: &str, query: &str) -> Said {
         let mut words = pattern.split_whitespace();
         let table = words.next().map(|pattern| format!("--table=t={pattern}"));

@@ -1,4 +1,5 @@
-//! `quorate-compute mapreduce` as Hadoop Streaming: variables, counters, and one command for each file.
+//! Tests that `quorate-compute mapreduce` behaves like Hadoop Streaming: it sets the same environment
+//! variables, supports counters, and runs the map command once for each file.
 
 use std::process::{Command, Output};
 use std::time::Instant;
@@ -119,8 +120,8 @@ fn a_terminal_shows_how_a_job_gets_on() {
         );
         text(Command::new("script").args(["-qec", &job, "/dev/null"]).output().unwrap().stdout)
     };
-    // If the program stalls for a second, its progress line skips a number, or appears for a short job. So a
-    // run with wrong output is retried, up to four times, if its duration shows such a stall.
+    // On a busy machine the program may stall for a second. Its progress line then skips a second, or appears
+    // even for a short job. So wrong output is retried, up to four times, if the run took a second too long.
     let check = |seconds: f64, is_right: fn(&str) -> bool| {
         for _ in 0..5 {
             let begun = Instant::now();

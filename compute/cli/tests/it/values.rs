@@ -1,5 +1,5 @@
-//! Queries over text files either interpret the values as a careful person would, or print a message that
-//! says what is wrong.
+//! Tests of how the values in text files are interpreted. A query must either read a value as its author
+//! meant it, or print a message that says what is wrong.
 
 use crate::shell::Shell;
 
