@@ -162,7 +162,8 @@ fn name_of(suite: &rustls::SupportedCipherSuite) -> String {
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }
 
-/// Returns the IANA name for a configured name. Go has older names for two suites.
+/// Returns the IANA name for a configured name. Go also accepts the names of the two ChaCha20 suites without
+/// their suffix `_SHA256`.
 fn canonical(name: &str) -> String {
     if name.ends_with("_CHACHA20_POLY1305") { format!("{name}_SHA256") } else { name.to_owned() }
 }

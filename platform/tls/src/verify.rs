@@ -2,8 +2,9 @@
 //! its name is allowed.
 //!
 //! A certificate that is itself in the file of trusted authorities (the CA file) is trusted directly, as in
-//! Go. This needs its own check, because `webpki` refuses the most common such certificate: a self-signed one
-//! that `openssl req -x509` marks as an authority.
+//! Go. This module checks that case itself. Such a certificate is usually self-signed with
+//! `openssl req -x509`, which marks it as an authority, and `webpki` refuses an authority's certificate as
+//! that of a server or client.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

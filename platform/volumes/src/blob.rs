@@ -37,15 +37,16 @@ impl BlobId {
         BlockId { volume: self.volume, bucket: owner, epoch: self.epoch, nonce: self.nonce, index }
     }
 
-    /// Returns true if the blob is fenced at its owner's `epoch`: the upload began so long ago that the owner
-    /// refuses to commit or reserve the blob, unless it lists the blob already.
+    /// Returns true if the blob is *fenced* when its owner is at `epoch`: the upload began at least
+    /// `FENCE_EPOCHS` epochs ago. The owner refuses to commit or reserve a fenced blob that it does not list
+    /// yet.
     pub fn is_fenced(self, epoch: u32) -> bool {
         epoch.saturating_sub(self.epoch) >= FENCE_EPOCHS
     }
 }
 
-/// The number of epochs after which an upload can no longer be committed. One is not enough: an epoch may end
-/// just after the upload has begun.
+/// The number of epochs after which an upload can no longer be committed. One epoch would not be enough: an
+/// epoch may end just after the upload has begun.
 pub const FENCE_EPOCHS: u32 = 2;
 
 impl Blob {

@@ -13,8 +13,9 @@
 //! third decides, writes get the later time and expiry the earlier, so objects expire late. A lone
 //! member has only its own clock.
 //!
-//! A clock is kept as its *base*: its value when this member's monotonic clock was 0. So a timestamp needs no
-//! message, and a jump of this member's wall clock changes only its own reading.
+//! Each voter's clock is stored as a *base*: the time that it showed when this member's monotonic clock was
+//! 0. The base plus the monotonic time is that voter's current time. So a timestamp can be computed without
+//! asking the voters, and a jump of this member's wall clock does not affect the other voters' bases.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -22,7 +23,7 @@ use alloc::vec::Vec;
 use quorate_group::Now;
 
 /// Two clocks agree if they differ by at most this much. The tolerance exceeds the timeout for reading a
-/// voter's clock.
+/// voter's clock, so that a slow answer alone does not make a clock look wrong.
 const TOLERANCE_MS: u64 = 5_000;
 
 /// If the voters' clocks were last read longer ago than this, a write waits until they are read again.

@@ -11,7 +11,8 @@ pub enum Error {
     /// The directory has an entry of this kind and name already.
     NameTaken,
     TooManyGroups,
-    /// A member that would hold the new group lacks file descriptors (or, for `NoThreads`, threads).
+    /// A member that would hold the new group has too few file descriptors. `NoThreads` is the same for
+    /// threads.
     NoDescriptors,
     NoThreads,
     TooLarge,
@@ -71,7 +72,7 @@ impl fmt::Display for Error {
 impl core::error::Error for Error {}
 
 // The error type of the S3 service uses the same tags for the same errors. The tags below 12 that are unused
-// here belong to its own errors.
+// here belong to errors that only the S3 service has.
 layout!(enum Error "error: unknown kind" {
     1 => NoSuchOwner,
     2 => NameTaken,

@@ -1,8 +1,9 @@
 //! Decides whether a folder of blocks is a member's own.
 //!
-//! A member removes the blocks that its store does not list, so it must never take another store's folder for
-//! its own. The cluster id cannot distinguish them: it is derived from the flags, so a restored or newly
-//! founded cluster has the same cluster id, and the same group ids.
+//! A member removes the blocks that no owner in its object store lists, so it must never mistake another
+//! store's folder for its own. The cluster id cannot tell two stores apart: it is derived from the
+//! command-line flags, so a cluster that is restored or founded anew with the same flags has the same cluster
+//! id, and the same group ids.
 //!
 //! So the folder has a [`Label`], and the data directory keeps a copy.
 //!
@@ -10,11 +11,11 @@
 //! |---|---|
 //! | `folder` | a missing or exchanged folder. This needs no other member, and works at every cluster level |
 //! | `generation` | an older copy of the data directory, which would take newer blocks for garbage |
-//! | `store`, `member` | whether a former member of this store had the folder. Used if there is no copy |
+//! | `store`, `member` | a folder of a former member of this store. Used only if the label has no copy |
 //!
-//! The copy is written before the label, so the label's generation never exceeds the copy's. Only a folder's
-//! first label is written before its copy. That label has generation 0, and is ignored until the copy exists.
-//! Release 0.3 wrote no labels, and ignores them.
+//! On each update the copy is written first, so the label's generation never exceeds the copy's. The one
+//! exception is a folder's first label, which is written before its copy. That label has generation 0, and is
+//! ignored until the copy exists. Release 0.3 wrote no labels, and ignores them.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -26,7 +27,7 @@ pub struct Label {
     /// The folder's random id.
     pub folder: u64,
     pub member: u64,
-    /// A counter that rises while blocks are written.
+    /// A counter that is incremented periodically while blocks are being written.
     pub generation: u64,
     /// See [`Directory::store_id`](quorate_directory::Directory::store_id); `None` below level 6.
     pub store: Option<u64>,
@@ -103,8 +104,8 @@ pub struct Facts<'a> {
 pub enum Verdict {
     /// The folder is the member's, and must get this label.
     Own(Label),
-    /// The folder has no blocks, and the member has never had any. The folder gets this label once there is
-    /// an object store.
+    /// The folder has no blocks, and none are expected: the member has had none, or the operator has declared
+    /// them lost. The folder gets this label once there is an object store.
     Unused(Label),
     /// Nothing in the folder may be used or changed until the store's id and the former members have been
     /// read linearizably (`Facts::is_confirmed`).
@@ -154,7 +155,7 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
         (Some(copy), Some(label)) => Verdict::Refuse(stranger(&label, member, store.or(copy.store))),
         (Some(_), None) => Verdict::Refuse(Refusal::Unproven),
         (None, Some(label)) => judge_inherited(facts, &label, kept),
-        // Blocks, but neither a label nor a copy of one: release 0.3, which had no labels, wrote this folder.
+        // There are blocks, but no label and no copy. Release 0.3, which had no labels, left such folders.
         (None, None) => match facts.origin {
             Origin::Replaced | Origin::Restarted { has_volumes: true } => Verdict::Own(new),
             _ => Verdict::Refuse(Refusal::Unproven),

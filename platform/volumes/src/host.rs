@@ -87,7 +87,7 @@ pub trait Host: Send + Sync {
     /// higher level may be sent or proposed.
     fn level(&self) -> u32;
 
-    /// Returns the cluster's write quorum, which new groups get.
+    /// Returns the write quorum with which new groups are created.
     fn write_quorum(&self) -> u32;
 
     /// Returns true if this member believes that it leads a group.
@@ -128,11 +128,11 @@ pub trait Host: Send + Sync {
 
     fn free_space(&self) -> FreeSpace;
 
-    /// Returns the state of the disk, without waiting for it.
+    /// Returns the last known state of the disk. Does not block on I/O.
     fn disk(&self) -> DiskState;
 
-    /// Returns the scrub position that any incarnation of the member saved last. Losing it only restarts the
-    /// scrub.
+    /// Returns the scrub position that this member saved last, possibly before a restart. If the position is
+    /// lost, the scrub merely starts afresh.
     fn scrub_position(&self) -> Task<'_, Option<ScrubPosition>>;
 
     fn save_scrub_position(&self, position: ScrubPosition) -> Task<'_, ()>;
@@ -145,7 +145,7 @@ pub trait Host: Send + Sync {
 
     fn now(&self) -> quorate_group::Now;
 
-    /// Returns a random number that no incarnation of any member has drawn before, except with
+    /// Returns a random number that no member has drawn before, not even before a restart, except with
     /// negligible probability.
     fn nonce(&self) -> u64;
 

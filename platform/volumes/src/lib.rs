@@ -8,8 +8,8 @@
 //! | owner | a consensus group that lists the blobs which it needs: see [`Owner`] |
 //! | epoch | a counter that an owner raises at intervals, so that no clock decides what is garbage |
 //!
-//! An upload that began two epochs ago is *fenced*: it can no longer commit, unless the owner
-//! already lists its blob.
+//! An upload that began two or more epochs ago is *fenced*: it can no longer commit, unless the owner already
+//! lists its blob because the upload has reserved it.
 //!
 //! [`Volumes`] is written as futures which reach clock, disk and network only through a [`Host`]: the server
 //! polls them with threads, the simulator in an order that its seed decides.
@@ -22,7 +22,7 @@
 //! 3. A member removes a block that is not garbage only after all replicas of the block's volume have
 //!    confirmed that they have it.
 //! 4. A reachable member is removed from the cluster only after a majority of the remaining replicas has
-//!    confirmed each of its blocks.
+//!    confirmed each of that member's blocks.
 #![no_std]
 #![forbid(unsafe_code)]
 

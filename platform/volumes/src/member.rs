@@ -6,7 +6,7 @@
 //! | `owners` | finds the groups that own blobs |
 //! | `writer`, `download` | upload blobs to the replicas of a volume, and download them |
 //! | `serve` | answers other members |
-//! | `heartbeat` | finds members that hang, and tells members that uploads have skipped them |
+//! | `heartbeat` | finds members that hang, and sends hints to members that have missed blocks |
 //! | `repair` | runs `fetch`, `garbage` and `moves` in rounds |
 //! | `fetch` | fetches the blocks that this member lacks |
 //! | `garbage` | removes blocks that no owner lists |

@@ -1,5 +1,5 @@
-//! Operator commands for all members. They wait for as long as the work takes; [`Volumes::reports`] shows the
-//! progress.
+//! Operator commands that run on all members. They wait for as long as the work takes; [`Volumes::reports`]
+//! shows the progress.
 
 use alloc::vec::Vec;
 
@@ -26,8 +26,8 @@ impl Volumes {
     /// Returns the report and the health of every voter, by id. Below level 6, other members send only a
     /// report. If `limit_ms` is given, it limits the wait for each member.
     ///
-    /// If uploads have skipped a member and it has not been told yet, its count of missing blocks is too low.
-    /// [`Health::is_counted`] is set to false for such a member.
+    /// A member that has missed blocks of an upload, and has not received the hint yet, reports too few
+    /// missing blocks. [`Health::is_counted`] is set to false for such a member.
     pub async fn survey_members(&self, limit_ms: Option<u64>) -> Vec<(u64, Option<Report>, Option<Health>)> {
         let request =
             if self.host.level() < 6 { Request::Report } else { Request::Heartbeat { missed: Vec::new() } };

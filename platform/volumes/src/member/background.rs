@@ -42,8 +42,8 @@ impl Volumes {
                 self.hint_after_moves(&volumes, &mut generations);
                 let up: Vec<u64> = self.host.members().voters().filter(|id| self.is_alive(*id)).collect();
                 self.report_free_space(&up);
-                // A change in the volumes, the live members or this member's disk may call for a repair, or
-                // allow one.
+                // A change in the volumes, the live members or this member's disk may make a repair
+                // necessary, or let a stalled repair go on.
                 let now = (volumes, up, self.free_space_of(own), self.host.disk().failure.is_some());
                 if seen.replace(now.clone()) != Some(now) {
                     self.compare(None);
@@ -53,8 +53,8 @@ impl Volumes {
                     self.signal(|state| &mut state.repair);
                 }
                 if self.host.leads(FIRST_GROUP) {
-                    // Bound the wait: the disks must be checked, and a member that has stopped answering
-                    // would otherwise block this loop.
+                    // Limit the wait. Otherwise a member that has stopped answering would block this loop,
+                    // which must keep checking the disks.
                     race(self.settle_moves(), self.host.sleep(4 * WATCH_MS)).await;
                 }
             }

@@ -135,8 +135,8 @@ impl Volumes {
             (
                 member != own || !has_own,
                 silent.contains(&member) || self.is_suspected(member),
-                // If this member has no sound copy, it is asked late, but it is still asked. It may have a
-                // copy that failed an earlier read, and that copy may be the last one.
+                // If this member has no sound copy, it comes after the other responsive members. It is still
+                // asked, because it may have a copy that failed an earlier read, and no other may be left.
                 member == own,
                 !volume.is_held_by(member),
                 volume.joining.contains(&member),

@@ -1,8 +1,9 @@
 //! The step of a [round of repair](super::repair) that fetches the blocks which this member lacks.
 //!
 //! The owners say which blocks a volume has, so one rule covers a member that was down, a damaged block, an
-//! empty disk and a new replica: fetch what is listed and not here. Comparing replicas with each other
-//! instead would bring deleted blocks back, and would not notice a block that all replicas have lost.
+//! empty disk and a new replica: fetch every block that an owner lists and this disk lacks. Comparing
+//! replicas with each other instead would bring deleted blocks back, and would not notice a block that all
+//! replicas have lost.
 //!
 //! There is one exception. An owner without a majority cannot list its blobs, which would hold up the move of
 //! every volume. So after a while a new replica copies all blocks of that owner from the volume's other

@@ -30,7 +30,7 @@ const GRACE_EPOCHS: u32 = 2;
 pub(super) type Unlisted = BTreeMap<(u32, BlobId), u32>;
 
 impl Volumes {
-    /// Removes the garbage of these owners, and the blocks of deleted ones.
+    /// Removes the garbage of the owners in `of`, and all blocks of deleted owners.
     ///
     /// # Errors
     /// An owner does not answer, or the disk fails to remove blocks. The text says which.
@@ -60,7 +60,7 @@ impl Volumes {
                     Some(owner) => match garbage_in(owner, blocks, &before, unlisted).await {
                         Ok(found) => garbage.extend(found),
                         Err(error) => {
-                            // Do not wait for this owner again in this round.
+                            // Skip this owner for the rest of the round, to avoid another timeout.
                             owners.remove(&id);
                             unlisted.extend(before.extract_if(.., |(of, _), _| *of == id));
                             result = Err(format!("a group does not say what it lists: {error}"));

@@ -20,7 +20,8 @@ impl Volumes {
         let (report, volumes, now) = (self.report(), self.own_volumes(), self.now_ms());
         let (DiskState { failure, used_bytes, .. }, has_volumes) = (self.host.disk(), self.has_volumes());
         let clock_offset_ms = self.clock_offset_ms().unwrap_or(0);
-        // A member refuses blocks while it is being removed.
+        // A member refuses new blocks while it is being removed, so its count of missing blocks may be too
+        // low.
         let is_leaving = self.is_being_removed();
         self.state(|state| {
             let is_current =
