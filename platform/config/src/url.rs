@@ -47,7 +47,7 @@ pub struct Url {
     port: u16,
 }
 
-/// The reason why a text cannot be parsed as a [`Url`]. Parsing has no side effects.
+/// The reason why a text cannot be parsed as a [`Url`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
     /// The text is empty or only whitespace.
@@ -116,7 +116,7 @@ impl Url {
         Url { host: host.to_owned(), ..self.clone() }
     }
 
-    /// Returns `host:port`, ready to be resolved and dialled.
+    /// Returns `host:port`, ready to be resolved and dialled. For a local socket, returns its path.
     pub fn authority(&self) -> String {
         if self.socket_path().is_some() {
             return self.host.clone();
@@ -134,7 +134,8 @@ impl Url {
     }
 
     /// Returns the address to listen on. The host must be an IP address, `localhost`, or empty (every IPv4
-    /// interface). Returns `None` for any other host name, because it may resolve to another machine.
+    /// interface). Returns `None` for a local socket, and for any other host name, because that name may
+    /// resolve to another machine.
     pub fn bind_address(&self) -> Option<SocketAddr> {
         if self.socket_path().is_some() {
             return None;
@@ -209,9 +210,9 @@ pub fn same_urls(a: &[String], b: &[String]) -> bool {
     !a.is_empty() && set(a) == set(b)
 }
 
-/// Returns true if every URL in each list has a match in the other list. Two URLs match if they are equal,
-/// or if only their hosts differ and these resolve to a common address. Host names are resolved only in
-/// the second case.
+/// Returns true if the lists are not empty and every URL in each list has a match in the other list. Two URLs
+/// match if they are equal, or if only their hosts differ and these resolve to a common address. Host names
+/// are resolved only in the second case.
 pub fn lead_to_same_places(a: &[Url], b: &[Url]) -> bool {
     let has_all = |of: &[Url], others: &[Url]| {
         of.iter().all(|url| others.iter().any(|other| is_same_place(url, other)))

@@ -17,8 +17,8 @@ impl Config {
         self.validate_cluster()
     }
 
-    /// Like [`Config::validate`], for a member that has run before: the settings of the initial cluster are
-    /// ignored then.
+    /// Like [`Config::validate`], but skips the checks of the initial cluster. This is for a member that has
+    /// run before, which ignores those settings.
     pub fn validate_again(&self) -> Result<(), ConfigError> {
         if self.name.is_empty() {
             return Err(ConfigError::NoName);
@@ -220,7 +220,7 @@ fn is_domain(text: &str) -> bool {
     text.split('.').all(is_label) && text.parse::<IpAddr>().is_err()
 }
 
-/// Returns true if `name` is `domain`, or a name below it.
+/// Returns true if `name` is `domain`, or a subdomain of it.
 fn is_within(name: &str, domain: &str) -> bool {
     name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }

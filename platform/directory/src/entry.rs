@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The number of replicas of a group, unless its own settings or the cluster's specify another.
+/// The number of replicas of a group, if neither the group's settings nor the cluster's specify a number.
 pub(crate) const DEFAULT_REPLICAS: u32 = 3;
 
 /// The settings of a group, which an operator chooses.
@@ -11,7 +11,7 @@ pub(crate) const DEFAULT_REPLICAS: u32 = 3;
 pub struct GroupSettings {
     /// How many members should have a replica. 0 means the cluster's default.
     pub replicas: u32,
-    /// The port on which every member serves this group and no other. 0 for none.
+    /// A dedicated client port, on which every member serves only this group. 0 means no such port.
     pub port: u16,
     /// Bytes of data above which writes are refused. 0 means each member's configured quota.
     pub quota_bytes: u64,
@@ -20,7 +20,8 @@ pub struct GroupSettings {
 }
 
 impl GroupSettings {
-    /// Returns the number of replicas in a cluster that has not set a number of its own. See
+    /// Returns the number of replicas that these settings ask for, with the built-in default in place of 0.
+    /// To take the cluster's own default into account, use
     /// [`Directory::wanted_replicas`](crate::Directory::wanted_replicas).
     pub fn wanted_replicas(&self) -> usize {
         match self.replicas {
@@ -47,7 +48,7 @@ pub struct DirectoryEntry {
     pub joining: Vec<u64>,
     /// The members outside `replicas` that may still have a replica.
     pub leaving: Vec<u64>,
-    /// A counter that rises with every move. It stays 0 while the cluster's level is below 5.
+    /// A counter that is incremented with every move. It stays 0 while the cluster's level is below 5.
     pub generation: u64,
 }
 
@@ -85,15 +86,15 @@ impl DirectoryEntry {
     }
 }
 
-/// The intended or actual placement of the replicas of a group.
+/// The members that hold, or ought to hold, the replicas of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
     pub id: u32,
     pub replicas: Vec<u64>,
 }
 
-/// Identifies a move of a group's replicas. `generation` is the value that the entry's counter of moves got
-/// when this move began.
+/// Identifies a move of a group's replicas. `generation` is the move's number, as recorded in the group's
+/// directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
     pub id: u32,
@@ -105,6 +106,6 @@ pub struct Move {
 pub struct NodeSettings {
     /// The member's zone; empty for none. Members of one zone may fail together.
     pub zone: String,
-    /// True if the member should hold no replicas but that of the first group.
+    /// True if the member should hold no replicas, except its replica of the first group.
     pub is_drained: bool,
 }

@@ -10,7 +10,7 @@ pub enum Error {
     NotFound,
     PortTaken,
     TooManyEntries,
-    /// The change names a member that does not vote.
+    /// The change names a member that is not a voter of the cluster.
     MemberNotFound,
     /// The change would leave no member that may hold replicas.
     LastReplica,

@@ -1,15 +1,15 @@
 //! The kinds of the directory's entries.
 //!
 //! Each kind has its own namespace, so that a bucket can have the same name as a keyspace. In the directory,
-//! a name begins with its kind's prefix, with which no keyspace's name can begin. The prefix is the only
-//! record of the kind.
+//! a name begins with its kind's prefix. Keyspaces have the empty prefix, and their names cannot begin with
+//! another kind's prefix. An entry's kind is not stored anywhere else.
 
 use alloc::string::String;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupKind {
     Keyspace,
-    /// The records of an object store's bucket.
+    /// A bucket of the object store. Its group holds the records of the bucket's objects.
     Bucket,
     /// An entry that says which members store one part of the buckets' blocks. It is placed and moved like a
     /// group, but no group runs for it.
@@ -36,7 +36,7 @@ impl GroupKind {
         }
     }
 
-    /// Returns the kind of the entry with this full name, as its prefix tells.
+    /// Returns the kind of the entry with this full name, which is determined by the name's prefix.
     pub fn of(name: &str) -> GroupKind {
         let has_prefix = |kind: &GroupKind| name.starts_with(kind.prefix());
         GroupKind::ALL.into_iter().rfind(has_prefix).unwrap_or(GroupKind::Keyspace)
@@ -64,8 +64,9 @@ impl GroupKind {
     }
 }
 
-/// Returns true for a group that all requests of its service need, such as the access keys of S3. It has a
-/// replica on every voter. Its name, without the kind's prefix, begins with a dot, which users cannot choose.
+/// Returns true for a system group: a group that its service needs for every request, such as the bucket with
+/// S3's access keys. Such a group has a replica on every voter. Its name, without the kind's prefix, begins
+/// with a dot. Users cannot choose such a name.
 pub fn is_system_group(name: &str) -> bool {
     name.starts_with('.')
 }

@@ -8,14 +8,14 @@
 //!
 //! [`DirectoryChange::Place`] says where the replicas ought to be. Members that gain a replica are `joining`,
 //! and members that lose one are `leaving`. The group's leader changes its membership accordingly, and then
-//! reports that with [`DirectoryChange::Settle`]. Until then a member that leaves keeps its replica, which
-//! may still be needed. It cannot tell by itself when the move is over, because a member that is removed from
-//! a consensus group may never learn of its removal. As all of this is replicated, the next leader continues
-//! a move.
+//! reports that with [`DirectoryChange::Settle`]. Until then a leaving member keeps its replica, which may
+//! still be needed. That member cannot tell by itself when the move is over, because a member that is removed
+//! from a consensus group may never learn of its removal. The state of a move is replicated, so a new leader
+//! continues an unfinished move.
 //!
-//! A report can arrive late, when the replicas have moved again and are returning to the same members. So
-//! from cluster level 5 on, a report names the move by the entry's *generation*, a counter of its moves:
-//! [`DirectoryChange::SettleMoves`].
+//! A report can arrive so late that the replicas have since moved away and are moving back to the same
+//! members. If it named only the members, it would end the wrong move. So from cluster level 5 on, a report
+//! names the move by the entry's *generation*, a counter of its moves: [`DirectoryChange::SettleMoves`].
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -99,7 +99,8 @@ pub enum DirectoryChange {
     },
     /// Sets the default number of replicas, for entries that do not set their own. Requires level 6.
     DefaultReplicas(u32),
-    /// See [`Directory::recover`]. The lost members also leave the members table. Requires level 6.
+    /// See [`Directory::recover`]. The lost members are also removed from the cluster's table of members.
+    /// Requires level 6.
     Recover(Recovery),
     /// Sets whether keyspaces without users of their own require clients to log in as users of the cluster.
     /// Requires level 6.
@@ -132,8 +133,8 @@ pub struct Directory {
     recovery: Recovery,
 }
 
-/// Omits the fields that are not in use. Tests compare this `Debug` output with recordings from cluster
-/// levels below 6, which did not have them.
+/// Omits the fields of cluster level 6 while they are not in use, because tests compare this `Debug` output
+/// with recordings from earlier levels, which lack those fields.
 impl fmt::Debug for Directory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Directory");
@@ -215,8 +216,8 @@ impl Directory {
         self.replicas = (replicas > 0).then_some(replicas);
     }
 
-    /// Returns the number of replicas that an entry should have, or `None` for one on every voter. `name` is
-    /// without the kind's prefix.
+    /// Returns the number of replicas that an entry should have, or `None` if it should have a replica on
+    /// every voter. `name` does not include the kind's prefix.
     pub fn wanted_replicas(&self, name: &str, settings: &GroupSettings) -> Option<usize> {
         (!is_system_group(name)).then(|| self.replicas_for(settings))
     }
@@ -252,7 +253,7 @@ impl Directory {
         self.get(name).filter(|_| GroupKind::of(name) == GroupKind::Keyspace)
     }
 
-    /// Returns the entries of all kinds, by name.
+    /// Returns the entries of all kinds, ordered by their full names.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &DirectoryEntry)> {
         self.keyspaces.iter().map(|(name, keyspace)| (name.as_str(), keyspace))
     }
@@ -408,8 +409,8 @@ impl Directory {
         self.keyspaces.values().any(|keyspace| keyspace.serving().eq([member]))
     }
 
-    /// Like [`continue_alone`](Self::continue_alone), but removes the groups that are lost, and returns their
-    /// names.
+    /// Like [`continue_alone`](Self::continue_alone), but also removes the groups that are left without a
+    /// replica, and returns their names.
     pub fn reduce_to(&mut self, member: u64, has: impl Fn(u32) -> bool) -> Vec<String> {
         self.continue_alone(member, has);
         self.keyspaces.extract_if(.., |_, entry| entry.replicas.is_empty()).map(|(name, _)| name).collect()

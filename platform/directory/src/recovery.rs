@@ -1,7 +1,8 @@
 //! What the directory records when members are lost for good.
 //!
 //! A group that has lost its majority is *rebuilt*: one replica makes itself the only voter, and the others
-//! join it again. The directory names that replica, so that there is never a second one.
+//! join it again. The directory records which replica that is, so that two replicas never both become the
+//! only voter.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +15,9 @@ const INDEX_STEP: u64 = 1 << 40;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rebuild {
     pub member: u64,
-    /// The index of the entry that makes the replica the only voter. Because of the gap before it, every
-    /// other replica needs a snapshot, and so drops whatever it has that this one does not. The index also
-    /// shows whether the order has been carried out.
+    /// The index of the entry that makes the replica the only voter. The log has a gap before this index, so
+    /// every other replica needs a snapshot, and thereby drops any entries that the chosen replica lacks. The
+    /// index also shows whether the order has been carried out.
     pub index: u64,
 }
 
@@ -56,8 +57,9 @@ impl Directory {
 
     /// Removes the lost members, and records the orders to rebuild groups.
     ///
-    /// An order is ignored if its member has no replica. It is also ignored if a member that is not lost has
-    /// an order for the same index or a later one. So two recoveries at once cannot split a group.
+    /// An order is ignored if its member has no replica. It is also ignored if the group already has an order
+    /// with the same or a higher index, and that order's member still has its replica. So two concurrent
+    /// recoveries cannot split a group.
     pub fn recover(&mut self, recovery: &Recovery) {
         recovery.lost.iter().for_each(|member| self.remove_member(*member));
         self.recovery.lost.extend(&recovery.lost);
@@ -76,7 +78,8 @@ impl Directory {
     }
 
     /// Reduces the directory to one member, which continues alone with all volumes and with the groups for
-    /// which `has` returns true. The other groups stay without a replica, so that their blocks are kept.
+    /// which `has` returns true. The other groups lose all their replicas but stay in the directory, so that
+    /// their blocks are not removed as garbage.
     pub fn continue_alone(&mut self, member: u64, has: impl Fn(u32) -> bool) {
         self.nodes.clear();
         self.recovery.rebuilds.clear();

@@ -1,7 +1,7 @@
 //! Assesses every group and volume of a cluster: whether it serves, and how many more members it can lose.
 //!
-//! Status, health checks, metrics and the [guards](super::guards) of operators' commands all use this one
-//! function. They differ only in the members that they assume to be gone.
+//! Status, health checks, metrics and the [guards](super::guards) of operators' commands all use
+//! `Survey::assess`. They differ only in the members that they assume to be gone.
 //!
 //! A group is judged by the membership that its replicas report, not by the directory. The directory no
 //! longer lists a removed member, although the group needs that member's vote until it has committed the
@@ -29,7 +29,7 @@ pub enum State {
     UnderReplicated,
     /// The reports do not show whether it serves.
     Unknown,
-    /// A quorum of its replicas runs, but none of them leads. An election normally ends this in a moment.
+    /// A quorum of the group's replicas runs, but none of them leads. Normally a leader is elected soon.
     NoLeader,
     NoQuorum,
     /// No remaining member has the data.
@@ -93,8 +93,8 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Assesses the first group and all entries of the directory. It assumes that the members in `gone` have
-    /// stopped, besides those that did not answer.
+    /// Assesses the first group and all entries of the directory. The members in `gone` are treated as
+    /// stopped, like those that did not answer.
     pub fn assess(&self, gone: &[u64]) -> Vec<Health> {
         let left_out =
             self.answers.values().flatten().flat_map(|report| report.blocks.left_out.iter().copied());
@@ -111,8 +111,8 @@ impl Survey {
     }
 
     /// Returns the number of replicas that an entry should have. It is capped at the number of voters,
-    /// including drained ones: leaving those out would hide that a drain has cost a replica. Only a group
-    /// that is meant to be on every voter does not count drained voters.
+    /// including drained ones. Otherwise a group that has lost a replica through a drain would look healthy.
+    /// Drained voters are left out only for a group that is meant to be on every voter.
     fn wanted(&self, name: &str, entry: &DirectoryEntry) -> usize {
         match self.directory.wanted_replicas(name, &entry.settings) {
             Some(wanted) => wanted.min(self.members.voters().count()),
@@ -134,8 +134,8 @@ pub fn tolerance<'a>(groups: impl IntoIterator<Item = &'a Health>) -> Option<usi
 struct Assessor<'a> {
     survey: &'a Survey,
     gone: &'a [u64],
-    /// The members that have missed blocks of an upload and have not been told yet. They report too few
-    /// missing blocks.
+    /// The members that have missed blocks of an upload and have not been told yet. Their own counts of
+    /// missing blocks are therefore too low.
     left_out: Vec<u64>,
 }
 
@@ -172,8 +172,8 @@ impl Assessor<'_> {
         let all: BTreeMap<u64, &ReplicaReport> = self.survey.answers.keys().filter_map(reported).collect();
         let mut left = all.clone();
         left.retain(|member, _| !self.gone.contains(member));
-        // The next leader will be the remaining replica with the longest log. But the members in `gone` may
-        // still replicate a later membership before they stop. So require a quorum in both memberships.
+        // The next leader will be the remaining replica with the longest log. But a member in `gone` may have
+        // a newer membership, and replicate it before it stops. So require a quorum in both memberships.
         let [Some(next), Some(latest)] =
             [&left, &all].map(|replicas| replicas.values().max_by_key(|replica| replica.last).copied())
         else {
@@ -203,9 +203,9 @@ impl Assessor<'_> {
         }
     }
 
-    /// A block is acknowledged once a majority of its volume's replicas has it, so in every majority some
-    /// replica has the block. That no longer holds if replicas have lost blocks, so the volume's state is
-    /// unknown if every replica lacks some.
+    /// Assesses a volume. A block is acknowledged once a majority of its volume's replicas has it, so in
+    /// every majority some replica has the block. That no longer holds if replicas have lost blocks, so the
+    /// volume's state is unknown if every replica lacks some.
     fn volume(&self, entry: &DirectoryEntry) -> Finding {
         let blocks = |member: u64| {
             let report = self.survey.report(member).filter(|_| !self.gone.contains(&member))?;
@@ -213,8 +213,8 @@ impl Assessor<'_> {
         };
         let voters: Vec<u64> = entry.replicas.iter().chain(&entry.leaving).copied().collect();
         let holders: Vec<u64> = voters.iter().copied().filter(|member| blocks(*member).is_some()).collect();
-        // During a move, earlier blocks are on a majority of the earlier replicas, which include those that
-        // leave. New blocks need a majority of the new replicas.
+        // Blocks written before a move are on a majority of the old replicas, including the leaving ones. New
+        // blocks need a majority of the new replicas.
         let has_data = |member: &&u64| !entry.joining.contains(member);
         let with_data = holders.iter().filter(has_data).count();
         let intact = || {

@@ -10,7 +10,7 @@ use super::placement;
 use crate::{FIRST_GROUP, GroupId};
 
 /// The maximum number of directory entries of one kind that move at a time. The limit is per kind because
-/// volumes can take hours, and must not hold up keyspaces.
+/// moving a volume can take hours, and must not hold up keyspaces.
 const MAX_MOVING: usize = 16;
 
 /// The maximum number of leaderships that a member transfers at a time. Each transfer pauses its group
@@ -55,7 +55,7 @@ pub struct Cluster<'a> {
     pub members: &'a Members,
     pub directory: &'a Directory,
     pub is_connected: &'a dyn Fn(NodeId) -> bool,
-    /// Whether this member leads a group.
+    /// Returns true if this member leads the given group.
     pub leads: &'a dyn Fn(GroupId) -> bool,
 }
 

@@ -45,9 +45,9 @@ impl Survey {
     /// Returns the groups that could not commit the removal of a member, and the volumes whose blocks might
     /// be lost with it. The first group is not checked here: etcd's rules for membership changes cover it.
     ///
-    /// A running member hands its blocks over, and votes for some seconds after its removal. That is enough
-    /// for a cluster of two to shrink. In a larger cluster it is not: a group keeps its voters until the
-    /// replica that replaces the member has been copied.
+    /// A running member hands its blocks over, and votes for some seconds after its removal. In a cluster of
+    /// two, that is long enough for each group to commit the removal. In a larger cluster it is not, because
+    /// a group keeps the member as a voter until the data has been copied to the replacement replica.
     pub fn against_removal(&self, member: u64) -> Vec<Health> {
         let voters: Vec<u64> = self.members.voters().collect();
         let can_shrink =
@@ -98,9 +98,9 @@ impl Survey {
         groups
     }
 
-    /// Returns the keyspace if it is unsafe to move it to the members `to`: at least half of them are already
-    /// its voters, but have no up-to-date replica. New members that are down do no harm: they become voters
-    /// only once they have caught up.
+    /// Returns the keyspace if it is unsafe to move it to the members `to`. That is the case if at least half
+    /// of those members are voters of the keyspace that lack an up-to-date replica. New members that are down
+    /// do no harm: they become voters only once they have caught up.
     pub fn against_move(&self, keyspace: &str, to: &[u64]) -> Vec<Health> {
         let mut groups = self.assessed(|kind, name| kind == GroupKind::Keyspace && name == keyspace);
         groups

@@ -12,7 +12,7 @@ use quorate_ring::{self as ring, Factor, Key, Node, Ring};
 /// The number of points that each member has on the ring.
 const RING_POINTS: u32 = 64;
 
-/// No member has more than this percentage of its fair share of replicas or of leaderships.
+/// The bound on a member's number of replicas, and of leaderships, as a percentage of its fair share.
 const MAX_LOAD_PERCENT: u32 = 110;
 
 /// The replicas of dead members are replaced only while at least this many members are alive.
