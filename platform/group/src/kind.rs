@@ -1,7 +1,7 @@
 //! A kind of group: its commands, and what they do.
 //!
-//! Every kind keeps its data in the multi-version store. So all have the same checkpoints, snapshots and
-//! hashes. `docs/develop/changing.md` says how to add a kind.
+//! Every kind keeps its data in the multi-version store. So checkpoints, snapshots and hashes work in the
+//! same way for all kinds. `docs/develop/changing.md` says how to add a kind.
 
 use alloc::vec::Vec;
 
@@ -48,7 +48,7 @@ impl<S: Storage> Replicated for State<S> {
 pub struct Now {
     /// Milliseconds since an arbitrary fixed moment. The value never decreases.
     pub monotonic_ms: u64,
-    /// Wall-clock time, about the same on all members. It may jump.
+    /// Wall-clock time in microseconds, about the same on all members. It may jump.
     pub wall_us: u64,
 }
 
@@ -66,8 +66,9 @@ pub struct Context<O> {
     pub outputs: Vec<O>,
 }
 
-/// The behaviour of a kind of group. The implementing value is volatile: it is lost with the process. The
-/// replicated data is in [`Kind::State`], which only [`Kind::apply`] can change.
+/// The behaviour of a kind of group. The fields of the implementing type are not replicated or saved, so they
+/// are lost when the process ends. The replicated data is in [`Kind::State`], which only [`Kind::apply`] can
+/// change.
 pub trait Kind {
     type State: Replicated;
     type Command;
@@ -98,7 +99,7 @@ pub trait Kind {
     /// committed earlier have been applied.
     fn on_role(&mut self, _state: &Self::State, _context: &mut Context<Self::Output>) {}
 
-    /// Called when the log has refused a proposal.
+    /// Called when the orderer has dropped a proposal instead of adding it to the log.
     fn on_dropped(&mut self, _state: &Self::State, _proposal: Bytes) {}
 
     fn tick(&mut self, _state: &Self::State, _context: &mut Context<Self::Output>) {}

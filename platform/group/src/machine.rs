@@ -1,11 +1,11 @@
 //! Applies committed entries to the state of a [`Kind`], and returns the resulting outputs.
 //!
-//! The machine does not own the state, so that a host can share it with readers. [`decode`] does not need it,
-//! [`Machine::step`] reads it, and only [`Machine::apply`] writes it.
+//! The machine does not own the state, so that a host can share it with readers. [`decode`] does not need the
+//! state, [`Machine::step`] reads it, and only [`Machine::apply`] writes it.
 //!
 //! A member never skips an entry that it cannot decode, because its state would then diverge from that of the
-//! other members. It stops instead. A client cannot cause this, because the proposing member encodes only
-//! commands that it has understood.
+//! other members. The member stops instead. A client cannot cause this: the proposing member parses each
+//! request and encodes the command itself.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -34,7 +34,7 @@ pub enum Content<C> {
     Command(C),
 }
 
-/// A committed entry that this release does not know.
+/// A committed entry that this release cannot decode.
 #[derive(Debug)]
 pub struct UnknownEntry {
     index: Index,
@@ -175,7 +175,8 @@ impl<K: Kind> Machine<K> {
         if self.is_established != self.has_applied_own(state) {
             self.on_role(state, &mut context);
         }
-        // Report changes before answering, so that a client sees its own membership change.
+        // Report changes to the host before answering clients, so that a client that has changed the members
+        // sees its change in its next request.
         self.report_changes(state, new_leader.is_some(), out);
         self.finish(context, out);
         out.extend(new_leader.map(Output::NewLeader));

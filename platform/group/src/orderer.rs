@@ -1,14 +1,14 @@
 //! A consensus core, wrapped in the logic that every host needs.
 //!
-//! Proposals wait while no leader is known instead of being lost. Reads are grouped, and retried when a
+//! While no leader is known, proposals are queued instead of dropped. Reads are batched, and retried when a
 //! leadership ends. Committed entries come out ready to be applied, and a bounded part of the log is retained
 //! for followers that were away for a moment. A leader changes the membership to its target, and quiesces an
 //! idle group.
 //!
 //! # Invariants
 //!
-//! 1. Entries come out in order, each once per incarnation of the replica, beginning after what the state
-//!    machine held at the start.
+//! 1. Entries come out in order, each once per start of the replica. The first is the one after the last
+//!    entry that the state machine contained at that start.
 //! 2. A read is confirmed with an index no smaller than that of any write acknowledged before it was
 //!    requested.
 //! 3. Waiting proposals and reads are bounded in number and in time.
@@ -54,7 +54,7 @@ enum Source {
 struct Waiting {
     data: Bytes,
     source: Source,
-    /// The tick at which the proposal fails.
+    /// The tick at which the proposal fails if it is still waiting for a leader.
     deadline: u64,
 }
 
@@ -271,9 +271,10 @@ impl<C: Consensus> Orderer<C> {
         }
     }
 
-    /// Campaigns early if this replica should lead first. See [`Limits::first_leader_ticks`]. The campaign is
-    /// repeated until a leader is known, and the pause between attempts doubles each time. An attempt needs
-    /// several round trips and writes, and starting the next one too early would abort it.
+    /// Campaigns early if this replica is meant to be the first leader of a new group. See
+    /// [`Limits::first_leader_ticks`]. The campaign is repeated until a leader is known, and the pause
+    /// between attempts doubles each time. An attempt needs several round trips and writes, and starting the
+    /// next one too early would abort it.
     fn campaign_first(&mut self, out: &mut Outputs<C>) {
         if self.leader.is_some() {
             self.limits.first_leader_ticks = 0;

@@ -1,10 +1,10 @@
 //! Plans the recovery from members that are lost for good: which groups must be rebuilt, from which replica,
 //! and what cannot be brought back.
 //!
-//! A rebuild gives up the writes that only lost members had, so it is ordered only if the group certainly
-//! cannot elect a leader. Hence all other members must report, and only a member that is gone or has no
-//! replica counts against a quorum. CockroachDB's loss-of-quorum recovery and TiKV's online unsafe recovery
-//! make the same choice of replica.
+//! A rebuild gives up the writes that only lost members had, so it is planned only if the group certainly
+//! cannot elect a leader. To be certain, the plan needs a report from every other member that holds replicas,
+//! and counts a voter as missing only if it is gone or has no replica. A group is rebuilt from its most
+//! advanced replica, as in CockroachDB's loss-of-quorum recovery and TiKV's online unsafe recovery.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -69,8 +69,8 @@ impl Plan {
 }
 
 impl Survey {
-    /// Plans the recovery from the loss of these members, and of those that have been removed already. The
-    /// plan does not cover the first group, which must have a quorum.
+    /// Plans the recovery from the loss of the `declared` members, and of any that have already been removed
+    /// from the cluster. The plan does not cover the first group, which must have a quorum.
     pub fn plan_recovery(&self, declared: &[u64]) -> Result<Plan, Obstacle> {
         if let Some(member) = declared.iter().find(|member| self.answers.contains_key(member)) {
             return Err(Obstacle::Running(*member));
@@ -129,8 +129,8 @@ impl Survey {
         let can_be_elected = |candidate: &&ReplicaReport| {
             let grants = |NodeId(voter)| match left.get(&voter) {
                 Some(replica) => replica.progress() <= candidate.progress(),
-                // A replica that waits for descriptors or threads to start has no report, but will vote
-                // later.
+                // A replica that cannot start yet, for lack of file descriptors or threads, is not in its
+                // member's report, but will vote later.
                 None => {
                     self.report(voter).is_some() && entry.is_held_by(voter) && !entry.joining.contains(&voter)
                 }
@@ -146,8 +146,8 @@ impl Survey {
     }
 
     /// Returns the damage to a volume. Returns `None` if a majority of its replicas is left: every
-    /// acknowledged block is on a majority, so one of them has it. A minority can lack the blocks of uploads
-    /// that it has missed.
+    /// acknowledged block is on a majority, so one of the remaining replicas has it. If only a minority is
+    /// left, it may have missed some uploads.
     fn fate_of_volume(&self, entry: &DirectoryEntry) -> Option<Fate> {
         let holders = entry.replicas.iter().chain(&entry.leaving).filter(|id| !entry.joining.contains(id));
         let left: Vec<_> = holders.clone().filter_map(|member| self.report(*member)).collect();

@@ -12,8 +12,9 @@
 //!    confirms that the directory does not list it.
 //!
 //! When a replica is removed, its promises (the ballots for which it has voted) stay in the log. The member
-//! has the same id if it gets a replica again, and the group may still count on its earlier promises. A
-//! separate id for each replica would also work, but every message would need its ids translated.
+//! has the same id if it gets a replica again, and the group may still count on its earlier promises. Giving
+//! each new replica an id of its own would also be safe, but the ids in every message would then have to be
+//! translated to member ids.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -33,7 +34,8 @@ pub enum Stored {
     Deleted,
     /// Only the promises (votes) of a replica that has been removed from this member.
     Promises,
-    /// A state on disk, but no promise (vote) in the log. An interrupted start leaves this behind.
+    /// A state on disk, but no promise (vote) in the log. This is left behind if the first start of a replica
+    /// is interrupted.
     Unused,
     Replica,
 }
@@ -184,8 +186,8 @@ impl Replicas {
         begins
     }
 
-    /// Records that the linearizable read has ended. The next [`follow`](Self::follow) gets a directory that
-    /// is at least as recent as the read.
+    /// Records that the linearizable read has ended. The next call of [`follow`](Self::follow) must be given
+    /// a directory that is at least as recent as the read.
     pub fn end_read(&mut self, is_confirmed: bool) {
         self.is_reading = false;
         self.advance(

@@ -25,7 +25,7 @@ pub struct MemberReport {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaReport {
-    /// The membership in force, committed or not.
+    /// The membership that the replica's core currently uses, whether or not it is committed.
     pub membership: Membership,
     /// The last entry of the replica's log.
     pub last: LogId,
@@ -106,7 +106,7 @@ pub struct BlocksReport {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskSpace {
     pub used_bytes: u64,
-    /// The bytes that the member's user may still write.
+    /// The free bytes that are available to the operating system's user who runs the member.
     pub free_bytes: u64,
 }
 

@@ -16,13 +16,15 @@ pub struct Limits {
     pub request_ticks: u64,
     /// Ticks between two attempts at a read.
     pub retry_ticks: u64,
-    /// Lets the only voter of a group campaign at startup, without waiting for the election timeout. After
-    /// the first tick, the core gets extra ticks until it campaigns, but at most this many. The value must
-    /// exceed the election timeout; 0 disables the extra ticks.
+    /// Lets the only voter of a group campaign at startup, without waiting for the election timeout. At the
+    /// first tick, the core gets a burst of extra ticks, which makes the timeout expire at once. This value
+    /// is the maximum length of the burst, so it must exceed the election timeout; 0 disables the extra
+    /// ticks.
     pub single_voter_ticks: u32,
-    /// Makes this replica the first leader of a new group. After the first tick, the core gets extra ticks
-    /// until it campaigns, but at most this many. This is repeated at growing intervals until a leader is
-    /// known. The value must exceed the election timeout; 0 disables the extra ticks.
+    /// Makes this replica the first leader of a new group. At the first tick, the core gets a burst of extra
+    /// ticks, which makes it campaign at once. The burst is repeated at growing intervals until a leader is
+    /// known. This value is the maximum length of a burst, so it must exceed the election timeout; 0 disables
+    /// the extra ticks.
     pub first_leader_ticks: u32,
     /// The maximum number of proposals that wait for a leader.
     pub max_proposals: usize,

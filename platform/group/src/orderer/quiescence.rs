@@ -1,18 +1,18 @@
 //! Decides when a group may quiesce: it then sends no heartbeats and gets no ticks until there is work. The
-//! term is CockroachDB's; TiKV calls this hibernated regions. Quiescence costs less than the alternative,
-//! which is to coalesce the heartbeats of idle groups.
+//! word comes from CockroachDB; TiKV speaks of hibernated regions. Quiescence costs less than the
+//! alternative, which is to coalesce the heartbeats of idle groups.
 //!
 //! - The *leader* quiesces when all entries are committed and all connected members have them. It tells those
 //!   members, and stops its clock.
 //! - A *follower* that has committed all those entries stops its clock, too. Any other follower keeps
 //!   ticking; it will campaign, which wakes the others.
-//! - A group wakes on a request, on any event that makes its core write, apply or send, and whenever a
-//!   connection opens or closes; otherwise a dead leader would go unnoticed. A leader that stops answering
-//!   pings counts as a closed connection.
+//! - A group wakes on a request, and on any event that makes its core write, apply or send. It also wakes
+//!   whenever a connection opens or closes, because otherwise a dead leader would go unnoticed. A leader that
+//!   stops answering pings counts as a closed connection.
 //! - A message also wakes the group, unless it arrives so soon after quiescing that it may be a reply to the
-//!   last heartbeat. Messages must wake it because a follower that did not quiesce will campaign. Replicas
-//!   that have a leader ignore its vote requests, so it would campaign for ever. Instead its requests wake
-//!   the leader, whose heartbeats end the campaign.
+//!   last heartbeat. This rule is needed because a follower that did not quiesce will campaign. Replicas that
+//!   have a leader ignore vote requests, so that follower would campaign for ever. With the rule, its
+//!   requests wake the leader, whose heartbeats end the campaign.
 //!
 //! To a consensus core, a stopped clock is a slow clock, which is safe. Only read leases rely on clocks.
 
@@ -69,7 +69,7 @@ impl Quiescence {
     }
 }
 
-/// Decides whether the leader of an idle group may quiesce it. If so, returns the members that must be told.
+/// Decides whether the leader may quiesce its idle group. If so, returns the members that must be told.
 /// `is_up` is true for a connected peer.
 pub fn may_rest(status: &Status, is_up: impl Fn(NodeId) -> bool) -> Option<Vec<NodeId>> {
     if status.role != Role::Leader || status.commit != status.last.index || status.membership.is_joint() {

@@ -1,6 +1,6 @@
 //! Batches linearizable reads. In this module, a *group* is such a batch.
 //!
-//! One read of the core is in flight at a time, on behalf of a group; reads that arrive meanwhile form the
+//! The core handles one read at a time, which confirms a whole group. Reads that arrive meanwhile form the
 //! next group. If the core's read fails (the leadership ended, or no leader is known), it is retried a little
 //! later, until the reads time out.
 
@@ -63,7 +63,8 @@ impl Reads {
         }
     }
 
-    /// Removes and returns the waiting reads that have timed out. Reads in flight are left to the core.
+    /// Removes and returns the waiting reads that have timed out. Reads in flight do not time out here: they
+    /// wait until the core confirms or fails their batch.
     pub fn expired(&mut self, now: u64) -> Vec<ReadId> {
         if self.waiting.iter().all(|(_, deadline)| *deadline > now) {
             return Vec::new();

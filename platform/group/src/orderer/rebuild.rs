@@ -19,8 +19,8 @@ impl<C: Consensus> Orderer<C> {
     /// write may be in progress, because the new core numbers its writes from the start.
     ///
     /// Returns the entries to apply, ending with the entry at `index`. Before the next input, the host must
-    /// apply them, make the state durable, and then reset the log to the last of them. After a crash before
-    /// the state is durable, the replica needs the rebuild again.
+    /// apply them, make the state durable, and then reset the log to the last of them. If the member crashes
+    /// before the state is durable, the rebuild must be repeated.
     pub fn rebuild(&mut self, index: Index, random: Random) -> Vec<Entry> {
         debug_assert!(self.needs_rebuild(index) && !self.is_writing());
         let status = self.core.status();

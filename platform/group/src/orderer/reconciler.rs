@@ -1,15 +1,16 @@
 //! Changes the membership of a leader's core towards the [`Target`], one change at a time.
 //!
 //! 1. A new leader notes the last index of its log. It follows a target only if that index had been applied
-//!    when the target was determined. An older target could restore former members, which may be switched
+//!    when the target was determined. An older target could add former members again, which may be switched
 //!    off. Waiting for any entry with the leader's own ballot would not be enough: Multi-Paxos proposes old
 //!    entries again under the new ballot, so such an entry can be old.
 //! 2. Before a change that takes away its own vote, a leader transfers its leadership. Otherwise
 //!    the group would have no leader for an election timeout. If no voter takes over in time, the
 //!    change is made anyway.
-//! 3. Former members remove their replicas once a move is *settled*. For that, the target membership must be
-//!    in force and committed, and a quorum must then confirm the leadership. The confirmation rules out a
-//!    deposed leader, whose membership may match the target merely because it has missed a later change.
+//! 3. Former members remove their replicas once a move is *settled*. For that, the core must have adopted and
+//!    committed the target membership, and a quorum must then confirm the leadership. The confirmation rules
+//!    out a deposed leader, whose membership may match the target merely because it has missed a later
+//!    change.
 
 use quorate_protocol::{Index, Membership, NodeId, Status};
 

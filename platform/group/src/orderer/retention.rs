@@ -1,7 +1,7 @@
 //! Retains the end of the applied log for followers that fall behind for a moment.
 //!
-//! A follower whose next entry is gone needs a snapshot; retaining a tail, bounded in entries and in
-//! bytes, makes that rare.
+//! A follower needs a snapshot if the leader has already compacted the next entry that the follower needs.
+//! Retaining a tail, bounded in entries and in bytes, makes that rare.
 
 use alloc::collections::VecDeque;
 
