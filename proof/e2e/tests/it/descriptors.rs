@@ -9,7 +9,7 @@ use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
 const LIMIT: usize = 100;
 const IDLE: usize = 150;
 
-/// Returns a command that runs another with this limit of open files.
+/// Returns a command that runs `command` with at most `limit` open files.
 fn limited(command: &Command, limit: usize) -> Command {
     let mut limited = Command::new("sh");
     limited.args(["-c", &format!("ulimit -n {limit}; exec \"$0\" \"$@\"")]);

@@ -132,7 +132,7 @@ fn a_taken_port_is_named() {
     drop(taken);
 }
 
-/// Returns the endpoints of the cluster at this port.
+/// Returns the endpoints, separated by commas, of a `quorate dev` cluster whose first client port is `port`.
 fn endpoints(port: u16, nodes: u16) -> String {
     (0..nodes).map(|at| format!("127.0.0.1:{}", port + at * 10)).collect::<Vec<_>>().join(",")
 }

@@ -1,19 +1,19 @@
-//! Sends the same random requests to a genuine etcd and to Quorate, and expects the same answers, hash and
-//! history.
+//! Sends the same random requests to a genuine etcd and to Quorate. Expects the same answers, and at the end
+//! the same `HashKV` and the same history of events.
 //!
-//! Genuine etcds are looked for in `$ETCD_BIN` (paths separated by colons) and on PATH; without one the test
-//! says so and passes. Every sequence is named by its seed. `QUORATE_DIFFERENTIAL_SEEDS=100` runs more of
-//! them.
+//! The test looks for genuine etcds in `$ETCD_BIN` (paths separated by colons) and on PATH. If there is none,
+//! it prints a note and passes. Each sequence of requests is determined by its seed.
+//! `QUORATE_DIFFERENTIAL_SEEDS=100` runs 100 sequences instead of 3.
 //!
-//! Known and deliberate differences, kept out of the requests or of the comparison:
+//! The known and deliberate differences are kept out of the requests, or out of the comparison:
 //!
-//! - ids of cluster, member and term in headers name the server;
-//! - a lease's remaining seconds depend on when one asks;
-//! - where a sort order leaves ties open, etcd's order among them is unspecified; only the sorted field and
-//!   the set are compared;
-//! - unknown sort orders and targets are refused by newer versions (as by Quorate), not by 3.4 and 3.5;
-//! - a tombstone exactly at the compacted revision is kept by versions from 3.4.34 and 3.5.16 on (as by
-//!   Quorate): histories are compared from the revision after the compacted one.
+//! - The cluster id, member id and term in a header differ from server to server, so they are not compared.
+//! - A lease's remaining seconds depend on the moment of the request, so only their sign is compared.
+//! - etcd returns records that tie in the sort order in an unspecified order. So the test compares only the
+//!   sequence of the sort field's values, and the records as a set.
+//! - Quorate and newer releases of etcd refuse unknown sort orders and targets, but 3.4 and 3.5 do not.
+//! - Quorate keeps a tombstone that is exactly at the compacted revision. etcd does so only from 3.4.34 and
+//!   3.5.16 on. So histories are compared from the revision after the compacted one.
 
 mod answer;
 mod generate;

@@ -1,8 +1,8 @@
 //! Runs the commands and programs of the user documentation exactly as they are written there.
 //!
-//! The commands of each page run in a network of their own, so that ports and addresses are those of the
-//! text. [`TERMINAL`] stands in for the reader's other terminals. If a page has prerequisites, its test sets
-//! them up with a few extra commands.
+//! The commands of each page run in a network namespace of their own, so that they can use the very ports and
+//! addresses that the page names. The script [`TERMINAL`] stands in for the other terminals that a reader
+//! would open. If a page has prerequisites, its test sets them up with a few extra commands.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -11,9 +11,9 @@ use std::process::{Command, Stdio};
 
 use crate::common::program;
 
-/// A script that is installed as `quorate` on the `PATH`. It runs `serve`, `watch`, and `dev` without a
-/// command after `--` in the background, as if in another terminal, and waits until a server is ready. It
-/// also answers password prompts.
+/// A wrapper script that is installed as `quorate` on the `PATH`. Some commands never exit: `serve`, `watch`,
+/// and `dev` unless a command follows `--`. The script runs these in the background, as if in another
+/// terminal, and waits until a server is ready. It also answers password prompts.
 const TERMINAL: &str = r#"#!/bin/bash
 case "$*" in
     dev*' -- '*) exec "$QUORATE" "$@" ;;
@@ -39,8 +39,8 @@ exit 1
 /// test fails.
 const PAGE_TIMEOUT: &str = "600s";
 
-/// The shell script that runs before the commands of each documentation page. All processes end with the
-/// shell.
+/// The beginning of the shell script for each documentation page. It needs no cleanup: the shell is the first
+/// process of a PID namespace, so all other processes end with it.
 const BEGINNING: &str = r#"
 set -euo pipefail
 ip link set lo up
@@ -81,8 +81,8 @@ fn blocks(page: &str) -> Vec<Block> {
     blocks
 }
 
-/// Returns a command that runs in a network and a process tree of its own. If the system refuses that, prints
-/// the reason and returns `None`.
+/// Returns a command that runs its arguments in new network and PID namespaces. If the system does not allow
+/// that, prints the reason and returns `None`.
 fn isolated() -> Option<Command> {
     let unshare = |flags: &[&str]| {
         // `timeout` runs outside the new PID namespace. The first process in that namespace must be the
@@ -102,7 +102,8 @@ fn isolated() -> Option<Command> {
     None
 }
 
-/// Runs a script as a reader would who has just installed the binary. Returns what it printed.
+/// Runs a script in an empty home directory, with `quorate` on the `PATH` as after a fresh installation.
+/// Returns the script's standard output, or `None` if the system does not allow namespaces.
 fn read_along(script: &str) -> Option<String> {
     let home = tempfile::tempdir().expect("a directory");
     let (path, programs) = (home.path(), home.path().join("bin"));
@@ -127,8 +128,8 @@ fn read_along(script: &str) -> Option<String> {
     Some(printed)
 }
 
-/// Runs all shell commands of a page. Each entry of `meanwhile` has a text and extra commands. These commands
-/// run before each block that contains the text.
+/// Runs all shell commands of a page. Each entry of `meanwhile` is a text to look for, and extra commands to
+/// run before the code block that contains this text.
 fn run_page(page: &str, meanwhile: &[(&str, &str)]) {
     run_pages(&[page], meanwhile);
 }
@@ -147,7 +148,7 @@ fn run_pages(pages: &[&str], meanwhile: &[(&str, &str)]) {
         // build this workspace.
         let text = text.replace("cargo run --release -- ", "quorate ");
         let text: Vec<&str> = text.lines().filter(|line| !line.starts_with("cargo ")).collect();
-        // Background commands finish before the reader continues.
+        // `wait` lets the block's background commands finish before the next block begins.
         script += &format!("\n: {page}:{line}\n{}\nwait\n", text.join("\n"));
     }
     assert_eq!(done, meanwhile.len(), "{pages:?} have other commands now");
@@ -370,8 +371,8 @@ const LANGUAGES: &[[&str; 3]] = &[
 #[test]
 fn first_programs() {
     let blocks = blocks("docs/etcd/README.md");
-    // Cargo puts the example beside the tests: `cargo test` builds both, `cargo test --test it` the tests
-    // alone.
+    // The Rust program is an example of this package, and its binary is in the same build folder as the
+    // tests. `cargo test` builds the example, but `cargo test --test it` does not.
     let tests = std::env::current_exe().expect("a path");
     let example = tests.ancestors().nth(2).expect("a build folder").join("examples/first");
     for [language, is_installed, run] in LANGUAGES {

@@ -11,7 +11,7 @@ use crate::common::{Process, free_ports, ok, program, quorate};
 use crate::http::get;
 use crate::tls::office::{Office, connect, refused};
 
-/// Returns a command for the binary under the name `etcd`, which scripts call.
+/// Returns a command that runs the binary through a link named `etcd`, the name by which scripts call it.
 fn etcd(directory: &Path) -> Command {
     let link = directory.join("etcd");
     std::os::unix::fs::symlink(program(), &link).expect("a link");
@@ -29,8 +29,8 @@ fn every_flag_that_genuine_etcd_explains_is_known() {
             help.lines().filter_map(|line| line.strip_prefix("  --")?.split(' ').next()).collect();
         assert!(flags.len() > 50, "{help}");
         for flag in flags {
-            // The flags before `--help` are still parsed, so an unknown one is reported without
-            // starting a member.
+            // The flags before `--help` are still parsed. So an unknown flag is reported, and no member is
+            // started.
             let output = crate::common::run(&["serve", &format!("--{flag}="), "--help"]);
             let said = String::from_utf8_lossy(&output.stderr);
             assert!(!said.contains("not defined"), "{}: {said}", binary.display());

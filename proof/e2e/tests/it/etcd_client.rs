@@ -47,7 +47,7 @@ async fn every_call_at_every_member(protocol: &str) {
     assert_eq!(leader, cluster.leader().await, "nobody had a reason to replace the leader");
 }
 
-/// Runs the checks that need only clients of three members.
+/// Runs the checks that need no access to the processes. `clients` has one client for each of three members.
 pub async fn every_call_on_data(clients: &mut [Client]) {
     for at in 0..3 {
         keys(clients, at).await;
@@ -59,7 +59,7 @@ pub async fn every_call_on_data(clients: &mut [Client]) {
     compaction(clients).await;
 }
 
-/// Writes at one member are read at once at every other.
+/// Checks that a write at member `at` is immediately visible to reads at every member.
 async fn keys(clients: &mut [Client], at: usize) {
     let key = |name: &str| format!("keys/{at}/{name}");
     let put = clients[at].put(key("a"), "1", None).await.expect("put");
@@ -151,7 +151,7 @@ async fn transactions(client: &mut Client, at: usize) {
     assert_eq!(whole.header().expect("header").revision(), revision + 2);
 }
 
-/// Returns the next response with events.
+/// Waits for the next response that has events, and returns the type, key, value and previous value of each.
 async fn events(watch: &mut WatchStream) -> Vec<(EventType, Vec<u8>, Vec<u8>, Option<Vec<u8>>)> {
     let deadline = Instant::now() + Duration::from_secs(20);
     while Instant::now() < deadline {
@@ -169,7 +169,7 @@ async fn events(watch: &mut WatchStream) -> Vec<(EventType, Vec<u8>, Vec<u8>, Op
     panic!("no events came");
 }
 
-/// Watches at one member see the writes at all of them.
+/// Checks that watches at member `at` see the writes that are made through any member.
 async fn watches(clients: &mut [Client], at: usize) {
     let prefix = format!("watch/{at}/");
     let key = |name: &str| format!("{prefix}{name}").into_bytes();
@@ -257,8 +257,8 @@ async fn leases(clients: &mut [Client], at: usize) {
     assert_eq!(clients[at].get(key, None).await.expect("get").count(), 0);
 }
 
-/// Renews a lease at one member for longer than its time to live, and then lets it expire. The next member
-/// observes its key.
+/// Renews a lease at member `at` for longer than its time to live, and then lets it expire. A client of
+/// another member observes the key that is attached to the lease.
 async fn lease_expiry(clients: &[Client], at: usize) {
     // Long enough for the lease to survive a process that stalls for a few seconds.
     const TTL_SECONDS: i64 = 5;
@@ -327,7 +327,7 @@ async fn compaction(clients: &mut [Client]) {
     clients[1].compact(revision + 1, Some(physical)).await.expect("compact");
     refused(clients[2].compact(revision + 1, None).await, Code::OutOfRange, COMPACTED);
     for client in clients.iter_mut() {
-        // A linearizable read comes first, so that this member has caught up as well.
+        // Begin with a linearizable read, which ensures that this member has applied the compaction.
         assert_eq!(client.get("compacted", None).await.expect("get").kvs()[0].value(), b"3");
         let at = |revision| Some(GetOptions::new().with_revision(revision));
         refused(client.get("compacted", at(revision)).await, Code::OutOfRange, COMPACTED);

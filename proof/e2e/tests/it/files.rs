@@ -1,4 +1,4 @@
-//! The object store's guarantees, with real processes, through its S3 port.
+//! Tests the object store's guarantees with real processes, through the S3 port.
 //!
 //! The tests are small, and print what they measure. With `QUORATE_TEST_FULL_SIZE=1` they take minutes: 1,000
 //! contested keys, a kill every 10 s, a folder of 10,000 objects, 1,000 damaged blocks.

@@ -1,4 +1,4 @@
-//! Executes a request, and extracts the parts of the answer that must be equal.
+//! Executes a request, and extracts the parts of the answer that must be equal in etcd and Quorate.
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::response_op::Response;

@@ -1,4 +1,4 @@
-//! Random requests over a small key space, valid and invalid.
+//! Generates random requests, both valid and invalid ones, on a small set of keys.
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
@@ -25,7 +25,7 @@ pub struct Generator {
     pub random: Random,
     /// The current revision of the two compared stores. Revisions for requests are chosen relative to it.
     pub revision: i64,
-    /// Whether history may be compacted away.
+    /// Whether the generated requests may compact the history.
     pub compacts: bool,
 }
 
@@ -169,7 +169,7 @@ impl Generator {
             _ => TargetUnion::Lease(self.lease()),
         };
         let target_union = if self.random.percent(4) { None } else { Some(target_union) };
-        // Unknown enum numbers are sent as well.
+        // Occasionally send 9, which is not a value of either enum.
         let result = if self.random.percent(3) { 9 } else { self.random.below(4) as i32 };
         let target = if self.random.percent(2) { 9 } else { target };
         let range_end = if self.random.percent(75) { Bytes::new() } else { self.end() };

@@ -1,4 +1,4 @@
-//! A bucket's own number of replicas, and its size.
+//! Tests setting the number of replicas for a single bucket, and the reporting of a bucket's size.
 
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use serde_json::{Value, json};
@@ -65,7 +65,7 @@ fn a_bucket_with_five_replicas_survives_two_members_and_does_not_shrink_then() {
     assert!(said(&store.cluster, 0, "files bucket create wide --replicas 1").contains("exists already"));
 }
 
-/// The bucket has one replica, so that the other member has to ask for its size.
+/// The bucket has only one replica, so the member without it has to ask the other member for the size.
 #[test]
 fn the_size_of_a_bucket_and_the_space_of_the_members_are_shown() {
     let store = Store::of(Cluster::start(Store::setup(2, "raft")));

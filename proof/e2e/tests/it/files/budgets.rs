@@ -1,4 +1,5 @@
-//! No number of clients or buckets exhausts a member, and a member that stops finishes its transfers.
+//! A member does not run out of resources, however many clients connect or buckets are requested. Also, a
+//! member that is told to stop first finishes its transfers.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -222,7 +223,8 @@ fn a_member_that_stops_waits_for_transfers_and_for_nothing_else() {
     assert!(store.cluster.member_mut(0).ends().success());
 }
 
-/// Creates buckets until one is refused for this limit. Returns how many there are.
+/// Creates buckets until one is refused, and asserts that the refusal contains the text `limit`. Returns how
+/// many buckets were created.
 fn create_until_refused(cluster: &Cluster, limit: &str) -> usize {
     let mut client = cluster.s3(0);
     let attempt =

@@ -1,6 +1,6 @@
-//! While members are killed, each contested key has one winner, and each increment of a counter counts
-//! exactly once. Both rely on conditional writes. If the outcome of a write is unknown, the writer learns it
-//! from the object's content.
+//! Tests conditional writes while members are killed. If several writers try to create the same key, exactly
+//! one wins, and each increment of a counter counts exactly once. A writer that does not know the outcome of
+//! its write finds it out by reading the object.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -57,7 +57,7 @@ fn each_contested_key_has_one_winner(protocol: &str) {
     assert!(claims.len() > 2 * winners.len(), "the writers have hardly contended");
 }
 
-/// Reads the counter, which has a number for each writer. Returns these numbers and the ETag.
+/// Reads the object `counter`, which holds one count for each writer. Returns these counts and the ETag.
 fn read_counter(roaming: &mut Roaming) -> (Vec<usize>, String) {
     let read = roaming.retry(|client| client.get(BUCKET, "counter")).expect("it exists");
     (
@@ -66,8 +66,8 @@ fn read_counter(roaming: &mut Roaming) -> (Vec<usize>, String) {
     )
 }
 
-/// Increments this writer's count in the counter from `own` to `own + 1`. Returns how often another writer
-/// was faster.
+/// Increments this writer's count in the counter from `own` to `own + 1`. Returns how often the conditional
+/// put failed because the counter had changed since it was read.
 fn increment(roaming: &mut Roaming, writer: usize, own: usize) -> usize {
     let (mut may_be_done, mut conflicts) = (false, 0);
     loop {

@@ -1,4 +1,5 @@
-//! A copy that takes long does not leave its client waiting in silence.
+//! If copying an object takes long, the member begins its answer before the copy is done, so that the client
+//! is not left waiting in silence.
 
 use std::thread::{scope, sleep};
 use std::time::Duration;
@@ -8,7 +9,8 @@ use quorate_harness::s3::Request;
 
 use super::store::{BLOCK_BYTES, BUCKET, Store, content};
 
-/// Longer than the time after which a member begins to answer a copy that has not finished.
+/// How long the test pauses the member. This is longer than a member waits for a copy to finish before it
+/// begins its answer.
 const PAUSE: Duration = Duration::from_millis(2_200);
 
 #[test]

@@ -9,8 +9,9 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use super::space::{RESERVE_BYTES, used_bytes};
 use super::store::{BUCKET, Store, content, scaled, small_blobs};
 
-/// Starts three members, of which the last has less free space than its reserve. The caller must drop the
-/// `Tmpfs` before the `Store`.
+/// Starts three members. The last has a full disk: less space is free than the reserve that a member leaves
+/// unused. The caller must drop the `Tmpfs` before the `Store`, so that it is unmounted before the
+/// directories are removed.
 fn with_a_full_member() -> Option<(Store, Tmpfs)> {
     let mut cluster = Cluster::prepare(Store::setup(3, "raft").flag("--strict-reconfig-check=false"));
     let disk = Tmpfs::mount(&cluster.data_dir(2), 256 << 20)?;
@@ -92,7 +93,8 @@ fn a_member_that_hangs_is_left_out_and_catches_up() {
     assert_eq!(roaming.retry(|client| client.list_all(BUCKET, Default::default())).len(), 2 * count);
 }
 
-/// Each leadership transfer to a member that hangs would stop the group's writes for an election timeout.
+/// The balancer must not transfer a leadership to a member that hangs, because each attempt would stop the
+/// group's writes for an election timeout.
 #[test]
 fn no_leadership_is_given_back_to_a_member_that_hangs() {
     let store = Store::start("raft");
@@ -121,8 +123,9 @@ fn no_leadership_is_given_back_to_a_member_that_hangs() {
     wait_until!(transfers() > before, TIMEOUT, "it gets no leadership back");
 }
 
-/// A quiescent group sends no heartbeats. If its leader hangs, the group must still elect another one before
-/// the connections time out. Otherwise the next request would have to wait for an election.
+/// A quiescent group sends no heartbeats. If its leader hangs, the group must still elect a new leader,
+/// without waiting for the connections to time out. Otherwise the next request would have to wait for the
+/// election.
 #[test]
 fn resting_buckets_elect_another_leader_when_theirs_hangs() {
     let store = Store::start("raft");

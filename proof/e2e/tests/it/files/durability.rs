@@ -92,8 +92,8 @@ impl Multipart {
     }
 }
 
-/// Checks the access key, buckets, objects, deletions, and an upload in progress, after a graceful stop and
-/// after a kill.
+/// Checks that the access key, buckets, objects, deletions and an upload in progress all survive a restart,
+/// first after a graceful stop and then after a kill.
 fn everything_is_there_after_a_restart_of_all_members(protocol: &str) {
     let mut store = Store::start(protocol);
     let mut objects = Objects::new();
@@ -130,8 +130,8 @@ fn the_last_member_goes_on_alone_with_its_objects(protocol: &str) {
     objects.insert("inline".into(), INLINE_BYTES);
     store.fill(BUCKET, &objects);
     store.await_copies(10);
-    // This includes a linearizable read, which ensures that member 1 has every record of the bucket
-    // before it continues alone.
+    // `verify` makes a linearizable read, which ensures that member 1 has every record of the bucket before
+    // that member continues alone.
     store.verify(1, BUCKET, &objects);
     (0..3).for_each(|at| store.cluster.kill(at));
 

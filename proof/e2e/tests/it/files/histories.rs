@@ -3,8 +3,8 @@
 //! A listing reads several keys at one instant. So each request is recorded as a transaction, and the history
 //! is checked for strict serializability. That checker needs two things, which the workload provides:
 //!
-//! * *Every read names its write.* Each put writes a different content. A key exists before the clients use
-//!   it, and is deleted at most once.
+//! * *Which write each read has seen.* Each put writes a different content. A key exists before the clients
+//!   use it and is deleted at most once, so a read that finds no object has seen that one delete.
 //! * *The order of each key's writes.* In a bucket with versions, every client writes every key, and version
 //!   ids give the order. In a bucket without versions, each key has one writer.
 
@@ -47,7 +47,7 @@ impl Folder {
 struct History {
     clock: AtomicU64,
     requests: AtomicU64,
-    /// The number of folders whose keys exist.
+    /// The number of folders whose keys have been created so far.
     folders: Mutex<u64>,
     deleted: Mutex<BTreeSet<String>>,
     /// The transactions, each with the ETags that it has listed, by key.
@@ -160,9 +160,9 @@ impl History {
         read.unwrap_or_else(|failure| assert!(failure.is_transient(), "{failure}"));
     }
 
-    /// Returns the history, with each ETag in a listing converted into a read of its value. An ETag
-    /// that appears in no answer has no known value. It is accepted only if its key had a write with
-    /// an unknown outcome.
+    /// Returns the history, in which each ETag of a listing has become a read of the corresponding value. If
+    /// no PUT or GET has returned an ETag, its value is unknown, and the read is left out. That is allowed
+    /// only for a key that had a write with an unknown outcome.
     fn finish(self) -> Vec<Transaction> {
         let values = self.values_by_etag.into_inner().expect("a map");
         let recorded = self.transactions.into_inner().expect("a history");

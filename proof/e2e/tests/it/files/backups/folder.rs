@@ -138,7 +138,7 @@ fn runs_that_fail_are_killed_or_overlap_harm_no_other() {
 
     cluster.kill(2);
     cluster.await_write(&[0]);
-    // This run cannot finish: it blocks when it writes its progress to the full pipe.
+    // Start a run that cannot finish: its standard error is a full pipe, so printing its progress blocks.
     let (_unread, stderr) = full_pipe();
     let mut command = quorate();
     command.args(["backup", dir, "--endpoints", &cluster.endpoint(0)]);

@@ -1,4 +1,5 @@
-//! Closed keyspaces, and a bucket's own number of replicas.
+//! Tests backup and restore of two settings: that keyspaces are closed, and a bucket's own number of
+//! replicas.
 
 use std::path::PathBuf;
 
@@ -13,7 +14,7 @@ fn ok(cluster: &Cluster, line: &str) -> String {
     cluster.retry(&[0], &line.split(' ').chain([ROOT]).collect::<Vec<_>>(), TIMEOUT)
 }
 
-/// Adds a closed keyspace `t` with one key, and returns the folder of a backup.
+/// Adds a closed keyspace `t` with one key, backs up the cluster, and returns the backup's folder.
 fn close_and_back_up(cluster: &Cluster) -> PathBuf {
     for line in
         ["keyspace create t", "put k v --keyspace t", "user add root:secret", "auth enable --all-keyspaces"]
