@@ -27,8 +27,9 @@ pub enum Request {
     /// Asks which of these blocks, all of one volume, the member lacks. The answer confirms that it
     /// keeps all the others.
     Lacks(Vec<BlockId>),
-    /// Asks which of these volumes the member has finished moving. A volume in `joining` is finished once the
-    /// member has fetched all its blocks; a volume in `leaving`, once the member holds none of them.
+    /// Asks for which of these volumes the member has done its part of the move. A volume in `joining` is
+    /// finished once the member has fetched all its blocks; a volume in `leaving`, once the member holds none
+    /// of them.
     Moved {
         joining: Vec<u32>,
         leaving: Vec<u32>,

@@ -29,7 +29,8 @@ pub struct MemberState {
     /// (move counter) when that round began. An entry is void once the generation has changed: the volume may
     /// have been on other members meanwhile.
     pub(crate) complete: BTreeMap<u32, u64>,
-    /// Owners whose blocks were written here since the last round began. These blocks may be garbage.
+    /// Owners whose blocks were written here since the last round of repair began. The next check for garbage
+    /// must include these owners, because the uploads may never be committed.
     pub(crate) written: BTreeSet<u32>,
     /// The blobs that long downloads are still reading, each with the id of its owner. The next round of
     /// garbage collection spares them, and empties this set.

@@ -5,7 +5,7 @@
 //!
 //! | a member is | if | and then |
 //! |---|---|---|
-//! | slow | it stores a block 1 s late, or its disk stalls or fails | uploads skip it if others suffice |
+//! | slow | it lags a majority by 1 s on a block, or its disk stalls or fails | uploads skip it if they can |
 //! | suspected | a heartbeat has had no answer for a second | it is slow; reads and commands go to it last |
 //! | hung | a heartbeat has had no answer for five seconds | moves and operator commands treat it as dead |
 //!
@@ -13,8 +13,8 @@
 //! of one.
 //!
 //! A heartbeat also carries *hints*, as in Dynamo's hinted handoff. A hint tells the receiver that it has
-//! missed blocks, and names their owner. Hints are lost when the sender's process ends. But its connections
-//! then close, which makes the other members check all owners for missing blocks.
+//! missed blocks, and names their owner. Unsent hints are lost when the sender's process ends. That does no
+//! harm: its connections then close, which makes the other members check all owners for missing blocks.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -117,8 +117,8 @@ impl Volumes {
     }
 
     /// Waits for the answer to a request that may be repeated elsewhere. Fails with [`Error::OutcomeUnknown`]
-    /// as soon as the member becomes suspected. A member that is suspected already is the last resort, and is
-    /// waited for.
+    /// as soon as the member becomes suspected. If the member was suspected before the call, this waits for
+    /// its answer: a caller asks such a member only as a last resort.
     pub async fn unless_suspected<T, E: From<Error>>(
         &self,
         member: u64,

@@ -1,7 +1,8 @@
 //! Finds the blobs that cannot be read whole, because no running member has one of their blocks.
 //!
-//! The replicas of a volume are first asked which blocks they lack, which reads no disk. Only a block that
-//! none of them confirms is then read from all members, as a download would read it.
+//! The replicas of a volume are first asked which blocks they lack, which they can answer without reading
+//! their disks. Only a block that none of them confirms is then read from all members, as a download would
+//! read it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

@@ -4,7 +4,7 @@
 //!    their rounds of repair;
 //! 2. each leaving member *hands over*: it sends the replicas what they still lack, such as blocks that are
 //!    not committed yet, and removes a block once all of them have confirmed that they have it. If only one
-//!    replica stays, the leaving member first reads the block back from it;
+//!    replica stays, the leaving member first verifies that replica's copy by reading it;
 //! 3. the first group's leader tells the directory that the move has settled.
 //!
 //! While a member hands over a volume, it confirms none of that volume's blocks to others. So if two members

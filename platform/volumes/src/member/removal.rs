@@ -1,12 +1,12 @@
 //! Makes sure that the cluster can do without a member's blocks before that member is removed.
 //!
-//! The directory cannot tell whether a removal is safe: a block needs only a majority, so a replica that was
-//! down or full lacks blocks, and the directory does not record that. So the member itself is asked. It
-//! first stops accepting and confirming blocks. Then it sends the remaining replicas the blocks that they
-//! lack, until a majority of them has confirmed each block that the member has. This includes the blocks of
-//! uploads that are not committed yet. Of two members that are removed at the same time, at most one relies
-//! on the other, just as in a [hand-over](super::moves). If only one replica stays, its copies are also
-//! read, to verify them.
+//! The directory does not show whether a removal is safe. An upload needs only a majority of the replicas, so
+//! a replica that was down or full may lack blocks, and the directory does not record that. So the member
+//! itself is asked. It first stops accepting and confirming blocks. Then it sends the remaining replicas the
+//! blocks that they lack, until a majority of them has confirmed each block that the member has. This
+//! includes the blocks of uploads that are not committed yet. Since the member has stopped confirming blocks,
+//! two members that are removed at the same time cannot both rely on each other's copies, just as in a
+//! [hand-over](super::moves). If only one replica stays, its copies are also read, to verify them.
 //!
 //! A dead member cannot do this, but must still be removable. In that case the blocks that no other replica
 //! has are only counted, and the count is reported.
@@ -26,8 +26,8 @@ use crate::message::{Request, Response};
 use crate::tasks::within;
 
 /// How long a removal waits for the replicas to confirm the member's blocks or, for a dead member, for the
-/// count of blocks without another copy. etcd's clients do not wait much longer for a removal; a member that
-/// needs more time must be drained first.
+/// count of blocks without another copy. The limit is short because etcd's clients time out soon after it. A
+/// member that needs more time must be drained first.
 const TIMEOUT_MS: u64 = 3_000;
 
 /// How long a member that has agreed to its removal accepts no blocks, unless it is told earlier that it
@@ -37,8 +37,8 @@ const PAUSE_MS: u64 = 60_000;
 /// The number of blocks that are confirmed at a time.
 const PAGE_BLOCKS: usize = 4096;
 
-/// Permits the removal of a member. If the removal has certainly not happened, pass this value to
-/// [`Volumes::cancel_removal`].
+/// The result of `secure_blocks_of`: the member may now be removed. If the removal then certainly fails, pass
+/// this value to [`Volumes::cancel_removal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Removal {
     member: u64,

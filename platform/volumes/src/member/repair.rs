@@ -207,8 +207,8 @@ impl Volumes {
 }
 
 impl Known {
-    /// Returns true if the owner need not be asked: it has no garbage here, and this member's own replica
-    /// shows no change since the last round. Asking would wake a quiescent group.
+    /// Returns true if the owner need not be asked: it has no garbage here, and this member's replica of the
+    /// owner shows no change since the last round. Asking would wake a quiescent group.
     fn is_idle(&self, owner: &OwnerHandle) -> bool {
         let changes = self.changes.map(|(changes, _)| changes);
         self.is_clean && changes.is_some() && owner.local_changes() == changes

@@ -15,7 +15,7 @@ use crate::host::{ScrubPosition, Severity};
 
 const PAGE_BLOCKS: usize = 256;
 
-/// The pause after each block of a background scrub, which leaves the disk to clients.
+/// The pause after each block of a background scrub, so that the disk stays free for clients' requests.
 const PAUSE_MS: u64 = 10;
 
 /// The counts of a scrub's findings.

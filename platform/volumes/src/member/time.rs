@@ -2,8 +2,8 @@
 //! off.
 //!
 //! The clocks are read in the background, so a write waits for a reading only after a start, a pause, or a
-//! jump of this member's clock. Below level 6 members cannot ask each other, and each stamps writes by its
-//! own clock.
+//! jump of this member's clock. Below level 6, members cannot read each other's clocks, and each stamps
+//! writes by its own clock.
 
 use alloc::vec::Vec;
 use core::future::poll_fn;
@@ -25,8 +25,8 @@ const LEVEL: u32 = 6;
 const INTERVAL_MS: u64 = 10_000;
 const SHORT_INTERVAL_MS: u64 = 1_000;
 
-/// The timeout for a member's answer with its clock. A reading is outdated by the time that the answer took
-/// to arrive, so this also bounds the error of a reading.
+/// The timeout for reading another member's clock. A reading lags behind that clock by as long as the answer
+/// took to arrive, so the timeout also bounds the error of a reading.
 const TIMEOUT_MS: u64 = 4_000;
 
 /// Which answers a reading of the clocks waits for.

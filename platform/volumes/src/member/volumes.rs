@@ -25,8 +25,8 @@ pub struct Options {
     pub block_bytes: u32,
     /// The number of blocks that a download reads at a time; at least 1.
     pub read_blocks: usize,
-    /// The number of volumes, which are created with the first owner. Data is spread over the members in
-    /// whole volumes, so an even spread needs many more volumes than members.
+    /// The number of volumes. All of them are created when the first owner is. Data is spread over the
+    /// members in whole volumes, so an even spread needs many more volumes than members.
     pub volumes: u32,
     /// The interval at which an owner raises its epoch.
     pub sweep_ms: u64,
@@ -198,7 +198,8 @@ impl Volumes {
         volumes.map(|(_, volume)| (volume.id, volume.generation)).collect()
     }
 
-    /// Like [`Host::call`], for work that no client waits for: a member that is down or hangs is not asked.
+    /// Like [`Host::call`], but fails at once if the member is down or seems to hang. That suspicion can be
+    /// false, so use this only for work that no client waits for.
     pub(super) async fn ask(&self, member: u64, request: Request) -> Result<Response, Error> {
         if self.is_alive(member) { self.host.call(member, request).await } else { Err(Error::Unavailable) }
     }

@@ -54,8 +54,8 @@ pub struct Writer<O> {
     left_out: BTreeSet<u64>,
     /// Members that may lack a block.
     lacking: BTreeSet<u64>,
-    /// When the owner's epoch was read, or the blob was last reserved. The reservation must be renewed in
-    /// time, or the upload expires.
+    /// When the upload read the owner's epoch, or last reserved its blob. A third of `sweep_ms` later, the
+    /// writer reserves the blob (again), so that the upload does not expire.
     fenced_since_ms: u64,
 }
 
@@ -101,7 +101,8 @@ impl Volumes {
     /// Tells the replicas that lack blocks of a blob to fetch them. Call it after each attempt to commit the
     /// blob, and not before: until the owner lists the blob, a replica finds nothing missing.
     pub fn send_hints(&self, owner: u32, hints: &Hints) {
-        // Members that have joined the volume meanwhile lack blocks, too.
+        // If the volume has moved since the upload began, its new replicas may lack blocks too. So all
+        // replicas get a hint.
         let moved = hints.placed.and_then(|(id, began)| self.volume(id).filter(|it| it.generation != began));
         for member in hints.left_out.iter().chain(moved.iter().flat_map(|volume| &volume.replicas)) {
             self.with_peer(*member, |peer| peer.hints.insert(owner));
