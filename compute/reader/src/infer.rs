@@ -33,7 +33,7 @@ pub enum Depth {
 const SAMPLE_BYTES: u64 = 8 << 20;
 const FILE_BYTES: std::ops::RangeInclusive<u64> = (16 << 10)..=(1 << 20);
 
-/// The number of byte ranges within a long file that are also sampled, and the size of each.
+/// In a long file, this many byte ranges are sampled in addition to its beginning. Each has `SPOT_BYTES`.
 const SPOTS: u64 = 15;
 const SPOT_BYTES: u64 = 32 << 10;
 
@@ -229,9 +229,9 @@ impl Sniffer<'_> {
         Ok(())
     }
 
-    /// Returns a checker for the values of a column whose type the user chose. Returns `None` for a text
-    /// column, or if only a sample is examined. In the latter case, the values are checked only when they are
-    /// read, and errors have no line number.
+    /// Returns a checker for the values of a column whose type the user chose. Returns `None` if the user
+    /// chose no type or a text type, or if only a sample is examined. With a sample, the values are checked
+    /// only when they are read, and errors have no line number.
     fn chosen(&self, seen: Option<&InferredType>) -> Option<Chosen> {
         let seen = seen.filter(|seen| self.depth == Depth::All && !seen.data_type().is_string())?;
         Some(Chosen { name: seen.type_name(), column: Column::new(seen, self.options.notation, true) })
@@ -250,7 +250,8 @@ impl Sniffer<'_> {
         }
     }
 
-    /// Examines all records of a text, and returns offsets between them at which it can be split.
+    /// Examines all records of `text`, and adds the findings to `rows`. Returns the offsets of some record
+    /// boundaries, at which the text can be split.
     fn records<R: Read>(
         &self,
         mut text: Buffer<R>,
@@ -381,7 +382,7 @@ impl Sniffer<'_> {
 #[derive(Default)]
 struct Rows {
     columns: Columns,
-    /// Whether some row has no value.
+    /// Whether there is a row in which all fields are empty.
     has_empty: bool,
     first_empty: Option<u64>,
 }

@@ -29,7 +29,7 @@ pub enum InferredType {
     /// JSON strings that are times with a zone. They stay text if all have the same offset. Otherwise they
     /// become timestamps, since as text they would sort wrongly.
     QuotedTime(TimestampShape),
-    /// A type that a file stores, or that is declared.
+    /// A type that was not inferred: it is stored in a file, as in Parquet, or declared by the user.
     Given(Given),
 }
 

@@ -100,7 +100,7 @@ pub fn items(json: &str) -> Result<Vec<&str>, serde_json::Error> {
 
 pub type Members<'a> = Vec<(Cow<'a, str>, &'a str)>;
 
-/// Returns the members of an object in their order.
+/// Returns the members of an object, in the order in which they are written.
 pub fn members(json: &str) -> Result<Members<'_>, serde_json::Error> {
     serde_json::from_str::<Object>(json).map(|object| object.0).or_else(|error| {
         let masked = masked(json).ok_or(error)?;
@@ -167,7 +167,8 @@ impl<'de> Deserialize<'de> for Object<'de> {
     }
 }
 
-/// Returns an error's message without its position, which is only relative to the value.
+/// Returns an error's message without its line and column, which count from the start of the parsed value and
+/// not of the file.
 pub fn cause(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.split(" at line ").next().unwrap_or_default().to_owned()
@@ -178,7 +179,7 @@ pub fn cause(error: &serde_json::Error) -> String {
 pub enum Arrangement {
     /// One object per line, so that the file can be split at any line.
     Lines,
-    /// Objects in an array, or concatenated with line breaks inside them.
+    /// Objects that are in an array, or that follow each other and may span several lines.
     Values,
 }
 

@@ -14,7 +14,7 @@ use crate::open::FileEncoding;
 use crate::options::Notation;
 use crate::records::Dialect;
 
-/// A file cannot be read, or contradicts its inferred layout.
+/// The error for a file that cannot be read, or whose content contradicts its inferred layout.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Error {
     pub path: PathBuf,
@@ -71,7 +71,8 @@ pub struct FileLayout {
     pub bytes: u64,
     pub coding: FileEncoding,
     pub form: Form,
-    /// Offsets of record boundaries at which the file can be split, if all records were examined.
+    /// Offsets of record boundaries at which the file can be split. They are known only if inference has
+    /// examined all records.
     pub cuts: Option<Vec<u64>>,
     /// The columns whose value comes from a folder name such as `year=2026`, each with that value.
     pub constants: Vec<(usize, String)>,
@@ -111,7 +112,8 @@ impl FileLayout {
 pub struct Witness {
     pub value: String,
     pub path: PathBuf,
-    /// The line number; `None` if the value was found in the middle of a long file.
+    /// The line number. It is `None` if unknown, as for a value that was sampled from the middle of a long
+    /// file.
     pub line: Option<u64>,
 }
 

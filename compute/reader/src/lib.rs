@@ -3,8 +3,8 @@
 //!
 //! [`infer()`] detects how each file of a table is written, and which types hold all values of its columns.
 //! [`splits`] divides the files among readers, and a [`Reader`] makes record batches of its part. Inference
-//! from a sample is quick. A value that the sample has missed makes a reader fail; inference from
-//! [everything](Depth::All) then finds a layout that holds, or says what is wrong in which line.
+//! from a sample is quick. If a value outside the sample does not fit the inferred layout, the reader fails.
+//! Inference from [all values](Depth::All) then finds a layout that fits, or reports the faulty line.
 //!
 //! | module | what |
 //! |---|---|
@@ -56,7 +56,8 @@ pub use split::{Split, splits, splits_of};
 #[deprecated(since = "0.4.0", note = "renamed to `FileEncoding`")]
 pub type Coding = FileEncoding;
 
-/// Deprecated since 0.4.0: renamed to [`InferredType`]. Variants cannot be imported through a type alias.
+/// Deprecated since 0.4.0: renamed to [`InferredType`]. This is a re-export instead of a deprecated type
+/// alias, because an enum's variants cannot be imported through an alias.
 pub use InferredType as Seen;
 
 #[deprecated(since = "0.4.0", note = "renamed to `infer`")]

@@ -217,8 +217,9 @@ fn declared_places(schema: &FileSchema, options: &Options) -> Result<Vec<Option<
     Ok(places)
 }
 
-/// Compares a file with `names`, the header of the file at `path`. A CSV file with a header must have at
-/// least one of these names. A file without a header must have equally many columns, which get these names.
+/// Checks a file's columns against `names`, which come from the header of another file, at `path`. A CSV file
+/// with a header must share at least one of these names. A file without a header must have the same number of
+/// columns, and its columns get these names.
 fn take_names(
     file: &FileLayout,
     columns: &mut [ColumnLayout],

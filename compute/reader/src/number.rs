@@ -30,13 +30,13 @@ pub struct Shape {
     pub is_large: bool,
 }
 
-/// The type that holds numbers.
+/// The column type that is chosen for a set of numbers.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum NumberType {
     Int64,
     /// A floating-point number. Normally a later value with trailing zeros, such as 5.50, turns the column
-    /// into a decimal. `is_final` means that the column already has a value that no decimal holds, so such
-    /// later values are read as floating-point numbers, too.
+    /// into a decimal. `is_final` means that this cannot happen, because no decimal holds all the values seen
+    /// so far. A value such as 5.50 is then read as a floating-point number, too.
     Float64 {
         is_final: bool,
     },
@@ -85,8 +85,8 @@ struct Parts<'a> {
     has_exponent: bool,
 }
 
-/// Splits a number into its parts. Returns `None` if the text is not a number, or is a code that would lose
-/// its leading zero or plus sign: 007, +5.
+/// Splits a number into its parts. Returns `None` if the text is not a number, or if it has a leading zero or
+/// a plus sign (007, +5). Such text may be an identifier, and as a number it would lose that character.
 fn parts(text: &[u8]) -> Option<Parts<'_>> {
     let (is_negative, rest) = match text {
         [b'-', rest @ ..] => (true, rest),
@@ -229,7 +229,8 @@ fn long_float(text: &str, is_final: bool) -> Option<f64> {
     value.map(|value: f64| if value.is_nan() { f64::NAN } else { value })
 }
 
-/// Parses a number as a multiple of 10^-`scale`.
+/// Parses a number into the integer that represents it in a decimal with `scale` digits after the point: 1.5
+/// with a scale of 2 gives 150.
 pub fn decimal(text: &str, scale: u8) -> Option<i128> {
     let Parts { is_negative, whole, fraction, has_exponent } = parts(text.as_bytes())?;
     let fraction = fraction.unwrap_or_default();
@@ -243,7 +244,8 @@ pub fn decimal(text: &str, scale: u8) -> Option<i128> {
     Some(if is_negative { -value } else { value })
 }
 
-/// Rewrites a number with a decimal comma, and perhaps points between thousands, to use a decimal point.
+/// Rewrites a number that has a decimal comma, and perhaps points as thousands separators, so that it has a
+/// decimal point: `1.234,5` becomes `1234.5`.
 pub fn with_point(text: &str) -> Option<String> {
     let (whole, fraction) = match text.split_once(',') {
         Some((whole, fraction)) => (whole, Some(fraction)),

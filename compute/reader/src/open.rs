@@ -21,7 +21,7 @@ const MAGIC: [(&[u8], Compression); 3] = [
     (b"\x28\xb5\x2f\xfd", Compression::Zstd),
 ];
 
-/// Binary formats, by their magic bytes.
+/// The magic bytes of binary formats that cannot be read as text, each with its error message.
 const OTHERS: [(&[u8], &str); 5] = [
     (b"PAR1\x15", "this is a Parquet file: read it with the option format=parquet"),
     (b"PK\x03\x04", "this is a workbook or another ZIP archive: save the sheet as CSV, or unpack it"),
@@ -101,7 +101,7 @@ impl FileEncoding {
         Ok(Box::new(Decoded { input: bytes, decoder, bytes: vec![], text: vec![], at: 0, has_ended: false }))
     }
 
-    /// Opens a part of a plain file.
+    /// Opens a byte range of a file for which `is_plain` is true, skipping a byte order mark.
     pub fn open_part(&self, path: &Path, from: u64, to: u64) -> io::Result<Box<dyn Read + Send>> {
         let from = if from == 0 { self.mark_bytes() } else { from };
         Ok(Box::new(File::open_range(path, from..to)?))
@@ -136,7 +136,7 @@ fn decompressed(file: File, compression: Option<Compression>) -> io::Result<Box<
     })
 }
 
-/// Text in UTF-8, made from another encoding.
+/// A reader that converts text from another encoding to UTF-8.
 struct Decoded<R> {
     input: R,
     decoder: encoding_rs::Decoder,

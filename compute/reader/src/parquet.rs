@@ -33,7 +33,8 @@ use crate::options::Options;
 
 /// Reads a file's metadata. A file ends with its metadata, their length in four bytes, and `PAR1`.
 fn metadata(path: &Path, bytes: u64) -> Result<Arc<ParquetMetaData>> {
-    /// The number of bytes read from the end at first. Most metadata fit, which saves a second request.
+    /// The size of the first read from the file's end. The metadata usually fit in it, which saves a second
+    /// request.
     const GUESS: u64 = 64 << 10;
     let last = |length: u64| {
         let mut tail = vec![];
@@ -104,7 +105,8 @@ fn typed(
     )
 }
 
-/// Infers the layout of a Parquet file. The values are examined only for times of the type INT96.
+/// Infers the layout of a Parquet file. Only the metadata are read, except that with `Depth::All` the values
+/// of INT96 columns are examined to choose their time unit.
 pub fn infer(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result<FileSchema> {
     let metadata = metadata(path, bytes)?;
     let mut nanoseconds = vec![];
@@ -142,8 +144,8 @@ pub fn infer(path: &Path, bytes: u64, options: &Options, depth: Depth) -> Result
     })
 }
 
-/// The least and the greatest value of a column in each row group of a file, or in the whole of a text file.
-/// A null means that the bound is unknown.
+/// The least and the greatest value of a column, for each row group of a file. A file that is not Parquet
+/// counts as one row group. A null means that the bound is unknown.
 pub struct Bounds {
     pub least: ArrayRef,
     pub greatest: ArrayRef,
@@ -151,8 +153,8 @@ pub struct Bounds {
     pub nulls: Option<UInt64Array>,
 }
 
-/// Returns the bounds of some columns of a table in one of its files, as far as they are known and can be
-/// trusted.
+/// Returns the bounds that each column in `wanted` has in one file of the table, or `None` for a column whose
+/// bounds are unknown or cannot be trusted.
 pub fn bounds(layout: &Layout, file: &FileLayout, wanted: &[usize]) -> Vec<Option<Bounds>> {
     let mut footer = None;
     let of_column = |&column: &usize| {

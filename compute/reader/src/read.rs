@@ -1,4 +1,4 @@
-//! Reads the splits assigned to one reader as record batches.
+//! Reads the splits that are assigned to one reader, and yields them as record batches.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::split::Split;
 /// A batch ends at this many bytes of text, so that long records do not pile up.
 const BATCH_BYTES: u64 = 4 << 20;
 
-/// Reads some columns of some splits.
+/// Reads the requested columns from a list of splits.
 ///
 /// A value that contradicts the layout is an [`Error`], and is never read as another value. If the layout was
 /// inferred from a sample, inferring it again from all values may give a layout that the value fits.
@@ -237,8 +237,8 @@ impl Part {
                     }
                     rows += 1;
                 } else if !file.has_empty_rows {
-                    // Inference has not seen an empty row in this file. Fail, so that inference runs again on
-                    // the whole file and warns the user that the row is skipped.
+                    // Inference has not seen an empty row in this file. Fail, so that the caller can repeat
+                    // inference on the whole file, which warns the user that the row is skipped.
                     return Err(failed("a row has no value".into()));
                 }
             }
