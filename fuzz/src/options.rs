@@ -5,8 +5,8 @@
 //! | 0 | one argument per line; a line that begins with `ETCD_` sets an environment variable instead |
 //! | 1 | a file for `--config-file` |
 //!
-//! The flags are part of a binary, so they cannot be imported: `fuzz/` includes their source by path. The
-//! flags' own tests include this file in the same way.
+//! The module `flags` belongs to a binary crate, so it cannot be imported: `fuzz/` includes its source by
+//! path. The tests of `flags` include this file in the same way.
 
 use crate::flags::{Parsed, parse};
 

@@ -1,8 +1,8 @@
 //! Finds the end of each CSV record, and splits the record into fields.
 //!
-//! CSV libraries accept any input: a quote that is never closed silently swallows the rest of a file. Here
-//! that is an error. The error also verifies split points: if a file was split within quotes, the reader of
-//! the part before the split ends with an open quote, and fails.
+//! The usual CSV libraries accept any input: a quote that is never closed silently swallows the rest of a
+//! file. Here that is an error. The same error also exposes a wrong split point: if a file was split within
+//! quotes, the reader of the part before the split ends with an open quote, and fails.
 
 use std::io::{self, Read};
 
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub struct Dialect {
     pub separator: u8,
     pub quote: u8,
-    /// Whether a quote within quotes is also written `\"`.
+    /// Whether a quote inside a quoted field may be written `\"` as well as `""`.
     pub has_backslashes: bool,
     /// Lines that begin with this byte are not records.
     pub comment: Option<u8>,
@@ -145,7 +145,8 @@ impl Dialect {
         }
     }
 
-    /// Reads a quoted field from after its opening quote, and returns where its closing quote ends.
+    /// Parses a quoted field whose content begins at `from`, and returns the offset just after its closing
+    /// quote.
     fn quoted(
         &self,
         data: &[u8],

@@ -2,9 +2,10 @@
 //!
 //! A file can be split only between two records. The record boundary near an offset cannot be known without
 //! reading all that comes before: the offset may lie inside or outside of quotes. So both cases are tried,
-//! and what follows must look like records in only one of them. This is a guess (Ge et al., "Speculative
-//! Distributed CSV Data Parsing for Big Data Analytics", SIGMOD 2019), but it is verified: a reader that
-//! reads up to a wrong split point finds a quote that is never closed, and fails.
+//! and a boundary is accepted only if it is the only candidate after which the text looks like records. This
+//! is a guess (Ge et al., "Speculative Distributed CSV Data Parsing for Big Data Analytics", SIGMOD 2019),
+//! but it is verified: a reader that reads up to a wrong split point finds a quote that is never closed, and
+//! fails.
 
 use std::io::{self, Read};
 
@@ -99,7 +100,7 @@ fn boundary(file: &FileLayout, offset: u64) -> io::Result<Option<u64>> {
     Ok(boundary.filter(|boundary| *boundary < file.bytes))
 }
 
-/// Returns where the first whole record of a window begins.
+/// Returns the offset of the first complete record in `window`, or `None` if that is ambiguous.
 fn record(window: &[u8], dialect: Dialect, width: usize) -> Option<usize> {
     let mut fields = Fields::default();
     // Given a position that is outside of quotes, returns the end of the record that contains it.
@@ -112,7 +113,7 @@ fn record(window: &[u8], dialect: Dialect, width: usize) -> Option<usize> {
     records.all(|other| other == first).then_some(first)
 }
 
-/// Returns the end of a quoted field that began before the window.
+/// Assumes that `window` begins inside a quoted field, and returns the offset at which that field ends.
 fn closing_quote(window: &[u8], dialect: Dialect) -> Option<usize> {
     let mut at = 0;
     loop {

@@ -10,7 +10,7 @@ use crate::options::Dates;
 /// The zone and precision that a set of times needs.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct TimestampShape {
-    /// Minutes east of Greenwich. None if the times have no zone.
+    /// The offset from UTC, in minutes to the east; `None` if the times have no zone.
     pub zone: Option<i32>,
     /// Whether the times have different offsets. If so, `zone` is UTC.
     pub has_offsets: bool,
@@ -122,7 +122,8 @@ pub fn time(text: &str) -> Option<(NaiveDateTime, TimestampShape)> {
 }
 
 /// Parses a time into microseconds or nanoseconds since the Unix epoch, whichever the shape `of` needs.
-/// Returns `None` if it does not fit that shape. Among times without a zone, a date means its midnight.
+/// Returns `None` if the time does not fit that shape. If the shape has no zone, a date alone is accepted,
+/// too, and means midnight.
 pub fn ticks(text: &str, of: TimestampShape, dates: Dates) -> Option<i64> {
     let midnight = || {
         let day = NaiveDate::from_num_days_from_ce_opt(date(text, dates)? + 719_163)?;

@@ -1,4 +1,4 @@
-//! Tests which tables are read from files of the kinds that people write.
+//! Tests that files, in the many forms in which people write them, are read as the expected tables.
 
 use std::fs;
 use std::path::PathBuf;
@@ -293,7 +293,7 @@ fn compression_and_encodings() {
     let halves = text.split_at(12);
     for bytes in [
         gzip(text.as_bytes()),
-        // Files that were concatenated.
+        // Two gzip files, concatenated.
         [gzip(halves.0.as_bytes()), gzip(halves.1.as_bytes())].concat(),
         bzip2.finish().unwrap(),
         xz.finish().unwrap(),
@@ -362,7 +362,7 @@ fn records_are_never_cut() {
         parts += splits(&sampled, partitions).unwrap().iter().filter(|splits| !splits.is_empty()).count() - 1;
         match table(&sampled, partitions) {
             Ok(found) => assert!(found == expected, "{partitions}"),
-            // A wrong split point is detected.
+            // A split point that was guessed wrongly must cause this error, and never a wrong table.
             Err(error) => {
                 assert_eq!(error.cause, "a quote is opened and never closed");
                 wrong += 1;

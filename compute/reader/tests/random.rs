@@ -8,7 +8,7 @@ use std::sync::Arc;
 use arrow::array::{Array, AsArray};
 use quorate_reader::{Depth, Format, Layout, Options, Reader, Split, infer, splits};
 
-/// SplitMix64.
+/// The random number generator SplitMix64.
 struct Random(u64);
 
 impl Random {
@@ -96,7 +96,7 @@ fn fields_are_those_of_the_csv_library() {
             .map(|_| {
                 let mut field =
                     || (0..random.below(5)).map(|_| parts[random.below(parts.len())]).collect::<String>();
-                // This ensures that no record looks like an empty line or a title.
+                // The fixed letters keep a record from looking like an empty line or a title.
                 vec!["x".to_owned(), field() + "y", field(), "z".to_owned()]
             })
             .collect();

@@ -2,8 +2,8 @@
 //!
 //! Appends go to the one open pack, one at a time. The first writer that asks for a sync takes the *turn*, a
 //! lock, and syncs for all writers that have appended; meanwhile others append and form the next batch. Every
-//! sync of the open pack holds the turn, so that a failed sync fails all blocks that it may have affected.
-//! The unsynced data is bounded by the size of a pack.
+//! sync of the open pack is done while holding the turn, so that after a failed sync all blocks that it may
+//! have affected can be reported as failed. The unsynced data is bounded by the size of a pack.
 //!
 //! After a failed write or sync, only the space of blocks that were never acknowledged is freed. If a block
 //! [in doubt](crate#nothing-is-freed-on-a-guess) is written again, its old copy is freed once the new copy is
@@ -177,7 +177,8 @@ impl<D: Disk> Blocks<D> {
                 return result.clone();
             }
             if let Some(turn) = self.turn.take_unless(|| appended.0.get().is_some()) {
-                // The outcome reaches every writer through its `Appended`.
+                // The result can be ignored here: `commit` stores it in each writer's `Appended`, including
+                // ours.
                 let _ = self.commit(&turn);
             }
         }
@@ -235,8 +236,8 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// Handles a failed sync: fails all pending blocks, including those appended since it began, and writes
-    /// no more to the pack.
+    /// Handles a failed sync: fails all pending blocks, including those appended since the sync began, and
+    /// writes no more to the pack.
     fn abandon(&self, tail: &mut Tail<D>, error: &io::Error) {
         let Some(open) = tail.open.take() else { return };
         let error = self.error(open.pack.name, io::Error::new(error.kind(), error.to_string()));

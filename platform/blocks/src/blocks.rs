@@ -24,7 +24,8 @@ use crate::pack::Pack;
 /// The size limits of new packs. Existing packs are read regardless of these options.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// The size of a pack, at most 1 GiB. A pack always accepts its first block.
+    /// The maximum size of a pack, at most 1 GiB. A pack accepts its first block even if that exceeds this
+    /// size.
     pub pack_bytes: u32,
     /// The maximum number of blocks in a pack, from 1 to 65,535.
     pub pack_blocks: u32,
@@ -156,8 +157,8 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// Clears the doubt about a block. `data` is the whole block, and has passed its check. A block that may
-    /// be in the page cache only is first rewritten and synced.
+    /// Clears the doubt about a block. `data` is the whole block, and has passed its check. If the block may
+    /// exist only in the page cache, it is first rewritten and synced.
     fn end_doubt(&self, key: Key, name: PackName, location: Location, data: &Bytes) {
         let Some(doubt) = self.index().doubt(&key) else { return };
         if doubt == Doubt::Unsynced {
@@ -174,7 +175,8 @@ impl<D: Disk> Blocks<D> {
     }
 
     /// Removes the blocks with these keys, sound or not, and frees their space. Unknown keys are ignored.
-    /// After an error the blocks are gone from the index too, but may reappear intact after a restart.
+    /// Even if an error is returned, the blocks are gone from the index, but they may then reappear intact
+    /// after a restart.
     pub fn remove(&self, keys: &[Key]) -> Result<(), BlockError> {
         let unlist = |key| {
             let mut index = self.index();

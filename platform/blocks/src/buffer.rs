@@ -1,5 +1,5 @@
-//! Memory for blocks, aligned as direct I/O needs it. Large buffers are reused: a fresh megabyte costs more
-//! in page faults than it costs to read.
+//! Memory for blocks, aligned as direct I/O needs it. Large buffers are reused: the page faults for a newly
+//! allocated megabyte cost more than reading a megabyte into it.
 
 use std::sync::{Mutex, PoisonError};
 

@@ -1,9 +1,9 @@
 //! A pack on the file system, whose large blocks bypass the page cache.
 //!
 //! If uploads went through the cache, they would evict the state files of all groups from it, and an
-//! fdatasync would write many megabytes at once while the log waits for the same disk. A scrub would verify
-//! memory instead of the disk. The price is that a large object comes from the disk each time it is read.
-//! Where the file system refuses direct I/O, the cache is used.
+//! fdatasync would write many megabytes at once while the log waits for the same disk. Also, a scrub that
+//! read through the cache would verify memory instead of the disk. The price is that a large object comes
+//! from the disk each time it is read. Where the file system refuses direct I/O, the cache is used.
 //!
 //! A sync also fails if the file has been unlinked: data written to it would be lost when the process ends.
 
@@ -29,7 +29,8 @@ const DIRECT: i32 = 0;
 pub struct PackFile {
     cached: RealFile,
     path: PathBuf,
-    /// The table in which the file's size is recorded; `None` if the file is open for reading only.
+    /// The table of used disk space, in which each sync records this file's size; `None` if the file is open
+    /// for reading only.
     space: Option<Arc<Space>>,
     /// The descriptor for direct I/O, opened on first use.
     direct: OnceLock<Option<File>>,

@@ -1,9 +1,9 @@
 //! Blocks on the file system, in a folder that is created only when the first file is written.
 //!
 //! Before a file is created, opened for writing or removed, the path must still lead to the folder that was
-//! locked, and the *label*, the file that names the folder's owner, must still be there. So a folder that is
-//! removed, emptied or unmounted is not created again, and whatever has taken its place is not touched. A
-//! pack is never created over a file that exists.
+//! locked, and the *label*, the file that names the member to which the folder belongs, must still be there.
+//! So a folder that is removed, emptied or unmounted is not created again, and whatever has taken its place
+//! is not touched. A pack is never created over a file that exists.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,7 +21,7 @@ use crate::error::BlockError;
 use crate::format::{PAGE_BYTES, PREFIX};
 use crate::space::{Space, has_room};
 
-/// The file that identifies the folder's owner. The caller defines its content.
+/// The file that says to which member the folder belongs. The caller defines its content.
 const LABEL: &str = "label";
 
 /// The file with which [`Directory::probe`] tests the disk.
@@ -49,8 +49,8 @@ impl DiskBlocks {
     }
 
     /// Finds packs whose files were deleted externally, marks their blocks as [in
-    /// doubt](crate#nothing-is-freed-on-a-guess), and returns the number of these blocks. Otherwise each
-    /// would count as stored until it is read.
+    /// doubt](crate#nothing-is-freed-on-a-guess), and returns the number of these blocks. Without this check,
+    /// each of them would count as stored until it is read.
     pub fn doubt_vanished_packs(&self) -> Result<usize, BlockError> {
         // Get the packs from the index before listing the folder. In the other order, a pack created in
         // between would look deleted.
@@ -94,7 +94,8 @@ impl Directory {
         Ok(label)
     }
 
-    /// Replaces the label, atomically and durably. The caller must know that the folder is its own.
+    /// Replaces the label, atomically and durably. The caller must know that the folder belongs to this
+    /// member.
     pub fn set_label(&self, label: &[u8]) -> Result<(), BlockError> {
         self.created()
             .and_then(|disk| disk.replace_whole(LABEL, label))

@@ -78,7 +78,7 @@ pub(crate) enum Slot {
         length: u32,
         checksums: Checksums,
     },
-    /// The block is gone, but may still take space.
+    /// The block has been removed, but its disk space may not have been freed yet.
     Removed,
     Free,
     /// The pack's header. All slots before slot number `durable` are durable, and so are their blocks. In a

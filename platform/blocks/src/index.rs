@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::format::{Key, Location, PackName};
 
 /// The totals of the listed blocks, in doubt or not. `bytes` is the blocks' total length, without padding and
-/// tables.
+/// without the packs' slot tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub blocks: u64,
