@@ -115,7 +115,7 @@ pub struct NodeContext {
     pub memory: Memory,
     /// The number of replicas that cannot start because of a [`Shortage`].
     pub waiting_replicas: AtomicUsize,
-    /// The origin of [`NodeContext::now_ms`].
+    /// When the member started. [`NodeContext::now_ms`] counts from this instant.
     pub started: Instant,
 }
 
@@ -125,7 +125,7 @@ impl NodeContext {
         self.started.elapsed().as_millis() as u64
     }
 
-    /// Starts a worker once the member is ready. It runs until its runtime is shut down.
+    /// Starts a worker once the member is ready. The worker runs until `runtime` is shut down.
     pub fn spawn_when_ready(self: &Arc<Self>, runtime: &tokio::runtime::Handle, (name, task): Worker) {
         let node = Arc::clone(self);
         let task = async move {
@@ -145,14 +145,15 @@ impl NodeContext {
         self.threads.is_near_limit().then_some(Shortage::Threads)
     }
 
-    /// Returns how long a request may take: as in etcd, five seconds and two election timeouts.
+    /// Returns how long a request may take: the configured time (by default five seconds, as in etcd) plus
+    /// two election timeouts.
     pub fn request_timeout(&self) -> Duration {
         self.config.request_timeout + Duration::from_millis(2 * self.config.election_timeout_ms)
     }
 }
 
-/// Returns a random number, to randomize timeouts and to number requests. It differs between incarnations of
-/// a member.
+/// Returns a random number, to randomize timeouts and to number requests. A restarted member gets different
+/// numbers.
 pub fn entropy() -> u64 {
     // The standard library seeds its hashers from the operating system.
     std::collections::hash_map::RandomState::new().build_hasher().finish()

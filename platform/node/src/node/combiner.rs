@@ -1,11 +1,11 @@
 //! *Flat combining*: the thread that submits an input to a shared value also processes it.
 //!
-//! Waking a thread costs more than most of what the consensus core and the state machine do. So no thread
-//! owns them. Inputs go into a queue, and the thread that adds one also runs the value, unless another thread
-//! is running it already; that thread then processes the new input before it returns (Hendler, Incze, Shavit,
-//! Tzafrir, "Flat combining and the synchronization-parallelism tradeoff", SPAA 2010). Each value still has a
-//! thread of its own. It takes over when there is a lot to do, so that callers can return, and it handles
-//! timers.
+//! The value is a consensus core or a state machine. Waking a thread costs more than most of their
+//! operations, so no single thread owns the value. Inputs go into a queue, and the thread that adds an input
+//! also runs the value. If another thread is running the value already, that other thread processes the new
+//! input (Hendler, Incze, Shavit, Tzafrir, "Flat combining and the synchronization-parallelism tradeoff",
+//! SPAA 2010). Each value still has a thread of its own, which handles timers, and which takes over when
+//! there is a lot to do, so that callers can return.
 //!
 //! # Invariants
 //!
@@ -55,7 +55,8 @@ impl<W: Work> Combiner<W> {
         }
     }
 
-    /// Queues inputs without processing them. The caller knows that another input will follow soon.
+    /// Queues inputs without processing them. Use this only if another input will follow soon and cause the
+    /// queue to be processed.
     pub fn enqueue(&self, inputs: impl IntoIterator<Item = W::Input>) {
         self.inputs.lock().extend(inputs);
     }
@@ -122,8 +123,8 @@ impl<W: Work> Combiner<W> {
         }
         taken.clear();
         drop(value);
-        // A thread that found the lock taken has queued its input and returned, so check again after
-        // releasing the lock.
+        // Check the queue again after releasing the lock: another thread may have queued an input, found the
+        // lock taken, and returned.
         self.inputs.lock().is_empty()
     }
 }

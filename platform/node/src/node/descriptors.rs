@@ -5,7 +5,7 @@
 //! descriptors is counted against the process's limit. Fixed shares go to the member itself, to threads that
 //! read blocks, to peers and to monitoring connections. Of the rest, the groups take what they need, up to
 //! three quarters, and client connections get the remainder. Each service that listens gets an equal part of
-//! that remainder, so that the clients of one cannot shut out those of another.
+//! that remainder, so that one service's clients cannot shut out another's.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -36,7 +36,7 @@ const MAX_FOR_DISK: usize = 64;
 /// useless.
 const MIN_CONNECTIONS: usize = 8;
 
-/// The connections of a service's clients.
+/// The budget for the client connections of one service.
 #[derive(Debug)]
 pub struct ConnectionBudget {
     /// The label of the budget's metrics.
@@ -76,7 +76,7 @@ impl Descriptors {
         }
     }
 
-    /// Gives a service's connections their share, and keeps their limit up to date.
+    /// Registers a service's budget and recomputes the connection limits of all services.
     pub fn add(&self, budget: ConnectionBudget) {
         self.services.write().push(budget);
         self.set_of_groups(self.of_groups.load(Ordering::Relaxed));
@@ -137,7 +137,7 @@ pub fn raise_file_limit() -> usize {
     limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
-/// A limit on the number of connections that are served by threads.
+/// A limit on the number of connections of a port on which each connection has its own thread.
 #[derive(Debug)]
 pub struct Slots {
     of: &'static str,

@@ -1,8 +1,8 @@
 //! The groups of a member, as the lower layers (the log and the peers) see them.
 //!
-//! The log and the peers work for every group and know none of them: they look a group up by its id and call
-//! its [`GroupHandle`]. A handle holds its group, which holds the `NodeContext`; [`Groups::clear`] breaks
-//! that reference cycle at shutdown.
+//! The log and the peers serve all groups without knowing their types: they look a group up by its id and
+//! call its [`GroupHandle`]. A handle holds its group, which holds the `NodeContext`; [`Groups::clear`]
+//! breaks that reference cycle at shutdown.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -36,7 +36,7 @@ pub trait GroupHandle: Send + Sync {
     /// the snapshot is installed.
     ///
     /// # Errors
-    /// The message is malformed or names another snapshot; the connection is closed.
+    /// The message is malformed or refers to a snapshot other than `image`; the connection is closed.
     fn receive_snapshot(
         &self,
         from: NodeId,
@@ -60,8 +60,8 @@ pub trait GroupHandle: Send + Sync {
     /// Reports whether a snapshot was delivered to this peer.
     fn snapshot_sent(&self, peer: NodeId, ok: bool);
 
-    /// Answers a peer's question. This may take as long as a write, and the connection's thread waits
-    /// meanwhile.
+    /// Answers a peer's question. This may take as long as a replicated write, and the connection's thread
+    /// waits meanwhile.
     fn answer(&self, ask: PeerRequest) -> PeerResponse;
 
     /// Returns the list of members, as of the last entry applied on this member.
@@ -102,8 +102,8 @@ impl Groups {
         self.names.write().insert(id, format!("{} {own}", kind.noun()));
     }
 
-    /// Returns a group's kind and name for messages, such as `bucket photos`, or its id if it does not run
-    /// here.
+    /// Returns a group's kind and name for log messages, such as `bucket photos`, or its id if the group does
+    /// not run here.
     pub fn name_of(&self, id: GroupId) -> String {
         match self.names.read().get(&id) {
             Some(name) => name.clone(),

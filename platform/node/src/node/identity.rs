@@ -6,7 +6,8 @@
 //! member added to a running cluster, the time of the addition, in decimal unix seconds, replaces the token.
 //! The cluster's id is the same hash over the sorted ids of the initial members, eight bytes each. If a write
 //! quorum is set, which etcd does not support, it is hashed too. Thus members started with different quorums
-//! do not form a cluster. SHA-1 only derives ids here; no security depends on it.
+//! compute different cluster ids and do not form a cluster. SHA-1 only derives ids here; no security depends
+//! on it.
 //!
 //! Invariants: an id is never 0, which means "none" on the wire. Two members with a common peer URL are
 //! refused by [`Config::validate`], so ids within a cluster differ.
@@ -73,7 +74,7 @@ pub struct InitialCluster {
 
 impl InitialCluster {
     /// Returns the cluster that `config` implies, or `None` if this member's name is not in the initial
-    /// cluster, which [`Config::validate`] refuses.
+    /// cluster. [`Config::validate`] refuses such a configuration.
     pub fn of(config: &Config) -> Option<InitialCluster> {
         let token = &config.initial_cluster_token;
         let mut members: Vec<InitialMember> = config

@@ -2,7 +2,7 @@
 //!
 //! The level is stored in the state of the first group. Before this member proposes a command that needs a
 //! new level, its log records that level on disk. If an earlier release is then started on the data
-//! directory, it refuses the directory instead of misreading it.
+//! directory, that release refuses to start instead of misreading the data.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

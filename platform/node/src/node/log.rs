@@ -1,5 +1,5 @@
-//! The log thread: makes the writes of all groups durable, many with one fdatasync, and sends the messages
-//! that waited for them.
+//! The log thread: makes the writes of all groups durable, with one fdatasync for many writes, and then sends
+//! the messages that waited for those writes.
 //!
 //! While one fdatasync runs, new writes accumulate and share the next one: the batch grows with the load by
 //! itself. The thread never waits for a timer or for a batch to fill, because that would delay every write of
@@ -10,8 +10,9 @@
 //! much a busy group writes per fdatasync does not speed up the other groups. This was measured with a limit
 //! of 256 KiB per group, next to a group that writes values of 100 KB.
 //!
-//! A segment is reused once no group needs it. An idle group would keep every segment since its last write,
-//! so it is asked for its entries from time to time, and they are written again.
+//! A segment is reused once no group needs it. An idle group would keep every segment since its last write
+//! from being reused. So this thread asks such a group for its entries from time to time, and writes them
+//! again at the end of the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -102,7 +103,7 @@ impl LogWriter {
         }
     }
 
-    /// Buffers a write or holds a message back. Returns true if the thread is to stop.
+    /// Handles one input. Writes are only buffered here. Returns true if the thread must stop.
     fn take(&mut self, input: LogInput) -> Result<bool, WalError> {
         match input {
             LogInput::Write { group, seq, ops } => {
@@ -171,8 +172,8 @@ impl LogWriter {
             }
             durable.push((group, seq));
         }
-        // Flush the messages before notifying the groups: other members wait for them, and a busy group's
-        // handler must not delay the messages of another group.
+        // Flush the messages before notifying the groups: other members wait for the messages, and a busy
+        // group's handler must not delay the messages of another group.
         drop(messages);
         let _cork = cork();
         for (group, seq) in durable {
@@ -188,7 +189,7 @@ impl LogWriter {
     }
 
     /// Finds the groups that keep old segments from being reused, and asks them for their entries, so that
-    /// these can be written again at the end of the log. Does nothing if only one group uses the log.
+    /// the entries can be written again at the end of the log. Does nothing if only one group uses the log.
     fn request_rewrites(&mut self) {
         if self.pending.len() < 2 {
             return;
@@ -227,7 +228,7 @@ pub fn prepare_segments(
     while requested.recv().is_ok() {
         match preparer.prepare_next() {
             Ok(()) => {}
-            // There is still room in the current segment; the next call tries again.
+            // A full disk is not fatal yet: the current segment has room, and the next request tries again.
             Err(error @ WalError::NoSpace { .. }) => tracing::warn!("{error}"),
             Err(error) => return node.stop_signal.fail(error.to_string()),
         }

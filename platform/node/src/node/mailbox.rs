@@ -1,11 +1,11 @@
 //! The queues between a member's threads.
 //!
-//! Many senders, one receiver. The receiver takes *everything* that is queued at once, so batches grow with
-//! the load. Which items share a batch depends on timing, so no result may depend on that.
+//! A queue has many senders and one receiver. The receiver takes *everything* that is queued at once, so
+//! batches grow with the load. Which items share a batch depends on timing, so no result may depend on that.
 //!
 //! The receiver sleeps as soon as the queue is empty. The usual channel libraries spin for a while first,
-//! which pays where there are more processors than busy threads; on small machines spinning cost a seventh of
-//! all processor time (`docs/benchmarks.md`).
+//! which pays off if there are more processors than busy threads; on small machines spinning cost a seventh
+//! of all processor time (`docs/benchmarks.md`).
 
 use std::sync::Arc;
 use std::time::Instant;

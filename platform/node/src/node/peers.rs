@@ -1,9 +1,9 @@
 //! The connections between the members of a cluster. Two members use one pair of connections for all groups.
 //!
-//! Each member dials every other and uses that connection for what it sends; it receives on the connections
-//! that others have dialled. Each connection has a thread, but a message does not wait for it: the sending
-//! thread writes to the socket at once (see [`link`]), and the connection's thread writes only what the
-//! socket did not take. A message for which there is no room is dropped, as the protocols allow. A lost
+//! Each member dials every other member and sends on that connection; it receives on the connections that
+//! others have dialled. Each connection has a thread, but a message does not wait for that thread: the sender
+//! writes to the socket at once (see [`link`]), and the connection's thread writes only what the socket did
+//! not take. If the backlog is full, the message is dropped, which the consensus protocols tolerate. A lost
 //! connection is reported to every group, so that what was in flight is sent again.
 //!
 //! Members exchange four kinds of traffic:

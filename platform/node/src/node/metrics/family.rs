@@ -4,7 +4,7 @@ use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType::{self, Counter};
 use prometheus_client::metrics::histogram;
 
-/// A metric with all its labels.
+/// A metric, with one sample for each combination of label values.
 #[derive(Debug)]
 pub struct Family {
     /// The metric's name, without `_total` for a counter.

@@ -1,7 +1,7 @@
 //! Sends an *image* (a snapshot of a group's state) chunk by chunk on a connection of its own, within the
-//! rate limit, with the core's message at the end.
+//! rate limit, followed by the consensus core's message that refers to the snapshot.
 //!
-//! A broken connection ends the attempt. The core is told and asks for another, which starts from the
+//! A broken connection ends the attempt. The core is told and asks for another attempt, which starts from the
 //! beginning; the receiver discards the partial image. A chunk's `stream` is the id of the group that the
 //! image belongs to.
 
@@ -30,7 +30,8 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Peers {
-    /// Sends the staged image, then `message`, on a thread and a connection of their own.
+    /// Sends the image that `stage_image` has stored for this group and peer, then `message`, on a thread and
+    /// a connection of their own.
     pub(super) fn send_image(self: &Arc<Self>, group: GroupId, to: NodeId, message: Frame) {
         let mut images = self.images.lock();
         let Some(staged) = images.staged.remove(&(group, to)) else {

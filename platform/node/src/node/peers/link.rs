@@ -1,12 +1,14 @@
 //! The outgoing side of one peer's connection.
 //!
-//! The sending thread writes a message to the socket at once, without blocking: loopback and a healthy
-//! network take it, and no thread need be woken. Bytes that the socket does not take become a backlog, which
-//! the connection's thread writes as the socket drains. While there is a backlog, messages queue behind it,
-//! up to a bound. A thread that has several messages to send [`cork`]s them: they are written with one call.
+//! The sending thread writes a message to the socket at once, without blocking. On a healthy network the
+//! socket takes all of it, and no other thread has to be woken. Bytes that the socket does not take become a
+//! backlog, which the connection's thread writes as the socket drains. While there is a backlog, messages
+//! queue behind it, up to a bound. A thread that has several messages to send [`cork`]s them: they are
+//! written with one call.
 //!
-//! Nothing is received on this connection. Its thread still watches for the peer closing it; otherwise only a
-//! later write would reveal that, and the message of that write would be lost.
+//! Nothing is received on this connection. Its thread still polls the socket, to notice when the peer closes
+//! it. Otherwise only the next write would reveal the closed connection, and that write's message would be
+//! lost.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -28,18 +30,18 @@ use super::traffic::Traffic;
 /// Size of the backlog above which messages are dropped.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 
-/// The maximum number of segments in one vectored write.
+/// The maximum number of buffers in one vectored write.
 const MAX_SLICES: usize = 512;
 
 thread_local! {
-    /// The links with frames that this thread has yet to write, while it is corked.
+    /// The links on which this thread has queued frames since it called `cork`. `None` if it is not corked.
     static CORKED: RefCell<Option<Vec<Arc<Link>>>> = const { RefCell::new(None) };
 }
 
 /// The guard that [`cork`] returns.
 pub struct Cork {
     is_outermost: bool,
-    /// The guard must stay on its thread.
+    /// Makes the guard `!Send`, because the list of corked links is thread-local.
     _not_send: PhantomData<*const ()>,
 }
 
@@ -68,7 +70,7 @@ impl Drop for Cork {
 
 #[derive(Debug)]
 pub struct Link {
-    /// The peer's addresses as `host:port`, resolved at each attempt.
+    /// The peer's addresses as `host:port`, resolved at each attempt to connect.
     addresses: Mutex<Vec<String>>,
     /// When the link connected; `None` while it is disconnected.
     connected: Mutex<Option<Instant>>,
@@ -161,7 +163,7 @@ impl Link {
         *self.connected.lock()
     }
 
-    /// Sends over this socket from now on. It must be non-blocking.
+    /// Makes the link send over `socket`, which must be non-blocking, from now on.
     pub fn connect(&self, socket: &Arc<TcpStream>, seal: Seal) {
         *self.out.lock() = Out { socket: Some(Arc::clone(socket)), seal, ..Out::default() };
         *self.connected.lock() = Some(Instant::now());

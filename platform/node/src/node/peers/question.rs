@@ -2,7 +2,7 @@
 //!
 //! The process dials a peer URL, identifies itself as a [stranger](quorate_wire::Hello::stranger), asks one
 //! question and hangs up. Every step has a timeout: a host that does not answer must not keep the process
-//! from asking the next one.
+//! from asking the next host.
 
 use std::io;
 use std::net::{TcpStream, ToSocketAddrs};

@@ -1,8 +1,8 @@
 //! A limit on the bytes per second that all snapshots together may use.
 //!
 //! A snapshot sent at full speed would starve the heartbeats and entries that share the network. Each chunk
-//! reserves its share of time after those reserved before it, and waits until that time has come. Unused time
-//! is not accumulated, apart from a few milliseconds.
+//! reserves a time slot in proportion to its size, after all earlier slots, and waits until its slot begins.
+//! Unused time is saved up only to the limit of `BURST`.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
 //! The peer port: a listener, and a thread for each connection that another process has dialled.
 //!
-//! The other end is a member (perhaps one whose addition is not applied here yet), a removed member, which is
-//! told so, or a process that is about to join and asks for the information that it needs.
+//! The other end is one of three things: a member, even if its addition is not applied here yet; a removed
+//! member, which is told of its removal; or a process that is about to join and asks about the cluster.
 
 use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
@@ -38,7 +38,7 @@ pub fn listen(peers: &Arc<Peers>, listener: &TcpListener) {
             return;
         }
         let Ok(socket) = socket else {
-            // Out of file descriptors, for example: existing connections continue, new ones wait a little.
+            // `accept` failed, for example for lack of file descriptors. Pause, so as not to spin.
             std::thread::sleep(Duration::from_millis(100));
             continue;
         };
@@ -111,7 +111,8 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     }
 }
 
-/// Passes packets to `take` until the connection ends or `take` returns `Break`.
+/// Passes packets to `take` until the connection ends or `take` returns `Break`. Calls `count` with the
+/// number of bytes received.
 fn for_each_packet(
     socket: &mut Stream,
     mut decoder: FrameDecoder,
