@@ -7,23 +7,24 @@
 //!
 //! # Calculation
 //!
-//! Let the timeouts be uniform over a range of 1, and let a message take λ. A follower that times out within
-//! λ after the first one votes for itself, so the first misses its vote. If a candidate can miss m votes, the
-//! vote is split when the gap between the first and the (m+2)-th of s timeouts is less than λ. That gap has a
-//! Beta distribution: the probability is that of more than m successes in s trials with probability λ
-//! ([`expected`]). This gives the published numbers to the last digit.
+//! Let s followers draw timeouts that are uniform over a range of 1, and let a message take λ. A follower
+//! that times out within λ after the first candidate votes for itself, so that candidate misses this vote. If
+//! a candidate can miss m votes, the vote is split when the gap between the first and the (m+2)-th of the s
+//! timeouts is less than λ. That gap has a Beta distribution, so a split vote is as likely as more than m
+//! successes in s trials that each succeed with probability λ ([`expected`]). This gives the published
+//! numbers to the last digit.
 //!
 //! # As shipped
 //!
 //! PreVote makes no difference here: a follower starts its term one round trip after its timeout. A second
-//! follower splits the vote only if its own PreVote replies arrive before the first candidate's request, so
-//! if its timeout expires within λ of the first, as before. If the delays vary, this is only approximately
-//! true.
+//! follower splits the vote only if its own PreVote replies arrive before the first candidate's request. That
+//! happens if its timeout expires within λ of the first candidate's, which is the same condition as without
+//! PreVote. If the delays vary, this is only approximately true.
 //!
 //! But the shipped core also staggers its followers: each has a fixed *turn*, and campaigns at its turn or at
 //! its random timeout, whichever comes first. That avoids split votes if turns are more than λ apart and come
-//! before the random timeouts. In this experiment they are half of the range apart, so random timeouts fall
-//! between them, and slightly more votes are split.
+//! before the random timeouts. In this experiment the turns are half of the range of timeouts apart, so
+//! random timeouts fall between them, and slightly more votes are split.
 
 use crate::Effort;
 use crate::core::{Variant, election};
@@ -37,7 +38,8 @@ use crate::world::{Delay, Time};
 /// of ticks, but the ticks of each node have a random phase, so timeouts are uniform over the range.
 const RANGE: u32 = 100;
 
-/// The length of a tick. It determines only the resolution of the phases.
+/// The length of a tick. Its value does not affect the result, except that it sets how finely the random
+/// phases of the ticks are drawn.
 const TICK: Time = 100_000;
 
 /// Measures the share of split votes with five voters, of which `down` are down.

@@ -2,7 +2,8 @@
 //!
 //! A chart has a transparent background, and its text and axes are a grey with equal contrast to white and
 //! black. The colours are based on the palette of Okabe and Ito, which colour-blind people can distinguish;
-//! paired lines also have different dashes. Numbers have few digits, so equal measurements give equal files.
+//! lines that share a colour differ in their dash pattern. Numbers are rounded to few digits, so that equal
+//! measurements give identical files.
 
 use std::fmt::Write;
 
@@ -20,7 +21,7 @@ pub(crate) enum Scale {
 }
 
 impl Scale {
-    /// Maps a value to 0..1.
+    /// Returns the position of a value on the axis, from 0 at its start to 1 at its end.
     fn place(self, value: f64) -> f64 {
         match self {
             Scale::Linear(from, to) => (value - from) / (to - from),
@@ -33,7 +34,7 @@ impl Scale {
 pub(crate) struct Axis {
     pub label: &'static str,
     pub scale: Scale,
-    /// Values and their labels.
+    /// The values at which the axis has a tick mark, each with its label.
     pub ticks: Vec<(f64, String)>,
 }
 

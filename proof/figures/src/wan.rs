@@ -3,7 +3,7 @@
 //! Of five voters one or two are down, the leader among them. Messages take 30 to 40 ms, timeouts are 300 to
 //! 600 ms. The time is counted from the last heartbeat of the leader, which reaches all nodes at once, as in
 //! the other simulations of the dissertation. This experiment stops the clock when the winner has its votes.
-//! The published means are a few percent longer, so they may include more than that.
+//! The published means are a few percent longer, so the dissertation may stop the clock later.
 
 use crate::Effort;
 use crate::core::{Variant, election};
@@ -13,7 +13,7 @@ use crate::stats::{Times, trials};
 use crate::svg::{Axis, Chart, Line, Scale, Stroke};
 use crate::world::{Delay, MS, Time};
 
-/// The shortest timeout and the range of the timeouts, in ticks.
+/// The shortest timeout in ticks, and also the width of the range of timeouts.
 const RANGE: u32 = 150;
 
 /// The length of a tick.

@@ -7,7 +7,7 @@
 //! # Time
 //!
 //! Times are in nanoseconds. The ticks of each node have a random phase, so the difference between the
-//! timeouts of two nodes can have any value, and the length of a tick changes a timeout by less than one
+//! timeouts of two nodes can have any value. Counting a timeout in whole ticks changes it by less than one
 //! tick.
 //!
 //! # Disks
@@ -130,8 +130,8 @@ pub(crate) struct World<C: Consensus> {
     random: Random,
     /// Pairs of nodes without a connection, the lower id first.
     cuts: BTreeSet<(NodeId, NodeId)>,
-    /// The traffic, which is counted only on request, since encoding a message takes longer than delivering
-    /// it.
+    /// The traffic so far; `None` until `count` is called. Counting is optional because it has to encode each
+    /// message, which takes longer than delivering the message.
     traffic: Option<Traffic>,
     /// The number of times that a node became leader.
     elections: u64,
@@ -199,7 +199,7 @@ impl<C: Consensus> World<C> {
         }
     }
 
-    /// Cuts the connection between two nodes without notice.
+    /// Cuts the connection between two nodes, without notifying either of them.
     pub fn cut(&mut self, a: NodeId, b: NodeId) {
         self.cuts.insert((a.min(b), a.max(b)));
     }

@@ -6,13 +6,13 @@ use crate::{CoreAdapter, Detail, Planted, Script};
 /// The number of seeds within which a bug must be caught.
 const SEEDS: u64 = 1_000;
 
-/// Asserts that some random run fails, and that the first violation is of one of these properties.
+/// Asserts that some random run fails, and that the first failing run violates one of `properties`.
 #[track_caller]
 pub fn assert_chaos_fails<D: CoreAdapter>(planted: Option<Planted>, properties: &[&str]) {
     assert_names((0..SEEDS).find_map(|seed| chaos::<D>(seed, Detail::Silent, planted).err()), properties);
 }
 
-/// Asserts that a script ends with a violation of one of these properties.
+/// Asserts that a script ends with a violation of one of `properties`.
 #[track_caller]
 pub fn assert_script_fails<D: CoreAdapter>(script: &str, properties: &[&str]) {
     let result = goldenscript::generate(&mut Script::<D>::new(Detail::Full), script);
@@ -31,8 +31,8 @@ pub fn read_script(name: &str) -> String {
     std::fs::read_to_string(format!("tests/scripts/{name}")).expect("the script is there")
 }
 
-/// Defines the enum `Bug` and the type `Broken`, which implements the published rules, except for the one
-/// that the current thread's `Bug` breaks.
+/// Defines the enum `Bug` and the type `Broken`. `Broken` implements the protocol's published rules, except
+/// for one rule, which is broken by the `Bug` that the current thread has selected.
 ///
 /// The bug is chosen at run time, with `BUG.set(…)`. A type for each bug would compile the whole core once
 /// per bug. The macro needs the core's `Rules`, `Paper` and `Adapter` in scope.

@@ -1,10 +1,11 @@
 //! A seeded run of a cluster with random faults, and its recovery.
 //!
 //! The run delivers, loses, repeats and reorders messages, cuts links, breaks connections, crashes and
-//! restarts replicas with their unsynced writes lost, compacts logs, delays snapshots, changes the
-//! membership, transfers the leadership, damages logs (one at a time, until it is repaired), and meanwhile
-//! proposes and reads. Every property of this crate is checked after every step. Then all faults end, and the
-//! cluster must recover: one leader, every new proposal applied everywhere, every read served.
+//! restarts replicas (which lose their unsynced writes), compacts logs, delays snapshots, changes the
+//! membership, transfers the leadership, damages logs (never a second one before the first is repaired), and
+//! meanwhile proposes and reads. Every property of this crate is checked after every step. Then all faults
+//! end, and the cluster must recover: it must have one leader, apply every new proposal everywhere, and serve
+//! every new read.
 
 use std::collections::BTreeSet;
 
@@ -17,13 +18,13 @@ use crate::{CoreAdapter, Detail};
 /// The number of steps of a run with faults.
 const STEPS: usize = 2_000;
 
-/// Ticks within which the cluster must recover.
+/// The number of ticks within which the cluster must recover.
 const RECOVERY_TICKS: usize = 400;
 
 /// The number of transcript lines that a failure shows.
 const SHOWN_LINES: usize = 60;
 
-/// Counters of a run, so that a test can assert that it was not idle.
+/// Counters of a run, so that a test can assert that enough happened in the run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stats {
     pub leaders: usize,
@@ -36,7 +37,8 @@ pub(crate) struct Stats {
     pub damaged: usize,
 }
 
-/// The faults of a run, drawn from its seed; in percent unless stated otherwise.
+/// How likely each fault is in a run, in percent unless stated otherwise. The values are drawn from the run's
+/// seed.
 #[derive(Debug)]
 struct Faults {
     /// The maximum number of messages delivered at a time.
@@ -68,8 +70,8 @@ struct Run<D: CoreAdapter> {
     transfers: usize,
 }
 
-/// Runs this many seeds. Environment variables named after the protocol override that: for example,
-/// `RAFT_SEEDS=n` runs n seeds, and `RAFT_SEED=n` runs only seed n, with a transcript.
+/// Makes one random run for each of `seeds` seeds. Environment variables named after the protocol override
+/// that: for example, `RAFT_SEEDS=n` runs n seeds, and `RAFT_SEED=n` runs only seed n, with a transcript.
 ///
 /// # Panics
 /// If a property is violated, or too little happened for the result to be meaningful.
@@ -96,7 +98,8 @@ pub fn check_seeds<D: CoreAdapter>(seeds: u64) {
     exceeds("damaged", 0.5, |run| run.damaged);
 }
 
-/// Runs with faults, then recovers. The error names the seed and the violated property.
+/// Runs a cluster with random faults, then checks that it recovers. The error names the seed and the violated
+/// property.
 pub(crate) fn chaos<D: CoreAdapter>(
     seed: u64,
     detail: Detail,
@@ -311,7 +314,7 @@ impl<D: CoreAdapter> Run<D> {
         }
     }
 
-    /// Requests another membership from a replica that believes it leads.
+    /// Asks a replica that believes it leads to change to a random membership.
     fn change(&mut self) {
         let Some(leader) = self.pick(&self.cluster.leaders()) else { return };
         let (mut voters, mut learners) = (Vec::new(), Vec::new());

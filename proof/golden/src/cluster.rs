@@ -20,7 +20,7 @@ pub(crate) type MessageOf<D> = <<D as CoreAdapter>::Core as Consensus>::Message;
 /// The number of deliveries after which a cluster that is still busy is considered to be in a loop.
 const QUIET_WITHIN: usize = 20_000;
 
-/// Ticks within which an election timer must run out.
+/// The number of ticks within which an election timer must run out.
 const CAMPAIGN_WITHIN: usize = 10_000;
 
 /// A bug planted in the host, to prove that the checks notice.
@@ -36,7 +36,7 @@ pub enum Planted {
 pub struct Settings {
     /// The number of replicas that are the group's first voters. They are numbered from 1.
     pub nodes: u64,
-    /// The number of further replicas, which belong to no group yet.
+    /// The number of additional replicas, which are not members of the group at first.
     pub spares: u64,
     /// Seeds the replicas' randomness.
     pub seed: u64,
@@ -102,9 +102,9 @@ pub struct Cluster<D: CoreAdapter> {
     pub nodes: BTreeMap<NodeId, Node<D::Core>>,
     pub network: Network<MessageOf<D>>,
     pub observer: Observer,
-    /// Messages sent, by sender, receiver and kind.
+    /// The number of messages sent, by sender, receiver and kind.
     pub sent: BTreeMap<(NodeId, NodeId, &'static str), usize>,
-    /// Snapshots sent.
+    /// The number of snapshots sent.
     pub images: usize,
     /// The first violated property; the cluster stops there.
     pub violation: Option<String>,
@@ -205,7 +205,7 @@ impl<D: CoreAdapter> Cluster<D> {
     }
 
     /// Delivers a packet. Returns false if there is no such packet. If the receiver has crashed, the packet
-    /// is lost with the snapshot it carries, though its sender learns that the snapshot was delivered.
+    /// is lost with the snapshot it carries, but its sender is still told that the snapshot was delivered.
     pub fn deliver(&mut self, from: NodeId, to: NodeId, at: usize) -> bool {
         let Some(packet) = self.network.take(from, to, at) else { return false };
         let shown = self.shown(&packet.message);
@@ -252,7 +252,8 @@ impl<D: CoreAdapter> Cluster<D> {
         }
     }
 
-    /// Makes a snapshot that was requested.
+    /// Makes the snapshot that replica `id` has requested for its peer `to`. Returns false if there is no
+    /// such request.
     pub fn make_image(&mut self, id: NodeId, to: NodeId) -> bool {
         let node = self.node(id);
         if !node.wanted.remove(&to) {
@@ -381,7 +382,7 @@ impl<D: CoreAdapter> Cluster<D> {
         }
     }
 
-    /// Returns the snapshot that a message carries, as made for its receiver.
+    /// If a message carries a snapshot, returns the snapshot that the sender has made for the receiver.
     pub(crate) fn image_for(
         &self,
         from: NodeId,

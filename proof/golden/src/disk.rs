@@ -77,8 +77,9 @@ impl LogView {
         Ok(())
     }
 
-    /// Stores a promise and the joined ballot. Fails if either goes back, or if the joined round is later
-    /// than the promised one. Sparse logs compare promises by whole ballot, and dense logs by round only.
+    /// Stores a promise and the joined ballot. Fails if either is lower than its stored value, or if the
+    /// joined round is later than the promised one. Sparse logs compare promises by whole ballot, and dense
+    /// logs by round only.
     fn promise(&mut self, promised: Ballot, joined: Ballot) -> Result<(), String> {
         let back = if self.sparse { promised < self.promised } else { promised.round < self.promised.round };
         if back {
@@ -184,8 +185,8 @@ impl Disk {
         }
     }
 
-    /// Returns the last entry that the disk is known to have held. For a sparse log, this is recorded only
-    /// when the log is damaged, and is the default id until then.
+    /// Returns the id of the last entry that the disk is known to have held. For a sparse log, this id is
+    /// recorded only when the log is damaged; until then the result is `LogId::default()`.
     fn last_held(&self) -> LogId {
         let (last, held) = (self.log.last(), self.held);
         let later = (last.ballot.round, last.index) > (held.ballot.round, held.index);

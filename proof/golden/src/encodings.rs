@@ -1,7 +1,7 @@
 //! Recorded encodings: within one cluster level, the bytes that members exchange and store never change.
 //!
-//! A file has a line for each kind of value: its bytes, and what they mean. `UPDATE_GOLDENFILES=1` adds lines
-//! for kinds that are new, and changes none.
+//! A file of recordings has a line for each kind of value, with the bytes of one example and its `Debug`
+//! text. `UPDATE_GOLDENFILES=1` adds lines for kinds that are new, and changes none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Write};
@@ -25,8 +25,8 @@ impl<T: Encode + Decode> Form<T> {
     }
 }
 
-/// A `proptest` strategy for a struct or a variant, from a strategy for each field. A field without one takes
-/// any value.
+/// A `proptest` strategy for a struct or a variant, from a strategy for each field. A field that is given no
+/// strategy takes arbitrary values.
 #[macro_export]
 macro_rules! strategy {
     ($($name:ident)::+ { $($field:ident $(: $strategy:expr)?),+ $(,)? }) => {

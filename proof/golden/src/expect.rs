@@ -1,4 +1,5 @@
-//! `expect`: assertions of a script, besides its recorded output.
+//! The `expect` command: assertions that a script makes in addition to the comparison with its recorded
+//! output.
 //!
 //! | command | asserts |
 //! |---|---|

@@ -14,7 +14,7 @@ use crate::network::Packet;
 use crate::node::ReadState;
 use crate::report::{show_data, show_entry};
 
-/// The events that a replica's effects cause at that same replica, and that it has yet to handle.
+/// The events that a replica has yet to handle. They result from carrying out the replica's own effects.
 type Todo<D> = VecDeque<Event<MessageOf<D>>>;
 
 impl<D: CoreAdapter> Cluster<D> {
@@ -150,8 +150,8 @@ impl<D: CoreAdapter> Cluster<D> {
         }
     }
 
-    /// Sends a message, and checks that its claims are on the disk and that it survives encoding and
-    /// decoding.
+    /// Sends a message, and checks two things: what the message claims (see `Claims`) is on the sender's
+    /// disk, and the message is unchanged by encoding and decoding.
     fn leave(&mut self, from: NodeId, to: NodeId, message: MessageOf<D>) -> Result<(), String> {
         let shown = self.shown(&message);
         let claims = D::claims(from, to, &message);

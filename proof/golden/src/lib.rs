@@ -1,9 +1,9 @@
-//! The script vocabulary that golden tests of the cores share, and the small cluster behind it.
+//! The script language that the golden tests of all cores share, and the small cluster on which scripts run.
 //!
 //! A script drives a few replicas of one core by hand: every message waits in its link's queue until the
 //! script delivers it, a crash loses every write that the script (or the node's autosync) has not made
-//! durable, and time passes only by ticks. Only the seed is random, so a script is a transcript of one
-//! history, and reads like one.
+//! durable, and time passes only by ticks. All randomness comes from the seed, so a script always produces
+//! the same history, and reads like a transcript of it.
 //!
 //! | part | what it is |
 //! |---|---|
@@ -81,7 +81,7 @@ pub struct Claims {
     pub vote: bool,
     /// The sender has durably adopted the history of this round's leader, or that of a later leader.
     pub joined: Option<u64>,
-    /// The sender's disk holds the log up to here.
+    /// The sender's disk holds the log up to this index.
     pub holds: Option<Index>,
     /// The sender's disk holds these slots at these ballots or later ones, or has compacted them.
     pub accepted: Vec<LogId>,
@@ -122,7 +122,7 @@ impl Claims {
 pub trait CoreAdapter {
     type Core: Consensus;
 
-    /// Returns a message's kind in one word, for counting and picking.
+    /// Returns a message's kind in one word, by which scripts count and select messages.
     fn kind(message: &<Self::Core as Consensus>::Message) -> &'static str;
 
     /// Formats a message on one line.
