@@ -1,4 +1,4 @@
-//! Random parts of a core's messages, and the checks of their encoding.
+//! Generates random fields for a core's messages, and checks the encoding of such messages.
 
 use std::fmt::Debug;
 

@@ -29,24 +29,25 @@ pub struct Node<C: Consensus> {
     pub pending: VecDeque<(Seq, Vec<WriteOp>)>,
     /// Messages that wait for the pending writes.
     pub outbox: Outbox<C::Message>,
-    /// Promise and log including the pending writes, as the core sees them.
+    /// The promise and the log as the core sees them, that is, including the pending writes.
     pub believed: LogView,
     pub state: Image,
     /// Peers for which a snapshot was requested.
     pub wanted: BTreeSet<NodeId>,
     /// Snapshots made for peers, not yet sent.
     pub images: BTreeMap<NodeId, Image>,
-    /// Peers whose snapshots could not be sent; not yet reported to the core.
+    /// Peers to which a snapshot could not be sent. The core has not yet been told of these failures.
     pub unsent: Vec<NodeId>,
     /// Reads requested in this incarnation.
     pub reads: BTreeMap<ReadId, ReadState>,
     /// The number of proposals that the core has dropped.
     pub dropped: usize,
-    /// The number of effects in this incarnation so far.
+    /// The number of effects that the core has produced since it was last started.
     pub effects: u64,
     /// The leader that the replica last reported, which may be itself.
     pub follows: Option<NodeId>,
-    /// The highest promise and commit index of this incarnation.
+    /// The highest promise and commit index that the core's status has shown since the core was last started.
+    /// Neither may decrease.
     pub shown: (Ballot, Index),
 }
 

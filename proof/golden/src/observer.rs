@@ -1,8 +1,9 @@
 //! The observer sees every replica, disk and message, and checks the properties of the whole group.
 //!
-//! In dense logs (Raft, Zab) entries are compared with their ballots, and a round has one leader. In sparse
-//! ones (Multi-Paxos, which rewrites an entry's ballot in place) they are compared by kind and content, and
-//! leaders by whole ballot; [`Slots`] checks the properties of Paxos for each slot.
+//! In dense logs (Raft, Zab) two entries are equal only if their ballots are equal too, and each round has at
+//! most one leader. In sparse logs (Multi-Paxos, which rewrites an entry's ballot in place) entries are
+//! compared only by kind and content, and each ballot (round and node) has at most one leader; [`Slots`]
+//! checks the properties of Paxos for each slot.
 //!
 //! Two properties look true but are not, and so are not checked:
 //!
@@ -53,7 +54,8 @@ impl Observer {
         Index(self.committed.len() as u64)
     }
 
-    /// Returns the part of a ballot that identifies a leadership: all of it for sparse logs, else its round.
+    /// Returns the part of a ballot that identifies one leader's period: the whole ballot for sparse logs,
+    /// and only its round for dense logs.
     pub(crate) fn rank(&self, ballot: Ballot) -> Ballot {
         if self.sparse { ballot } else { Ballot { round: ballot.round, node: NodeId(0) } }
     }
@@ -62,7 +64,8 @@ impl Observer {
         if self.sparse { same_value(a, b) } else { a == b }
     }
 
-    /// Records that a node leads with this log.
+    /// Records that a node leads in `round`. Fails if that round already has another leader, or if `log`
+    /// lacks an entry that was committed under an earlier leader.
     pub fn leads(&mut self, node: NodeId, round: u64, log: &LogView) -> Result<(), String> {
         let rank = self.rank(Ballot { round, node });
         let first = *self.leaders.entry(rank).or_insert(node);
@@ -98,7 +101,7 @@ impl Observer {
         entries.iter().try_for_each(|entry| self.slots.writes(node, promised, entry))
     }
 
-    /// Records that entries that a node wrote are on its disk.
+    /// Records that these entries have reached the node's disk.
     pub fn durable(&mut self, node: NodeId, entries: &[Entry]) {
         entries.iter().for_each(|entry| self.slots.durable(node, entry));
     }

@@ -10,7 +10,7 @@ pub enum Detail {
     /// Only what all cores have in common: the leader, the applied commands, the reads served. The output of
     /// each script command is sorted by node.
     Neutral,
-    /// Rounds, indexes, writes and messages too.
+    /// Also shows rounds, indexes, writes and messages.
     Full,
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn number(pick: &Pick, name: &str) -> Result<Option<u64>, Failure> {
     Ok(value.map(|(_, value)| value.parse()).transpose()?)
 }
 
-/// Runs a script on one core.
+/// Runs a script on a cluster whose replicas all use the core of the adapter `D`.
 pub struct Script<D: CoreAdapter> {
     detail: Detail,
     cluster: Option<Cluster<D>>,
@@ -370,8 +370,9 @@ fn named(voters: u64, round: u64) -> Ballot {
     Ballot { round, node: NodeId(1 + round % voters) }
 }
 
-/// Builds a disk with a log of entries of these rounds. A round has the same made-up leader on every disk,
-/// and an entry's content depends only on its index, so that presets agree with each other.
+/// Builds a disk whose log has one entry for each element of `rounds`. A round has the same made-up leader on
+/// every disk, and an entry's content depends only on its round and index, so that entries with the same id
+/// are equal on all preset disks.
 fn preset(voters: u64, rounds: &[u64], round: Option<u64>, vote: Option<u64>) -> Disk {
     let entry = |(index, &round): (u64, &u64)| {
         let id = LogId { ballot: named(voters, round), index: Index(index) };

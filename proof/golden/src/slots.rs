@@ -1,14 +1,14 @@
 //! The observer's record of logs that are written slot by slot (Multi-Paxos).
 //!
-//! A slot is decided by an instance of single-decree Paxos, whose properties (Lamport, "Paxos Made
-//! Simple", 2001) are checked here: a ballot has one value in a slot (on which P2 depends), an acceptor
-//! accepts nothing below what it promised (P1a), and once a value is chosen, every higher ballot writes the
-//! same (P2b).
+//! A slot is decided by an instance of single-decree Paxos, whose properties (Lamport, "Paxos Made Simple",
+//! 2001) are checked here: a ballot has one value in a slot (on which P2 depends), an acceptor accepts
+//! nothing below what it promised (P1a), and once a value is chosen, every higher ballot writes the same
+//! value (P2b).
 //!
 //! A value is chosen at the lowest ballot at which a quorum has ever had it on disk. Voters may since have
-//! overwritten it with a later ballot; their earlier acceptances still count. The check runs when a node
-//! reports the entry as committed: it uses that node's membership, and also covers everything that was
-//! written at higher ballots until then.
+//! overwritten it with a later ballot; their earlier acceptances still count. That ballot is determined when
+//! a node reports the entry as committed, with the quorums of that node's membership. At that point, all
+//! values that were already written at higher ballots are checked against the chosen value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,8 +30,8 @@ struct Slot {
 pub(crate) struct Slots(BTreeMap<Index, Slot>);
 
 impl Slots {
-    /// Records that `node`, which has promised `promised`, writes an entry: it accepts it, or has learned
-    /// that it is chosen.
+    /// Records that `node`, which has promised `promised`, writes an entry, either because it accepts the
+    /// entry or because it has learned that the entry is chosen.
     pub fn writes(&mut self, node: NodeId, promised: Ballot, entry: &Entry) -> Result<(), String> {
         let slot = self.0.entry(entry.id.index).or_default();
         let first = slot.written.entry(entry.id.ballot).or_insert_with(|| entry.clone());

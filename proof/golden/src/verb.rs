@@ -1,11 +1,11 @@
 //! The commands of a script.
 //!
-//! Nodes are positional arguments, optional arguments are keys. A node is a number from 1; an empty list of
-//! nodes means all running ones.
+//! Nodes are given as positional arguments, and optional arguments as `key=value`. A node is a number from 1;
+//! an empty list of nodes means all running ones.
 //!
 //! `deliver`, `drop` and `dup` select from the messages in flight when they begin, oldest first on each link:
-//! `from=1`, `to=2`, `kind=Vote` (the core's name), `n=1` (at most this many on each link), `at=2` (only the
-//! one at this position, from 0, among those selected on its link).
+//! `from=1`, `to=2`, `kind=Vote` (the core's name for a kind of message), `n=1` (at most this many on each
+//! link), `at=2` (only the one at this position, from 0, among those selected on its link).
 
 use goldenscript::Command;
 
@@ -51,7 +51,7 @@ pub enum Verb {
         /// The promised round; by default the last entry's.
         #[arg(key)]
         round: Option<u64>,
-        /// The node that the promise names.
+        /// The node that was voted for in the promised round.
         #[arg(key)]
         vote: Option<u64>,
         /// The round of the leader whose history was taken over (Zab's currentEpoch).
@@ -60,7 +60,8 @@ pub enum Verb {
     },
     /// Restart a node with this round promised on its disk.
     Promise(u64, u64),
-    /// Request a change of membership from a node: `change 1 1 2 3 4 learners=5,6`.
+    /// Ask a node to change the membership: `change 1 1 2 3 4 learners=5,6` asks node 1 for the voters 1 to 4
+    /// and the learners 5 and 6.
     Change {
         node: u64,
         #[arg(pos, many)]
@@ -69,7 +70,7 @@ pub enum Verb {
         #[arg(key)]
         learners: Option<String>,
     },
-    /// Request a leadership transfer from a node: `transfer 1 2`.
+    /// Ask a node to transfer its leadership: `transfer 1 2` asks node 1 to hand over to node 2.
     Transfer(u64, u64),
     /// Damage a node's log and restart the node: `damage 1 3` leaves the first 3 entries of node 1 intact.
     Damage(u64, u64),
@@ -101,7 +102,7 @@ pub enum Verb {
         #[arg(key)]
         oneway: Option<bool>,
     },
-    /// Restore all links, or all of one node's.
+    /// Restore all links, or only the links of one node.
     Heal(Option<u64>),
     /// Break and restore the connection between two nodes.
     Reset(u64, u64),

@@ -1,20 +1,20 @@
 //! A load that runs while members are disturbed, and the checks of its result.
 //!
-//! Several writers load records, and a watch that was opened earlier follows them. [`run`] kills the leader
-//! with SIGKILL and starts it again, then each follower in turn, then all three at once; [`run_while`] lets
-//! the caller disturb the cluster. Afterwards:
+//! Several writers load records, and a watch that was opened earlier receives their writes. [`run`] kills the
+//! leader with SIGKILL and starts it again, then each follower in turn, then all three at once; [`run_while`]
+//! lets the caller disturb the cluster. Afterwards:
 //!
 //! 1. every acknowledged write is in the store, and no write is in it twice ([`acknowledged`]);
 //! 2. every record exists and was written once;
-//! 3. the members' HashKV are equal;
+//! 3. all members return the same hash of the history (HashKV);
 //! 4. revisions are consecutive, per key and overall ([`events`](quorate_checker::events)), and the revisions
 //!    of answers follow real time ([`revision_order`]);
 //! 5. the operations are linearizable per key ([`linearizable`]), and every answer fits the history
 //!    ([`replay`]);
 //! 6. the watch saw every event exactly once and in order ([`watch`]).
 //!
-//! The reference history for 1, 4, 5 and 6 is read afterwards by a new watch from the first revision on
-//! another member.
+//! Checks 1, 4, 5 and 6 need a reference history. It is read afterwards by a new watch, which connects to
+//! another member and starts at the first revision.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -123,7 +123,8 @@ pub fn run_while(
     })
 }
 
-/// Kills the leader, each follower, and all members, spread over the load.
+/// Kills and restarts the leader, then each follower, then all members at once, at different stages of the
+/// load.
 fn break_things(cluster: &mut Cluster, runtime: &Runtime, progress: &Progress<'_>) {
     let loaded = |share: usize| progress.reaches(share);
     loaded(15);

@@ -14,7 +14,7 @@ use rustix::process::Signal;
 
 use crate::{Process, TIMEOUT, ports, raw, wait_until};
 
-/// How long to wait for the metrics of a member before it is asked again.
+/// How long to wait for the metrics of a member before requesting them again.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The configuration of a cluster.
@@ -80,7 +80,7 @@ pub struct Cluster {
     home: tempfile::TempDir,
     port: u16,
     members: Vec<Option<Process>>,
-    /// The output of ended processes, for the post-mortem.
+    /// For each member, the output of its ended processes, which is shown if a test fails.
     past: Vec<String>,
 }
 
@@ -366,7 +366,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the last output of all members.
+    /// Returns the last 40 lines of each member's output.
     pub fn post_mortem(&self) -> String {
         let tail = |at| {
             let log = self.log(at);

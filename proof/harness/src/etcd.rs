@@ -14,8 +14,9 @@ pub struct Etcd {
     _home: tempfile::TempDir,
 }
 
-/// Finds etcd binaries: `$ETCD_BIN` (paths separated by colons), then `etcd` on PATH. A script that starts
-/// etcd as its child does not work, since only the script would be ended. Prints a message if there is none.
+/// Finds etcd binaries: `$ETCD_BIN` (paths separated by colons), then `etcd` on PATH. These must not be
+/// wrapper scripts that start etcd as a child, since the harness would kill only the script. Prints a message
+/// if no etcd is found.
 pub fn find() -> Vec<PathBuf> {
     let named = std::env::var_os("ETCD_BIN");
     let named = named.iter().flat_map(std::env::split_paths).collect::<Vec<_>>();
@@ -45,8 +46,8 @@ fn version(binary: &Path) -> Option<String> {
     genuine.then(|| version.to_owned())
 }
 
-/// Returns the `snapshot` command that belongs to an etcd: that of `etcdutl`, or of `etcdctl` before release
-/// 3.5.
+/// Returns the `snapshot` command of the tool that comes with this etcd binary: `etcdutl`, or `etcdctl`
+/// before release 3.5.
 pub fn snapshot_tool(binary: &Path) -> Command {
     let own = ["etcdutl", "etcdctl"].map(|name| binary.with_file_name(name));
     let tool = own.iter().find(|tool| tool.exists());
@@ -61,7 +62,7 @@ impl Etcd {
         Etcd::start_restored(binary, None)
     }
 
-    /// Starts a single member with the content of a snapshot file, if there is one.
+    /// Starts a single member whose data is restored from `snapshot`, if that is given.
     pub fn start_restored(binary: &Path, snapshot: Option<&Path>) -> Etcd {
         let home = tempfile::Builder::new().prefix("quorate-etcd-").tempdir().expect("directory");
         let port = ports::free_pairs(1);

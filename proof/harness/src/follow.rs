@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::TIMEOUT;
 
-/// How long a member may be silent at the start of a stream before the next one is tried.
+/// How long a member may be silent at the start of a stream before the next member is tried.
 const BEGINNING: Duration = Duration::from_secs(3);
 
 /// The state that a [`Watcher`] shares with its task.
@@ -64,7 +64,7 @@ impl Watcher {
         Ok(())
     }
 
-    /// Stops the watcher once it has seen a revision. Returns its recording.
+    /// Stops the watcher once it has seen a revision. Returns all that it has received.
     pub async fn finish(&mut self, revision: u64) -> Result<Stream, Violation> {
         self.reaches(revision).await?;
         self.seen.over.store(true, Ordering::SeqCst);

@@ -21,8 +21,8 @@
 //! | [`wipe`] | a member's whole disk, lost and replaced |
 //!
 //! Clusters run the protocol that the test asks for, otherwise the one in the variable [`PROTOCOL`],
-//! otherwise the default. [`under_each_protocol`] makes one test for each protocol; those of Paxos and Zab
-//! need [`ALL_PROTOCOLS`].
+//! otherwise the default. [`under_each_protocol`] makes one test for each protocol; the tests for Paxos and
+//! Zab run only if the variable [`ALL_PROTOCOLS`] is set.
 //!
 //! Invariants: only processes that were started here are ended, by process id, also when a test panics; every
 //! wait has a timeout; all traffic stays on the loopback interface.
@@ -56,7 +56,8 @@ use std::time::Duration;
 /// The longest wait before a test fails. Generous, since machines that run tests are busy.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The environment variable with the protocol of clusters whose test does not choose one.
+/// The environment variable that sets the consensus protocol for tests that do not choose a protocol
+/// themselves.
 pub const PROTOCOL: &str = "QUORATE_TEST_PROTOCOL";
 
 /// Returns the `--protocol` flag if [`PROTOCOL`] is set.
@@ -100,7 +101,8 @@ pub fn run_async(test: impl Future<Output = ()>) {
     tokio::runtime::Runtime::new().expect("a runtime").block_on(test);
 }
 
-/// Defines one test per protocol for each function, which takes the protocol's name. Use once per module.
+/// Defines one test per protocol for each listed function. The function gets the protocol's name as its
+/// argument. Use this macro at most once per module.
 #[macro_export]
 macro_rules! under_each_protocol {
     (@all $bodies:tt |$test:ident| $run:expr) => {

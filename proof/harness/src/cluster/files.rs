@@ -20,8 +20,8 @@ impl Cluster {
         format!("{}://127.0.0.1:{}", self.setup.s3_scheme.unwrap_or("http"), self.s3_port(at))
     }
 
-    /// Creates the access key [`KEY_ID`], with all permissions. Waits until a new cluster has reached the
-    /// feature level that access keys need.
+    /// Creates the access key [`KEY_ID`], with all permissions. The command is retried, because a new cluster
+    /// needs a moment to reach the level that access keys require.
     pub fn create_s3_key(&self, at: usize) {
         let words = ["files", "key", "create", "tests", "--admin", "*", "--id", KEY_ID, "--secret", SECRET];
         self.retry(&[at], &words, TIMEOUT);

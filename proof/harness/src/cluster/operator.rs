@@ -8,7 +8,7 @@ use super::{Cluster, bare};
 use crate::{TIMEOUT, process};
 
 impl Cluster {
-    /// Runs a client command at these members.
+    /// Runs a client command with these members as its endpoints.
     pub fn run(&self, members: &[usize], words: &[&str]) -> Output {
         let mut command = bare(&self.binaries[members[0]]);
         command.args(words).args(["--endpoints", &self.endpoints_of(members)]);
@@ -22,7 +22,7 @@ impl Cluster {
         String::from_utf8(output.stdout).expect("text")
     }
 
-    /// Repeats a command until it succeeds, as after an election. Returns its standard output.
+    /// Repeats a command until it succeeds, for example to outlast an election. Returns its standard output.
     pub fn retry(&self, members: &[usize], words: &[&str], timeout: Duration) -> String {
         let begun = Instant::now();
         loop {
@@ -40,7 +40,7 @@ impl Cluster {
         self.retry(members, &["put", "needed", "x"], TIMEOUT);
     }
 
-    /// Returns the id of a member, as the member `by` lists it.
+    /// Returns the id of the member `at`, read from the member list of the member `by`.
     pub fn id(&self, at: usize, by: usize) -> String {
         let (url, list) = (self.peer_url(at), self.ok(by, &["member", "list", "-w", "simple"]));
         let row = list.lines().find(|row| row.contains(&url));
