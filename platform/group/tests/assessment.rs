@@ -88,7 +88,8 @@ fn subsets() -> impl Iterator<Item = Vec<u64>> {
     (0..32).map(|bits| (1..=5).filter(|member| bits >> (member - 1) & 1 == 1).collect())
 }
 
-/// Tries every placement with every set of stopped members, and every further loss.
+/// Tries every placement with every set of stopped members. Checks the tolerance against every set of members
+/// that could be lost in addition.
 #[test]
 fn the_state_and_the_tolerance_are_exact() {
     for replicas in subsets().skip(1) {
@@ -129,7 +130,7 @@ fn a_member_without_a_report_never_improves_a_state() {
 }
 
 /// The directory forgets a removed member at once. Judged by the directory, this group would seem to have
-/// only one member, and so a quorum.
+/// only one member, which would be a quorum by itself.
 #[test]
 fn a_group_is_judged_by_its_own_membership() {
     let mut cluster = Cluster::of(5);
@@ -367,7 +368,7 @@ fn a_group_without_a_replica_is_not_placed() {
     assert_eq!(placement::plan(&cluster.0.members, &cluster.0.directory, GroupKind::Keyspace, |_| false), []);
 }
 
-/// Members of later releases must go on reading these bytes.
+/// The encoding must not change: during an upgrade, members of different releases exchange these reports.
 #[test]
 fn the_encoding_of_a_report_is_that_of_level_6() {
     let mut cluster = Cluster::of(1);

@@ -1,8 +1,8 @@
-//! A state that lags behind the log must not restore former members.
+//! Tests that a leader does not add former members again because its applied state lags behind its log.
 //!
 //! Tested with Multi-Paxos, which makes the error likely: a new leader re-proposes the old entries that it
-//! finds, so they are applied under its own ballot. A state that has applied some of those can still be
-//! stale, and could make a voter of a member that was removed and switched off.
+//! finds, so they are applied under its own ballot. A state that has applied some of those entries can still
+//! be stale. A target read from that state could give a vote to a member that was removed and switched off.
 
 use bytes::Bytes;
 use quorate_group::Target;
@@ -17,7 +17,7 @@ use quorate_protocol::{
 const OWN: NodeId = NodeId(1);
 
 /// Returns a restarted replica. Its state is at slot 1, where members 1 and 2 were voters; its log extends to
-/// slot 4, where it is the only voter.
+/// slot 4, where this replica is the only voter.
 fn restarted() -> Orderer<Paxos> {
     let ballot = Ballot { round: 3, node: OWN };
     let of = |voters: &[u64]| Membership::new(voters.iter().copied().map(NodeId), []);
@@ -40,7 +40,8 @@ fn restarted() -> Orderer<Paxos> {
     Orderer::new(core, Limits::default())
 }
 
-/// Steps the replica with all writes durable at once. Returns the entries to apply.
+/// Gives the replica an input, and reports each resulting write as durable at once. Returns the entries to
+/// apply.
 fn step(replica: &mut Orderer<Paxos>, input: Input<<Paxos as Consensus>::Message>) -> Vec<Entry> {
     let (mut out, mut applied) = (Vec::new(), Vec::new());
     replica.step(input, &mut out);

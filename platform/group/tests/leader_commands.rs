@@ -1,5 +1,5 @@
 //! A leader's own commands, such as the revocation of a lease, are committed by that leader or not at all.
-//! They must not reach its successor, which may have renewed the lease.
+//! They must not be forwarded to the next leader, which may have renewed the lease.
 
 use std::collections::VecDeque;
 

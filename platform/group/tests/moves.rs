@@ -6,7 +6,7 @@ use quorate_kv::{
 };
 use quorate_protocol::{Index, NodeId};
 
-/// The first group's state with one keyspace on members 1 to 3 of four.
+/// The first group's state in a cluster of four members, with one keyspace on members 1 to 3.
 struct Cluster(State<MemoryStorage>);
 
 impl Cluster {
@@ -32,7 +32,8 @@ impl Cluster {
         self.apply(Command::Keyspace(change));
     }
 
-    /// Begins a move. Returns what member 1 reports once it is complete.
+    /// Begins to move the keyspace to `replicas`. Returns the directory change that member 1 would propose to
+    /// settle this move.
     fn place(&mut self, replicas: &[u64]) -> DirectoryChange {
         self.change(DirectoryChange::Place(vec![Placement { id: 2, replicas: replicas.to_vec() }]));
         let (meta, mut node) = (self.0.meta(), Replicas::new(NodeId(1), []));

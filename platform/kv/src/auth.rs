@@ -1,9 +1,9 @@
 //! Users, roles and permissions (`docs/etcd/reference.md`, Users and roles).
 //!
-//! [`Auth`] is part of the replicated state. Commands change it ([`AuthChange`]), and every command is
-//! checked against it when it is applied, on behalf of its [`Principal`]. So a permission that was revoked
-//! earlier in the log no longer applies, on all members alike. The state stores password hashes but never
-//! compares them: the host compares passwords and keeps the tokens.
+//! [`Auth`] is part of the replicated state. Commands change it ([`AuthChange`]), and the permissions of each
+//! command's [`Principal`] are checked when the command is applied. So on every member, a revoked permission
+//! is refused from the same log entry on. The state stores password hashes but never compares them: the host
+//! compares passwords and keeps the tokens.
 //!
 //! | file | subject |
 //! |---|---|
@@ -157,7 +157,7 @@ impl Auth {
         self.revision
     }
 
-    /// Returns all users, by name.
+    /// Returns all users, ordered by name.
     pub fn users(&self) -> impl ExactSizeIterator<Item = (&str, &User)> {
         self.users.iter().map(|(name, user)| (&**name, &**user))
     }
@@ -166,7 +166,7 @@ impl Auth {
         self.users.get(name).map(|user| &**user)
     }
 
-    /// Returns all roles, by name, with their permissions.
+    /// Returns all roles with their permissions, ordered by name.
     pub fn roles(&self) -> impl ExactSizeIterator<Item = (&str, &[Permission])> {
         self.roles.iter().map(|(name, role)| (&**name, &role[..]))
     }

@@ -1,8 +1,8 @@
 //! The requests of the state machine.
 //!
 //! These are the requests of etcd's v3 API without the wire format: the same fields, meaning and defaults
-//! (zero and empty). The replicated log contains [`Command`]s; a [`Range`] on its own is a read and never
-//! enters it.
+//! (zero and empty). The replicated log contains [`Command`]s; a [`Range`] outside a transaction is a read
+//! and never enters the log.
 //!
 //! Source: etcd's `rpc.proto`, release 3.7; the rules are in `docs/etcd/reference.md`.
 
@@ -82,7 +82,7 @@ pub struct Put {
     pub value: Bytes,
     /// The lease to attach the key to; zero detaches it.
     pub lease: LeaseId,
-    /// Return the record as it was before.
+    /// If true, the response includes the key's previous record.
     pub prev_kv: bool,
     /// Keep the present value; the key must exist.
     pub ignore_value: bool,
@@ -93,7 +93,7 @@ pub struct Put {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteRange {
     pub range: KeyRange,
-    /// Return the records as they were before.
+    /// If true, the response includes the deleted records.
     pub prev_kv: bool,
 }
 
@@ -112,8 +112,9 @@ pub enum CompareResult {
 
 /// The compared field, with its operand.
 ///
-/// etcd's message names the field and gives the operand separately. An operand that is meant for another
-/// field counts as zero or empty. The decoder applies that rule, so field and operand are one value here.
+/// etcd's message names the field and gives the operand separately. The two can disagree, for example if the
+/// field is the version and the operand is a value. The operand then counts as zero or empty. That rule is
+/// applied when the request is decoded, so field and operand are one value here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CompareTarget {
     /// The number of puts since the key was created; 0 for a missing key.
@@ -200,7 +201,7 @@ pub enum MemberChange {
         strict: bool,
     },
     /// Replaces a member that lost its disk: the old id is removed, and the new one is a learner with the
-    /// same name and peer URLs. Does not count towards the maximum number of learners.
+    /// same name and peer URLs. This learner is not checked against the maximum number of learners.
     Replace {
         old: u64,
         /// The new id, chosen by the proposer.
@@ -238,8 +239,8 @@ pub enum Command {
     Downgrade(Option<String>),
     /// A change of the directory. It occurs only in the first group.
     Keyspace(DirectoryChange),
-    /// Raises the cluster's level: from here on, members write data that releases below this level cannot
-    /// read. It occurs only in the first group.
+    /// Raises the cluster's level: after this entry, members may write data that releases below this level
+    /// cannot read. This command occurs only in the first group.
     Level(u32),
     /// A step of loading a snapshot, boxed because it is large and rare.
     Load(Box<Load>),

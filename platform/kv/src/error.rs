@@ -1,8 +1,9 @@
-//! The state machine's errors. None of them changes the state.
+//! The state machine's errors. A command that fails with one of them leaves the state unchanged.
 
 use core::fmt;
 
-/// An error of the state machine. The texts that clients compare are in `quorate-api`.
+/// An error of the state machine. The messages sent to clients, which must match etcd's, are in
+/// `quorate-api`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Error {
     EmptyKey,
@@ -39,12 +40,12 @@ pub enum Error {
     MemberNotLearner,
     /// The change would leave no quorum of started voters.
     NotEnoughStarted,
-    /// Authentication needs the user `root`.
+    /// Authentication cannot be turned on, because the user `root` does not exist.
     RootUserMissing,
-    /// Authentication needs the user `root` to have the role `root`.
+    /// Authentication cannot be turned on, because the user `root` lacks the role `root`.
     RootRoleMissing,
     UserExists,
-    /// The name is missing, or the caller is not authenticated.
+    /// The user's name is empty, or the caller is not authenticated.
     UserNameEmpty,
     UserNotFound,
     RoleExists,
@@ -68,7 +69,8 @@ pub enum Error {
     /// Another keyspace already uses this port.
     KeyspacePortTaken,
     TooManyKeyspaces,
-    /// A keyspace has its only complete replica on this member.
+    /// The change would take away the only complete replica of a group or volume, or leave no member that may
+    /// hold replicas.
     LastReplica,
     /// A snapshot can only be loaded into a store that has never been written.
     NotEmpty,

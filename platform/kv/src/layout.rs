@@ -14,8 +14,9 @@ use quorate_protocol::layout;
 
 use crate::*;
 
-/// The maximum nesting of transactions; the outermost has depth 1. No request over gRPC reaches it: protobuf
-/// decoders usually allow 100 nested messages, and each nested transaction takes two.
+/// The maximum nesting of transactions; the outermost has depth 1. No request over gRPC reaches this limit:
+/// protobuf decoders usually allow 100 levels of nested messages, and each nested transaction takes two
+/// levels.
 pub const MAX_TXN_DEPTH: usize = 64;
 
 layout!(enum Command "command: unknown kind" {
@@ -152,8 +153,8 @@ layout!(enum AuthChange "users and roles: unknown change" {
     12 => Authenticate { name, token, revision },
 });
 
-// The content of a snapshot. A checkpoint lays out records and users differently, so they are encoded by the
-// modules below, not by `Encode` impls of their own.
+// The content of a snapshot. Records and users have one encoding in these commands and another in
+// checkpoints. So they have no `Encode` impls, and the modules below encode them.
 
 layout!(struct Revision { main, sub });
 layout!(enum Load "load: unknown kind" { 1 => Records { after, records in loaded_records }, 2 => Finish(loaded) });

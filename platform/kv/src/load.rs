@@ -1,4 +1,4 @@
-//! A snapshot's content as commands, for a store that has never been written.
+//! The commands that load a snapshot into a store that has never been written.
 //!
 //! A load is a sequence of [`Load::Records`], from the oldest record on, and a [`Load::Finish`]. Until it is
 //! finished, none of it is visible: the store appears empty. A checksum over all records ensures that two
@@ -30,8 +30,8 @@ pub struct Loaded {
     pub revision: i64,
     /// The revision of the last compaction; -1 if there was none.
     pub compact_revision: i64,
-    /// The revision of the last compaction whose records had all been removed when the snapshot was taken, so
-    /// that they are not loaded; -1 if there was none.
+    /// The revision of the last compaction that had finished when the snapshot was taken; -1 if there was
+    /// none. The records that this compaction removed are not in the snapshot.
     pub finished_compaction: i64,
     /// The leases with their granted time to live in seconds, ascending by id.
     pub leases: Vec<(LeaseId, i64)>,

@@ -1,15 +1,15 @@
 //! The members table in the replicated state.
 //!
 //! etcd stores the members beside the keys and changes them through the log; so does this store. The table
-//! gives the *intended* voters and learners. The configuration in force is that of the consensus protocol:
-//! the leader's host compares the two and requests configuration changes until they agree.
+//! gives the *intended* voters and learners. Quorums are defined by the consensus core's own membership: the
+//! leader compares that membership with the table, and changes it until the two agree.
 //!
 //! Source: etcd's `membership.RaftCluster`, its `ValidateConfigurationChange` and `IsReadyTo…` functions, and
 //! `docs/etcd/reference.md`, Members. The order of checks is etcd's: it decides which of several errors a
 //! client sees. etcd checks `--strict-reconfig-check` and `--max-learners` before it proposes. Here the
-//! command carries these settings and is checked when applied, so that two changes proposed at once cannot
-//! both pass checks against an outdated table. [`MemberChange::Replace`] is an addition to etcd: it gives a
-//! member that lost its disk a new id, so that it starts afresh.
+//! command carries these settings and is checked when it is applied, so that two changes proposed at once
+//! cannot both pass checks against an outdated table. [`MemberChange::Replace`] is an addition to etcd: it
+//! gives a member that lost its disk a new id, so that it starts afresh.
 //!
 //! Invariants:
 //! 1. Members are sorted by id. No id is 0, occurs twice, or is also among the removed ids.
@@ -72,7 +72,7 @@ impl Members {
         (ascending && sound).then_some(Members { list, removed })
     }
 
-    /// Returns the members, by id.
+    /// Returns the members, ordered by id.
     pub fn iter(&self) -> core::slice::Iter<'_, Member> {
         self.list.iter()
     }
@@ -183,7 +183,7 @@ impl Members {
         Ok(rest)
     }
 
-    /// Applies a member's name and client URLs. Fails if the member is unknown: it was removed, or never
+    /// Records a member's name and client URLs. Fails if the member is unknown: it was removed, or never
     /// existed.
     pub(crate) fn publish(&mut self, publish: &Publish) -> Result<(), Error> {
         let at = self.present(publish.member)?;

@@ -22,7 +22,8 @@ impl MemoryStorage {
     }
 }
 
-/// Returns the size of a record: its content and 17 bytes, the length of etcd's storage key.
+/// Returns the size of a record: its key and value, plus 17 bytes for the encoded revision under which etcd
+/// stores a record.
 fn weight(record: &Record) -> u64 {
     let value = match record {
         Record::Put(kv) => kv.value.len(),

@@ -34,8 +34,8 @@ pub enum Stored {
     Deleted,
     /// Only the promises (votes) of a replica that has been removed from this member.
     Promises,
-    /// A state on disk, but no promise (vote) in the log. This is left behind if the first start of a replica
-    /// is interrupted.
+    /// A state on disk, but neither entries nor a promise (vote) in the log. This is left behind if the first
+    /// start of a replica is interrupted.
     Unused,
     Replica,
 }

@@ -106,7 +106,7 @@ pub struct BlocksReport {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskSpace {
     pub used_bytes: u64,
-    /// The free bytes that are available to the operating system's user who runs the member.
+    /// The free bytes that the member may use, which excludes the space that is reserved for root.
     pub free_bytes: u64,
 }
 

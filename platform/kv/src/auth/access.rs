@@ -1,8 +1,8 @@
 //! The rights of a principal.
 //!
-//! The rules and the order of refusals are etcd's (`server/auth/store.go`,
+//! The rules and the order of the checks are etcd's (`server/auth/store.go`,
 //! `server/etcdserver/apply/apply_auth.go`), with one difference: a put within a transaction needs the same
-//! rights as one on its own.
+//! rights as a put outside a transaction.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

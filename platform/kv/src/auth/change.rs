@@ -57,7 +57,8 @@ pub enum AuthChange {
         role: String,
         range: KeyRange,
     },
-    /// Issues a token after the password has been verified. All members learn the token from this command.
+    /// Issues a token. The host has verified the password before it proposes this command. All members learn
+    /// the token from this command.
     Authenticate {
         name: String,
         /// The random part of the token; the index of the log entry is appended to it.
@@ -107,8 +108,9 @@ impl Auth {
     /// Returns the token that the command in log entry `index` issues.
     ///
     /// # Errors
-    /// [`Error::AuthRevisionOld`] if the password has changed since the host verified it, at auth revision
-    /// `revision`; other errors if the user cannot be authenticated (any more).
+    /// [`Error::AuthRevisionOld`] if the password has changed since `revision`, the auth revision at which
+    /// the host verified it. Other errors if authentication is off, or the user cannot log in with a
+    /// password.
     pub(crate) fn authenticate(
         &self,
         name: &str,
@@ -216,7 +218,8 @@ impl Auth {
         Ok(())
     }
 
-    /// Deletes a role and revokes it from every user who has it, even if it is the role `root`.
+    /// Deletes a role and revokes it from every user who has it. The role `root` can be deleted only while
+    /// authentication is off, and is then revoked like any other.
     fn delete_role(&mut self, name: &str) -> Result<(), Error> {
         if self.enabled && name == ROOT {
             return Err(Error::InvalidAuthManagement);
