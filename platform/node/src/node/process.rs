@@ -1,4 +1,4 @@
-//! Resource usage of this process, from the operating system. 0 where it is not available.
+//! Resource usage of this process, from the operating system. A value that is not available is 0.
 
 use std::fs;
 
@@ -44,10 +44,11 @@ pub fn thread_count() -> usize {
     usize::try_from(stat()(20)).unwrap_or(0)
 }
 
-/// Reads `/proc/self/stat`, and returns a function that gives a field by its number in proc(5), from 3 on.
+/// Reads `/proc/self/stat`, and returns a function that looks up a field by its number in proc(5). The number
+/// must be at least 3.
 fn stat() -> impl Fn(usize) -> i64 {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The second field is the command in parentheses and may hold spaces.
+    // The second field is the command in parentheses. It may contain spaces, so skip past it first.
     let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
     let fields: Vec<i64> = fields.map(|text| text.parse().unwrap_or(0)).collect();
     move |n| fields.get(n - 3).copied().unwrap_or(0)

@@ -1,9 +1,9 @@
 //! Remembers that this member has been removed from its cluster.
 //!
 //! A member that was declared lost does not find its removal in its own log; it learns of it from a peer.
-//! Several such members can still form a majority of the old membership in their logs. So a member accepts no
-//! writes once it knows of its removal, and a file in its data directory keeps it from serving after a
-//! restart.
+//! Several such members could still form a majority of the old membership, which their logs show as current.
+//! So a member accepts no writes once it knows of its removal, and a file in its data directory keeps it from
+//! serving after a restart.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -24,7 +24,7 @@ pub struct Removal {
 }
 
 impl Removal {
-    /// Looks for the record in a data directory.
+    /// Checks whether the data directory has the file that records a removal.
     ///
     /// # Errors
     /// The file system does not say whether the file exists.

@@ -4,8 +4,8 @@
 //! one for bulk data, and one for small requests, which should not wait behind bulk data. Neither shares a
 //! connection with consensus, whose heartbeats must not wait at all.
 //!
-//! A member closes a tunnel on which it gets a request that it does not know. So a new type of request may be
-//! sent only once the cluster has reached the [level](quorate_protocol::level) that introduced it.
+//! A member closes a tunnel on which it receives a request of an unknown type. So a new type of request may
+//! be sent only once the cluster has reached the [level](quorate_protocol::level) that introduced it.
 
 mod frames;
 mod server;
@@ -90,7 +90,7 @@ impl<I: Interface> Decode for Reply<I> {
     }
 }
 
-/// The requests that wait for replies, by number; `None` once the tunnel has ended.
+/// The requests that wait for replies, by token (request id); `None` once the tunnel has ended.
 type Waiting = Mutex<Option<HashMap<u64, oneshot::Sender<Bytes>>>>;
 
 struct Connection {

@@ -6,8 +6,8 @@
 //! calls [`Wal::scrub`] when it is idle, or after ten seconds at the latest. One call reads for a few hundred
 //! microseconds, so a write that arrives meanwhile hardly waits.
 //!
-//! Nothing is repaired here. An operator sees `quorate_wal_damaged_places`, reads in the member's output what
-//! to do, and restarts this member at a convenient time.
+//! Nothing is repaired here. An operator sees `quorate_wal_damaged_places`, finds instructions in the
+//! member's log messages, and restarts this member at a convenient time.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ const EVERY: Duration = Duration::from_secs(1);
 /// The interval between scrubbing steps while the log is never idle.
 const EVERY_WHEN_BUSY: Duration = Duration::from_secs(10);
 
-/// The approximate number of bytes read in one step. A log of 64 MiB takes four minutes.
+/// The approximate number of bytes read in one step. A pass over an idle log of 64 MiB takes four minutes.
 const BYTES: u64 = 256 << 10;
 
 #[derive(Debug)]

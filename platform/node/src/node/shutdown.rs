@@ -1,4 +1,4 @@
-//! The graceful shutdown of a member, as its parts see it.
+//! The state through which the parts of a member learn of its graceful shutdown.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

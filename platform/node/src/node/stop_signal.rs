@@ -24,7 +24,8 @@ impl StopSignal {
         StopSignal { sender, failed: AtomicBool::new(false) }
     }
 
-    /// Reports that the member cannot continue. Only the first reason is reported: the others follow from it.
+    /// Reports that the member cannot continue. Only the first reason is reported, since later failures are
+    /// its consequences.
     pub fn fail(&self, reason: String) {
         if !self.failed.swap(true, Ordering::SeqCst) {
             tracing::error!("this node must stop: {reason}");

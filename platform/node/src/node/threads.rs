@@ -17,7 +17,7 @@ use super::process;
 const PER_REPLICA: usize = 4;
 
 /// Threads reserved for the log, peers, snapshots and the runtimes, in addition to one for each processor and
-/// those for the disk.
+/// the threads that wait for the disk.
 const RESERVED: usize = 64;
 
 /// The maximum number of threads that wait for the block storage's disk.
@@ -132,7 +132,7 @@ fn number(path: impl AsRef<Path>) -> Option<usize> {
 }
 
 /// Returns how many threads this process may have. That is the lowest of three limits: the user's, the
-/// control groups', and the one that follows from the limit on memory mappings. The user's limit is applied
+/// control groups', and the limit that follows from the limit on memory mappings. The user's limit is applied
 /// to root too, although Linux exempts root.
 fn system_limit() -> usize {
     let of_user = getrlimit(Resource::Nproc).current.and_then(|limit| usize::try_from(limit).ok());

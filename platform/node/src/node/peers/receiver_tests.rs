@@ -18,7 +18,7 @@ fn payload(content: &impl Encode) -> Vec<u8> {
     out.into_bytes().to_vec()
 }
 
-/// Changes, truncates or inserts some bytes.
+/// Makes up to three random edits: changes a byte, inserts a byte, or truncates the input.
 fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
     for _ in 0..random.below(4) {
         let at = random.below(bytes.len() as u64 + 1) as usize;
@@ -32,7 +32,7 @@ fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
     }
 }
 
-/// Returns the payload of a packet, valid or nearly so.
+/// Returns the kind and the payload of a random packet that is valid or nearly valid.
 fn packet(random: &mut Random) -> (Kind, Vec<u8>) {
     let number = random.below(3);
     let mut token = number.to_le_bytes().to_vec();

@@ -36,7 +36,7 @@ pub struct Local {
     pub protocol: &'static str,
     pub cluster: u64,
     pub node: NodeId,
-    /// A number that increases with every start.
+    /// A number that increases with every start of this member.
     pub incarnation: u64,
     pub level: Arc<Level>,
 }
@@ -51,7 +51,7 @@ pub type Frame = Vec<Bytes>;
 #[derive(Debug)]
 pub struct GroupMessage {
     frame: Frame,
-    /// The staged snapshot must be sent before this message.
+    /// Whether the message refers to a snapshot, which must be sent first (see `Peers::stage_image`).
     carries_snapshot: bool,
 }
 
@@ -63,10 +63,10 @@ impl GroupMessage {
     }
 }
 
-/// Snapshots that are staged or being sent, by group.
+/// The snapshots that are waiting to be sent (*staged*) or are being sent, by group.
 #[derive(Default)]
 pub(super) struct Images {
-    /// Snapshots that stay pinned until the core's message triggers their transfer.
+    /// Snapshots that are kept open until the core sends the message that refers to them.
     pub staged: BTreeMap<(GroupId, NodeId), ImageReader>,
     pub sending: BTreeMap<GroupId, usize>,
 }
@@ -89,7 +89,8 @@ pub struct Peers {
     removed: Mutex<BTreeSet<NodeId>>,
     /// The former members that are declared lost. No group gets a link to them.
     pub(super) lost: Mutex<BTreeSet<NodeId>>,
-    /// The wrong member id that a peer last expected at this member's address; 0 for none.
+    /// The id that a peer last expected at this member's address, if it was not this member's id; else 0.
+    /// Kept so that the mismatch is logged only once.
     pub(super) mistaken_for: AtomicU64,
     pub(super) threads: Mutex<Vec<JoinHandle<()>>>,
     /// Questions of this member that are not answered yet, by token.
@@ -100,13 +101,14 @@ pub struct Peers {
     pub(super) rate_limit: RateLimit,
     stopping: AtomicBool,
     /// All open sockets, each with the id of the peer at its other end. A socket is shut down when the member
-    /// stops or that peer is removed.
+    /// stops or that peer is removed. Until the other end has identified itself as a member, this member's
+    /// own id is used.
     pub(super) sockets: Mutex<HashMap<u64, (NodeId, TcpStream)>>,
     /// The limit on incoming connections.
     pub(super) slots: Arc<Slots>,
     /// The handlers of incoming tunnels, indexed by `Purpose`.
     tunnels: RwLock<[Option<TakeTunnel>; 2]>,
-    /// The origin of the timestamps that pings carry.
+    /// The instant from which the timestamps in pings are counted.
     started: Instant,
 }
 
@@ -186,7 +188,7 @@ impl Peers {
         self.links.read().get(&to).cloned()
     }
 
-    /// Sends a core's message. It is dropped if the peer's queue is full.
+    /// Sends a consensus message. It is dropped if the peer is not connected or its backlog is full.
     pub fn send_message(self: &Arc<Self>, group: GroupId, to: NodeId, message: GroupMessage) {
         match message.carries_snapshot {
             true => self.send_image(group, to, message.frame),
@@ -200,7 +202,7 @@ impl Peers {
         }
     }
 
-    /// Keeps a snapshot until the core's message triggers its transfer.
+    /// Stores a snapshot for a peer. It is sent when the core sends the message that refers to it.
     pub fn stage_image(&self, group: GroupId, to: NodeId, image: ImageReader) {
         self.images.lock().staged.insert((group, to), image);
     }
@@ -218,8 +220,8 @@ impl Peers {
         drop(dropped);
     }
 
-    /// Returns true while a snapshot of this group is being sent. The log is not compacted meanwhile, or the
-    /// receiver would need another snapshot right after this one.
+    /// Returns true while a snapshot of this group is being sent. The log is not compacted meanwhile, because
+    /// the receiver would then need another snapshot right after this one.
     pub fn is_sending_image(&self, group: GroupId) -> bool {
         self.images.lock().sending.get(&group).is_some_and(|&count| count > 0)
     }

@@ -37,7 +37,8 @@ impl Peers {
     }
 
     /// Sets the peers that this group needs, and opens and closes links so that there is one to each peer
-    /// that any group needs. Where groups disagree on an address, the lowest group id wins.
+    /// that any group needs. If groups have different addresses for a peer, those of the group with the
+    /// lowest id are used.
     ///
     /// `choose` gets the current links and returns the group's peers. Calls are serialized, so the last call
     /// sees the latest state.
@@ -46,8 +47,8 @@ impl Peers {
         let (linked, before) = (self.linked(), by_group.remove(&group).unwrap_or_default());
         let mut chosen = choose(linked.clone());
         chosen.retain(|node, _| !self.lost.lock().contains(node));
-        // Fast path: if this group changes no link, the other groups need not be examined. There may
-        // be thousands.
+        // Fast path: if this group changes no link, the other groups need not be examined. There may be
+        // thousands of groups.
         let is_same = before.keys().all(|node| chosen.contains_key(node))
             && chosen
                 .iter()
@@ -162,7 +163,7 @@ fn send_roster(peers: &Peers, link: &Arc<Link>) {
     }
 }
 
-/// Connects to the first of these addresses that answers as this peer.
+/// Connects to the first of these addresses at which the member `to` answers.
 pub fn dial(peers: &Peers, to: NodeId, addresses: &[String]) -> io::Result<Stream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the peer's address names no host");
     for address in addresses {

@@ -1,7 +1,8 @@
 //! Reading and writing on a blocking socket.
 //!
-//! A signal may interrupt a system call: on Linux even SIGCONT does, without a handler, if the socket has a
-//! timeout. The functions here retry then, so all reads of a peer's socket must go through them.
+//! A signal may interrupt a system call: on Linux, if the socket has a timeout, even SIGCONT without a
+//! handler does. The functions here retry after such an interruption, so all reads of a peer's socket must go
+//! through them.
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::TcpStream;
@@ -14,7 +15,7 @@ use rustix::time::Timespec;
 
 use super::stream::Stream;
 
-/// How long a connection may take to be made, and a write to make progress.
+/// The timeout for establishing a connection, and for a write that makes no progress.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 const MAX_HELLO_BYTES: usize = 1024;
@@ -110,7 +111,7 @@ fn timespec(time: Duration) -> Timespec {
     Timespec { tv_sec: time.as_secs() as i64, tv_nsec: time.subsec_nanos().into() }
 }
 
-/// The peer has closed its side, or the connection is broken.
+/// The poll events which mean that the peer has closed its side, or that the connection is broken.
 const ENDED: PollFlags = PollFlags::HUP.union(PollFlags::ERR).union(PEER_CLOSED);
 
 #[cfg(any(target_os = "linux", target_os = "android"))]

@@ -2,8 +2,9 @@
 //!
 //! Incoming bytes are read through a [`Stream`]. Outgoing messages bypass it: a [`Seal`] encrypts them, and
 //! the [link](super::link) writes them to the socket without blocking. After the handshake, a connection
-//! needs either a `Stream` or a `Seal`, never both. A member reads nothing on a link that it has dialled, and
-//! on an accepted connection it writes its few answers through the `Stream`.
+//! needs either a `Stream` or a `Seal`, never both. A link that this member has dialled needs only the
+//! `Seal`, since nothing is read on it. An accepted connection needs only the `Stream`, through which its few
+//! answers are written, too.
 
 use std::fmt;
 use std::io::{self, IoSlice, Read, Write};
@@ -58,7 +59,7 @@ impl PeerTls {
     /// `None` for a URL without TLS, which needs no handshake.
     ///
     /// # Errors
-    /// The peer does not speak TLS, or one of the two refuses the other's certificate.
+    /// The peer does not speak TLS, or one side refuses the other's certificate.
     pub fn connect(&self, socket: TcpStream, host: Option<&str>, timeout: Duration) -> io::Result<Stream> {
         let Some(host) = host else { return Ok(Stream::plain(socket)) };
         let client = self.client.as_ref().ok_or_else(|| {
@@ -141,7 +142,7 @@ impl Read for Stream {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 read => return read,
             }
-            // A peer that sends a byte of a record now and then must not keep its connection slot.
+            // Limit the time for the whole record, so that a peer cannot keep its slot by trickling bytes.
             if self.read_timeout.is_some_and(|timeout| begun.elapsed() > timeout) {
                 return Err(io::ErrorKind::TimedOut.into());
             }
@@ -199,7 +200,7 @@ impl fmt::Debug for Seal {
     }
 }
 
-/// A socket whose reads and writes end at a deadline, however often there is a little progress.
+/// A socket whose reads and writes fail after a deadline, even if the peer keeps trickling bytes.
 struct Deadline<'a> {
     socket: &'a TcpStream,
     at: Instant,

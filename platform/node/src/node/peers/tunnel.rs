@@ -1,7 +1,8 @@
 //! Connections between members for a [`Purpose`] other than consensus.
 //!
-//! Tunnels begin like every connection to a peer, so only members can open one. Then both ends serve them in
-//! tasks. Peer TLS uses blocking sockets, so with TLS, two threads at each end encrypt and decrypt the bytes.
+//! A tunnel begins with the same handshake as every peer connection, so only members can open one. Then both
+//! ends serve it in async tasks. Peer TLS uses blocking sockets, so with TLS, two threads at each end encrypt
+//! and decrypt the bytes.
 //!
 //! Clients' calls need a tunnel because they cannot be forwarded to the other member's client port: there,
 //! the forwarding member could not act under the name in the client's certificate. Nor can a client's
@@ -28,7 +29,7 @@ const PIECE_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Purpose {
-    /// Clients' calls as HTTP/2, from a member without a replica of their group to one that has it.
+    /// Clients' calls, relayed as HTTP/2 from a member without a replica of their group to a member with one.
     Relay,
     /// The calls of the volumes and the services: see [`rpc`](crate::rpc).
     Rpc,
@@ -97,8 +98,8 @@ impl Tunnel {
 
 /// Encrypts the bytes from `inner` and writes them to `socket`. No other thread writes to the socket, so
 /// TLS's own messages are sent with the next piece of data. The lock on `tls` is released before each write,
-/// because decrypting needs that lock, too. If both ends held it in a blocked write, neither could read, and
-/// they would deadlock.
+/// because decrypting needs that lock, too. If both ends of the tunnel held their lock in a blocked write,
+/// neither could read, and they would deadlock.
 fn seal(tls: &Mutex<Connection>, inner: &mut impl Read, socket: &mut impl Write) -> io::Result<()> {
     let (mut piece, mut sealed) = (vec![0; PIECE_BYTES], Vec::new());
     loop {

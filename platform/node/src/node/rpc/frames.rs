@@ -1,4 +1,4 @@
-//! Numbered messages on a tunnel between two members, as frames of the peer protocol.
+//! Reads and writes RPC messages on a tunnel. Each is a frame that begins with a token (request id).
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -18,7 +18,7 @@ const READ_BYTES: usize = 4 << 10;
 /// The maximum number of segments in one write.
 const MAX_SEGMENTS: usize = 64;
 
-/// A frame in segments, so that a block is not copied.
+/// A frame as a list of buffers, so that a block of data can be sent without being copied.
 pub type Frame = Vec<Bytes>;
 
 pub fn encode(kind: Kind, token: u64, prefix: &[u8], message: &impl Encode) -> io::Result<Frame> {
@@ -53,7 +53,7 @@ pub fn split(tunnel: Tunnel) -> io::Result<(Incoming, Outgoing)> {
 }
 
 impl Incoming {
-    /// Reads the next message, still encoded, with its number. Returns an error if reading fails, a frame is
+    /// Reads the next message, still encoded, with its token. Returns an error if reading fails, a frame is
     /// malformed, or the tunnel has ended.
     pub async fn next(&mut self) -> io::Result<(u64, Bytes)> {
         loop {
@@ -76,8 +76,8 @@ impl Incoming {
 }
 
 impl Outgoing {
-    /// Writes the frames in `queue`, in batches of those that have accumulated. Each frame comes with a guard
-    /// of type `G`, which is dropped once the frame is written.
+    /// Writes the frames in `queue`, batching all frames that are waiting. Each frame comes with a guard of
+    /// type `G`, which is dropped once the frame is written.
     pub async fn send_all<G>(mut self, mut queue: mpsc::Receiver<(Frame, G)>) -> io::Result<()> {
         let mut taken = Vec::new();
         while queue.recv_many(&mut taken, MAX_SEGMENTS).await > 0 {

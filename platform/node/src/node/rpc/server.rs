@@ -29,8 +29,8 @@ type Handler = Box<dyn Fn(u64, &Bytes) -> Option<Accepted> + Send + Sync>;
 pub(super) type Handlers = RwLock<Vec<Handler>>;
 
 impl Rpc {
-    /// Answers the requests of an interface, each in a task of `runtime`. The first interface that can decode
-    /// a request gets it.
+    /// Answers the requests of an interface, each in a task of `runtime`. A request goes to the first
+    /// registered interface that can decode it.
     pub fn serve<I: Interface, F>(
         &self,
         runtime: &Handle,
@@ -57,7 +57,7 @@ impl Rpc {
         self.peers.set_tunnels(Purpose::Rpc, Some(Box::new(take)));
     }
 
-    /// Accepts no more tunnels, and drops the handlers, which hold their services.
+    /// Accepts no more tunnels, and drops the handlers, which hold references to their services.
     pub fn close(&self) {
         self.peers.set_tunnels(Purpose::Rpc, None);
         let handlers = std::mem::take(&mut *self.handlers.write());
