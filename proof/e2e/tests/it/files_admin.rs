@@ -255,7 +255,7 @@ fn dev(port: u16, more: &[&str]) -> Command {
     command
 }
 
-/// Starts a cluster. Returns its process and the S3 ports that it has printed.
+/// Starts `quorate dev`. Returns its process and the S3 ports that it has printed.
 fn start_dev(port: u16, more: &[&str]) -> (Process, Vec<u16>) {
     let mut process = Process::start(&mut dev(port, more));
     process.prints("Ctrl-C ends it.");

@@ -48,8 +48,8 @@ async fn the_last_member_goes_on_alone_with_all_its_data(protocol: &str) {
     cluster.client(2).await.put("last", "1", None).await.expect("put");
 }
 
-/// The flag rewrites the state first and the log afterwards, so a crash can leave the new state with the old
-/// log.
+/// `--force-new-cluster` rewrites the member's state first and its log afterwards, so a crash can leave the
+/// new state with the old log.
 async fn a_crash_between_the_state_and_the_log_is_harmless(protocol: &str) {
     let setup = setup(3).protocol(protocol);
     let mut cluster = Cluster::start(setup);
@@ -100,7 +100,7 @@ fn keyspaces_that_the_member_has_go_on_with_it() {
     cluster.retry(&[1], &["status"], TIMEOUT);
 }
 
-/// As in etcd, a member that has not run yet starts as its other flags say.
+/// As in etcd, a member without data ignores `--force-new-cluster`, and starts as its other flags say.
 #[test]
 fn a_new_member_ignores_the_flag() {
     let cluster = Cluster::start(setup(2).flag("--force-new-cluster"));

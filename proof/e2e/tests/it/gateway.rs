@@ -9,7 +9,8 @@ use sha2::{Digest, Sha256};
 use crate::common::{free_ports, setup, start};
 use crate::http::{Exchange, Response, ask, get, post};
 
-/// Recorded answers of etcd 3.5.1: a request, then the body, status and content type.
+/// Recorded exchanges with etcd 3.5.1. Each has a request, and then the answer's body, status and content
+/// type.
 const RECORDED: &str = include_str!("gateway/recorded.txt");
 
 /// The cases in which Quorate differs from etcd 3.5.1 on purpose (`docs/etcd/reference.md`, JSON over HTTP).
@@ -21,7 +22,7 @@ const DIFFERENCES: &[(&str, u16, &str)] = &[
     ("GET /version", 200, r#""etcdcluster":"3."#),
     // etcd has this path only from release 3.5.2 on.
     ("/v3/maintenance/hashkv {}", 200, r#""hash":"#),
-    // The JSON library has its own error texts, which name the field.
+    // The error texts differ from etcd's, because Quorate uses another JSON library.
     (r#"/v3/kv/range {"key":"!!"}"#, 400, "expected a string in base64 for `key`"),
     ("/v3/kv/range {bad", 400, "key must be a string at line 1 column 2"),
     // Like etcd from 3.6 on, Quorate accepts every form of base64.
@@ -282,8 +283,8 @@ fn probes_and_browsers_get_what_they_expect() {
     assert!(preflight.status == 200 && preflight.head.to_lowercase().contains(allowed), "{preflight:?}");
 }
 
-/// A member without a leader is live but not ready. Until it has found a leader, it answers only on the ports
-/// for metrics.
+/// A member without a leader passes the liveness probe, but not the readiness probe. Until it has found a
+/// leader, it answers only on the ports of `--listen-metrics-urls`.
 #[test]
 fn probes_say_what_is_wrong() {
     let endpoint = format!("http://127.0.0.1:{}", free_ports(1));

@@ -76,7 +76,7 @@ async fn reflection_describes_the_services() {
     assert!(contains(service, "RangeRequest") && contains(imported, "KeyValue"), "{found:?}");
     assert!(matches!(unknown, MessageResponse::ErrorResponse(error) if error.error_code == 5), "{unknown:?}");
 
-    // Older tools use another name for the same service.
+    // Older tools call the reflection service under the version `v1alpha`.
     assert_eq!(answers("v1alpha").await, found);
 }
 

@@ -1,7 +1,7 @@
-//! Sloppy and hostile HTTP/2: a client's misbehaviour costs its own streams at most.
+//! Tests sloppy and hostile HTTP/2 clients. A client that misbehaves may harm only its own streams.
 //!
-//! Every scenario is also run against genuine etcd, if there is one (see [`etcd::find`]): what survives there
-//! must survive here.
+//! The connection must survive every scenario. If there is a genuine etcd (see [`etcd::find`]), the scenarios
+//! are also run against it, and its results are printed for comparison.
 
 mod connection;
 
@@ -26,12 +26,13 @@ const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The environment variable with a duration in seconds. If it is set,
+/// The name of an environment variable that holds a number of seconds. If it is set,
 /// [`watches_survive_cancelled_calls_beside_them`] cancels 1,000 calls a second for that long. Otherwise that
 /// test runs 20 rounds without pausing.
 const CANCEL_SECONDS: &str = "QUORATE_CANCEL_SECONDS";
 
-/// A client's use of its connection. An error means that the server has ended it.
+/// What a client does on its connection. An error means that the server has closed the connection, or has not
+/// answered as expected.
 type Scenario = fn(&mut Connection) -> io::Result<()>;
 
 const SCENARIOS: &[(&str, Scenario)] = &[
@@ -107,8 +108,8 @@ fn not_half_closed(connection: &mut Connection) -> io::Result<()> {
 fn keep_alives(connection: &mut Connection) -> io::Result<()> {
     const COUNT: usize = 40_000;
     let stream = connection.new_stream();
-    // This is the smallest possible request: the server reads thousands of them at a time, more than it can
-    // answer meanwhile.
+    // A keep-alive is the smallest request. One read from the socket gives the server thousands of them, more
+    // than it can answer before the next read.
     let request = message(&pb::LeaseKeepAliveRequest { id: 1 });
     connection.send(&headers(stream, KEEP_ALIVE, "h", &[]))?;
     connection.pour(stream, &request, 1)?;
@@ -164,7 +165,7 @@ fn answered(connection: &mut Connection, stream: u32) -> io::Result<()> {
     }
 }
 
-/// Returns what went wrong on a connection after this scenario, if anything.
+/// Runs a scenario and then an ordinary call on the same connection. Returns a description if either fails.
 fn damage(endpoint: &str, scenario: Scenario) -> Option<String> {
     let mut connection = Connection::open(endpoint);
     let result = scenario(&mut connection);

@@ -1,5 +1,5 @@
-//! Automatic maintenance: history is compacted after its retention, and writes are refused at the quota until
-//! there is room again. Also alarms and downgrades that an operator requests.
+//! Tests automatic maintenance: history is compacted once it exceeds the retention, and writes are refused at
+//! the quota until there is room again. Also tests alarms and downgrades that an operator requests.
 
 use std::time::{Duration, Instant};
 
@@ -88,7 +88,7 @@ async fn the_quota_is_kept_within_a_tenth() {
     assert!(stored.abs_diff(QUOTA) <= QUOTA / 10, "{stored} bytes were stored");
 }
 
-/// Returns the alarms in an answer.
+/// Sends an alarm request, and returns the alarms that its answer lists.
 async fn alarms(raw: &Raw, action: AlarmAction, alarm: AlarmType) -> Vec<AlarmType> {
     let request = pb::AlarmRequest { action: action.into(), member_id: 7, alarm: alarm.into() };
     let answer = raw.call(request).await.expect("an answer");

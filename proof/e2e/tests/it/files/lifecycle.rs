@@ -1,5 +1,5 @@
-//! Lifecycle rules delete the objects that they match, and nothing else. A date in the past makes them due at
-//! the next sweep.
+//! Lifecycle rules delete the objects that they match, and nothing else. The test uses an expiry date in the
+//! past, so that objects expire at the next sweep.
 
 use quorate_harness::s3::{Request, elements};
 
@@ -29,7 +29,7 @@ fn objects_expire_by_prefix_and_by_tag() {
     {
         send(at("PUT", key).header("x-amz-tagging", tags).body(b"x"));
     }
-    // A delete marker without any version behind it.
+    // Deleting a key that never existed creates a delete marker without any version behind it.
     send(at("DELETE", "/logs/never"));
 
     // The first sweep expires objects by adding delete markers. The second must keep these markers, because

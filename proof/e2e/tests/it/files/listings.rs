@@ -1,4 +1,4 @@
-//! A listing shows one moment, however many pages it has.
+//! A listing shows the bucket as it was at one moment, however many pages the listing has.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -23,8 +23,8 @@ fn a_hundred_pages_show_one_revision_while_the_bucket_is_written_to() {
         listed.extend(page.objects);
         token = page.next;
         assert_eq!(token.is_none(), number == PAGES - 1, "page {number}");
-        // Change keys that belong to the next page. These are three requests, so the client's rotation sends
-        // the request for the next page to a different member.
+        // Change keys that belong to the next page. The client rotates among three members, so after these
+        // three requests it asks a different member for the next page than for this one.
         let next = (number + 1) * page_keys;
         roaming.retry(|client| client.delete(BUCKET, &key(next)));
         roaming.retry(|client| client.put(BUCKET, &key(next + 1), b"overwritten"));
@@ -82,7 +82,7 @@ fn a_renamed_folder_is_never_seen_in_part() {
         }
     });
     println!("a folder of {} objects is renamed in at most {longest:.2?}", names.len());
-    // The blocks must still belong to the objects.
+    // The renamed objects must still refer to their blocks, so sweeps must not remove these.
     (0..2).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
     store.verify(1, BUCKET, &within(0).collect());
 }

@@ -13,7 +13,8 @@ quorate_harness::under_each_protocol!(two_disks_are_lost, three_disks_are_lost);
 
 const KEYSPACES: [&str; 4] = ["k0", "k1", "k2", "k3"];
 
-/// Starts and fills a cluster, until every replica has all data. Returns the cluster, its objects and status.
+/// Starts a cluster, fills it, and waits until every replica has all data. Returns the cluster, the objects
+/// that were written, and the output of `quorate status`.
 fn filled(protocol: &str) -> (Store, Objects, Value) {
     let store = Store::of(Cluster::start(Store::setup(5, protocol)));
     let objects = small_blobs("object", 40);
@@ -118,7 +119,7 @@ fn two_disks_are_lost(protocol: &str) {
     assert_eq!(recover(&store.cluster, left[0], &[])["groups"], Value::Array(Vec::new()));
 }
 
-/// Starts a member with `--force-new-cluster` and these survivors.
+/// Starts a member with `--force-new-cluster`, and passes `survivors` as `--surviving-members`.
 fn force(cluster: &mut Cluster, at: usize, survivors: &[usize]) {
     let names = Vec::from_iter(survivors.iter().map(|at| format!("m{at}"))).join(",");
     cluster.launch_with(at, &["--force-new-cluster", "--surviving-members", &names]);
@@ -131,7 +132,7 @@ fn assert_refused(cluster: &mut Cluster, at: usize, why: &str) {
 
 fn three_disks_are_lost(protocol: &str) {
     let (mut store, objects, before) = filled(protocol);
-    // Choose a member without a replica of the bucket as the one that gets `--force-new-cluster`.
+    // Choose a member that has no replica of the bucket. It will be started with `--force-new-cluster`.
     let stale = holders_of(&before, BUCKET)[0];
     let forced = (0..5).find(|at| !holders_of(&before, BUCKET).contains(at)).expect("two have none");
     let left = [forced, stale];
@@ -288,7 +289,7 @@ fn a_member_does_not_start_if_it_cannot_tell_whether_it_was_removed() {
     let mut cluster = Cluster::start(Store::setup(1, "raft"));
     cluster.await_write(&[0]);
     cluster.kill(0);
-    // A link to itself makes every access fail, also for the superuser.
+    // The file `removed` records a removal. As a link to itself it is unreadable, even for the superuser.
     std::os::unix::fs::symlink("removed", cluster.data_dir(0).join("removed")).expect("a link");
     cluster.launch(0);
     cluster.member_mut(0).ends_with(1, &["cannot look for the record of a removal"]);

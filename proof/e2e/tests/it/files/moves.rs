@@ -14,7 +14,7 @@ use super::store::{
 
 quorate_harness::under_each_protocol!(a_new_member_gets_its_share_and_a_drained_one_keeps_nothing);
 
-/// The bucket that is written while the members change; [`BUCKET`] is only read then.
+/// The bucket that clients write to while members join or leave. Meanwhile they only read from [`BUCKET`].
 const BUSY: &str = "busy";
 
 /// Waits until no volume and no replica of a bucket moves, and no block is missing.

@@ -1,4 +1,5 @@
-//! Five members, of which two stop: what the status says, what the guards refuse, and what keeps serving.
+//! Stops two of five members. Tests what `quorate status` reports, which commands are refused as unsafe, and
+//! which groups keep serving.
 
 use std::collections::BTreeSet;
 use std::process::Output;
@@ -32,7 +33,8 @@ pub fn groups(status: &Value) -> impl Iterator<Item = &Value> {
     status["groups"].as_array().into_iter().flatten()
 }
 
-/// Waits until all groups are healthy and none moves, and returns the status.
+/// Waits until every group has as many replicas as it should, and the status reports that the cluster
+/// tolerates the loss of `tolerance` members. Returns that status.
 pub fn await_health(cluster: &Cluster, tolerance: i64) -> Value {
     let is_healthy = |status: &Value| {
         let is_settled = |group: &Value| {

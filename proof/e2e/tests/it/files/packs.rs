@@ -57,7 +57,7 @@ pub fn allocated_bytes(folder: &Path) -> u64 {
 }
 
 impl Block {
-    /// Changes one of the block's bytes, which `draw` chooses.
+    /// Flips a bit in one of the block's bytes. The random number `draw` selects the byte.
     pub fn damage(&self, draw: u64) {
         let file = File::options().read(true).write(true).open(&self.pack).expect("a pack");
         let (mut byte, at) = ([0], u64::from(self.offset) + draw % u64::from(self.length));

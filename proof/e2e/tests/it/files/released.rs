@@ -1,8 +1,9 @@
-//! The objects of release 0.3 are all readable, and its members are upgraded one by one while clients write.
+//! Tests that all objects which release 0.3 has written are readable, and that members of that release can be
+//! upgraded one by one while clients write.
 //!
-//! The tests need the folder `released-0.3`, next to the one that `QUORATE_RELEASED` names. It has that
-//! release's binary, the data directories of `quorate dev` after a kill, and a description of what they hold
-//! (`content.json`).
+//! The tests need the folder `released-0.3`, next to the folder that `QUORATE_RELEASED` names. It contains
+//! that release's binary, the data directories that a killed `quorate dev` has left, and a description of
+//! their data (`content.json`).
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -27,7 +28,7 @@ pub fn release() -> Option<PathBuf> {
     found
 }
 
-/// Repeats the request while the member finds no leader.
+/// Sends a GET request, and repeats it as long as it fails transiently, as it does while there is no leader.
 fn get(client: &mut Client, path: &str, query: &[(&str, &str)]) -> Response {
     let request =
         query.iter().fold(Request::new("GET", path), |request, (name, value)| request.query(name, value));

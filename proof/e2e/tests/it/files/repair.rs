@@ -1,4 +1,4 @@
-//! Damaged and lost blocks are never delivered, and are repaired.
+//! A client never receives a damaged block, and members repair the blocks that are damaged or lost.
 
 use std::time::Instant;
 
@@ -19,15 +19,15 @@ fn filled(protocol: &str) -> (Store, Objects, Vec<packs::Key>) {
     (store, objects, blocks)
 }
 
-/// Changes a byte in every block of a member. Returns their number.
+/// Changes a byte in every block of a member. Returns the number of blocks.
 fn damage_all(store: &Store, at: usize) -> usize {
     let (blocks, mut random) = (packs::blocks(&store.files_dir(at)), Random::new(at as u64));
     blocks.iter().for_each(|block| block.damage(random.next_u64()));
     blocks.len()
 }
 
-/// Asserts that member `at` has an intact copy of every object, by reading them after deleting the blocks of
-/// both other members.
+/// Asserts that member `at` has an intact copy of every object. To that end it deletes the blocks of both
+/// other members, and then reads all objects.
 fn verify_alone(store: &mut Store, at: usize, objects: &Objects) {
     for other in (0..3).filter(|other| *other != at) {
         store.cluster.kill(other);

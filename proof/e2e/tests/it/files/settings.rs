@@ -50,7 +50,8 @@ fn objects_travel_over_tls_into_folders_of_their_own() {
     store.cluster.s3(0).list(BUCKET, List::default()).expect_err("nothing is served in the clear");
 }
 
-/// A member that has never run could be of any release, so the cluster's level cannot rise yet.
+/// The third member is not started at first. Its release is unknown until it has run, so the cluster's level
+/// cannot rise to the one that buckets need.
 #[test]
 fn buckets_are_refused_until_the_level_has_risen() {
     let mut store = Store { cluster: Cluster::prepare(Store::setup(3, "raft")) };

@@ -1,5 +1,5 @@
-//! Helpers for the tests of the object store. They start a cluster with a bucket, send each request to the
-//! next member, and kill the members in turn.
+//! Helpers for the tests of the object store. They start a cluster with a bucket, send requests to the
+//! members in turn, and kill and restart one member after another.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -68,7 +68,7 @@ impl Roaming {
         result
     }
 
-    /// Repeats a request until it has a final answer, which must be a success.
+    /// Repeats a request until it succeeds. Panics at a failure that is not transient, or after `TIMEOUT`.
     pub fn retry<T>(&mut self, mut request: impl FnMut(&mut Client) -> Result<T, Failure>) -> T {
         let begun = Instant::now();
         loop {
@@ -137,7 +137,8 @@ impl Store {
         });
     }
 
-    /// Asserts that this member lists exactly these objects, and then delivers each at the first attempt.
+    /// Asserts that member `at` lists exactly these objects, and that a GET of each succeeds there without a
+    /// retry.
     pub fn verify(&self, at: usize, bucket: &str, objects: &Objects) {
         let mut member = Roaming { clients: vec![self.cluster.s3(at)], ..self.roaming(0) };
         let listed = member.retry(|client| client.list_all(bucket, List::default()));
@@ -157,7 +158,7 @@ impl Store {
         self.cluster.data_dir(at).join("files")
     }
 
-    /// Returns the blocks on a member's disk, ascending.
+    /// Returns the keys of the blocks on a member's disk, in ascending order.
     pub fn blocks(&self, at: usize) -> Vec<Key> {
         packs::blocks(&self.files_dir(at)).into_iter().map(|block| block.key).collect()
     }
@@ -212,7 +213,7 @@ impl Store {
                 scope.spawn(move || work(number, roaming, is_enough))
             };
             let workers: Vec<_> = (0..threads).map(spawn).collect();
-            // Waits at least `least_ms`, and until requests succeed. Returns false once the work is done.
+            // Waits at least `least_ms`, and until more requests succeed. Returns false if all threads ended.
             let let_work = |least_ms: u64| {
                 let (end, before) =
                     (Instant::now() + Duration::from_millis(least_ms), successes.load(Ordering::SeqCst));

@@ -1,4 +1,4 @@
-//! An HTTP/2 client that sends frames as it is told, valid or not.
+//! A minimal HTTP/2 client that sends whatever frames a test gives it, valid or not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
@@ -41,14 +41,15 @@ pub enum StreamEnd {
 pub struct Connection {
     socket: TcpStream,
     next: u32,
-    /// The beginning of an incomplete frame.
+    /// Received bytes that do not form a complete frame yet.
     unread: Vec<u8>,
-    /// Bytes of DATA, by stream.
+    /// For each stream, the number of bytes that were received in DATA frames.
     pub received: BTreeMap<u32, usize>,
     ended: BTreeSet<u32>,
     reset: BTreeSet<u32>,
     is_closed: bool,
-    /// The server's flow-control windows: of the connection, of a new stream, and of each stream with data.
+    /// How many bytes the server's flow control allows this client to send: on the whole connection
+    /// (`window`), on a new stream (`initial_window`), and on each stream that has carried data (`windows`).
     window: i64,
     initial_window: i64,
     windows: BTreeMap<u32, i64>,
@@ -62,7 +63,7 @@ pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Encodes a gRPC message with its prefix.
+/// Encodes a gRPC message, preceded by the compression flag and the length.
 pub fn message(message: &impl Message) -> Vec<u8> {
     let mut bytes = vec![0];
     bytes.extend((message.encoded_len() as u32).to_be_bytes());
@@ -150,8 +151,8 @@ impl Connection {
         self.socket.write_all(bytes)
     }
 
-    /// Sends a message on a stream this many times, each in a frame of its own. All frames that the server's
-    /// windows allow go into one write.
+    /// Sends `message` on a stream `times` times, each time in a frame of its own. Each write to the socket
+    /// has as many frames as the server's flow-control windows allow.
     pub fn pour(&mut self, stream: u32, message: &[u8], times: usize) -> io::Result<()> {
         let (size, one) = (message.len() as i64, frame(DATA, 0, stream, message));
         let mut left = times;
@@ -164,8 +165,8 @@ impl Connection {
             self.window -= now as i64 * size;
             self.send(&one.repeat(now))?;
             left -= now;
-            // Read the answers between writes, so that they do not fill the socket's buffers. If the windows
-            // are full, wait until the server enlarges one.
+            // Read the answers between writes, so that they do not fill the socket's buffers. If a
+            // flow-control window is used up, wait until the server enlarges it.
             let timeout = if now == 0 { TIMEOUT } else { Duration::from_millis(1) };
             let (before, has_room) = (self.window, now > 0);
             self.read_until(timeout, |this| {
