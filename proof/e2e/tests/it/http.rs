@@ -16,7 +16,7 @@ pub struct Response {
 }
 
 impl Response {
-    /// Returns the value of a header, whose name is given in lower case; empty if it is not there.
+    /// Returns the value of a header, or an empty string if there is none. `name` must be in lower case.
     pub fn header(&self, name: &str) -> &str {
         let fields = self.head.lines().filter_map(|line| line.split_once(": "));
         fields.filter(|(field, _)| field.to_lowercase() == name).map(|(_, value)| value).next().unwrap_or("")
@@ -36,7 +36,8 @@ pub fn get(endpoint: &str, path: &str) -> Response {
     ask(endpoint, &format!("GET {path}"), "", b"")
 }
 
-/// A request whose answer may go on for ever. It is read for no longer than [`TIMEOUT`].
+/// A request whose answer is read piece by piece, because it may be an endless stream. Reading panics once
+/// [`TIMEOUT`] has passed since the request began.
 pub struct Exchange {
     socket: TcpStream,
     begun: Instant,
@@ -61,8 +62,8 @@ impl Exchange {
         exchange
     }
 
-    /// Sends a part of the request. A server may answer, and close the connection, before it has read
-    /// everything.
+    /// Sends a part of the request. Errors are ignored, because a server may answer and close the connection
+    /// before it has read everything.
     pub fn send(&mut self, part: &[u8]) {
         let _ = self.socket.write_all(part);
     }
@@ -90,7 +91,7 @@ impl Exchange {
         let mut chunk = [0; 4096];
         let read = match self.socket.read(&mut chunk) {
             Ok(read) => read,
-            // If the server has not read everything, its close arrives as a reset.
+            // If the server closes the socket with unread data in it, the client sees a reset instead of EOF.
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => 0,
             Err(error) => panic!("{error} after {}", String::from_utf8_lossy(&self.received)),
         };

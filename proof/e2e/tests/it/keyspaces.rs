@@ -60,7 +60,7 @@ fn ok_in(cluster: &Cluster, keyspace: &str, members: &[usize], words: &[&str]) -
     cluster.retry(members, &[words, &["--keyspace", keyspace]].concat(), Duration::from_secs(40))
 }
 
-/// Waits until a keyspace has this many complete replicas.
+/// Waits until a keyspace has `count` replicas, and no further replica is joining.
 fn has_replicas(count: usize, keyspace: &str, endpoint: &str) {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
@@ -170,7 +170,7 @@ fn users_of_a_keyspace_are_nobody_elsewhere() {
     };
     assert!(put("a", "root:secret") && put("b", "root:other"));
     assert!(!put("a", "root:other") && !put("b", "root:secret"));
-    // The default keyspace has no users yet, so it asks for none.
+    // The default keyspace has no users yet, so it requires no credentials.
     ok(&["put", "k", "v", "--endpoints", &endpoint]);
 }
 
@@ -178,7 +178,7 @@ fn users_of_a_keyspace_are_nobody_elsewhere() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_keyspace_is_served_by_a_slow_member_too() {
     let mut cluster = Cluster::prepare(setup(3).proxied());
-    // The proxies have a runtime of their own.
+    // `Proxies::start` blocks on a runtime of its own, so it needs `block_in_place`.
     let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
     cluster.start_all();
     let leader = cluster.leader().await;

@@ -37,8 +37,8 @@ pub fn stopped(process: u32) {
     }
 }
 
-/// A leader that was suspended beyond the end of its lease must notice that before it answers the reads that
-/// arrived meanwhile.
+/// A leader that was suspended until after its read lease expired must notice the expiry before it answers
+/// the reads that arrived meanwhile.
 async fn a_leader_that_was_stopped_answers_no_read_by_a_lease_that_has_ended(protocol: &str) {
     let cluster = Cluster::start(setup(3).protocol(protocol).flag("--read-lease-drift-percent=5"));
     for round in 0..3 {
@@ -89,8 +89,8 @@ async fn a_leader_that_ends_hands_over_and_tells_its_clients(protocol: &str) {
     quorate_harness::wait_until!(has_warned(), TIMEOUT, "the failed request is not logged");
 }
 
-/// A request that was forwarded to a lost leader is answered once another member leads, not when it times
-/// out.
+/// If a request was forwarded to a leader that is then lost, it fails as soon as another member leads. The
+/// client does not have to wait for the request timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_left_to_a_leader_that_is_gone_is_answered_soon() {
     let cluster = start(3);

@@ -52,8 +52,9 @@ fn all_addresses_are_those_of_ipv6_too() {
     drop(member);
 }
 
-/// Starts a running founding member a second time, with an empty data directory. The error must be that its
-/// port is in use. Asking the peers first would give the misleading error that it has lost its disk.
+/// Starts a second process with the flags of a running founding member, but with an empty data directory. The
+/// error must be that the port is in use. If the process asked its peers before it bound its ports, it would
+/// report, misleadingly, that the member has lost its disk.
 #[test]
 fn a_port_that_is_taken_is_noticed_before_peers_are_asked() {
     let cluster = start(2);

@@ -1,8 +1,9 @@
 //! Server-side locks and elections: the same calls give the same answers as in a genuine etcd, and callers
 //! that go away leave the queue.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the answers are only compared with
-//! what etcd 3.5.1 gave. Each answer is noted with the revision in its header.
+//! The test looks for a genuine etcd in `$ETCD_BIN` and on PATH. If there is none, the answers are only
+//! compared with those recorded from etcd 3.5.1. Each answer is compared as a text that includes the revision
+//! in its header.
 
 use std::time::Duration;
 
@@ -43,12 +44,12 @@ async fn grant(raw: &Raw, id: i64) {
     raw.call(request).await.expect("a lease");
 }
 
-/// Takes a lock. Returns its key or the refusal.
+/// Takes a lock. Returns a text with the lock's key, or with the error.
 async fn take(raw: &Raw, name: &'static str, lease: i64) -> String {
     let request = lock::LockRequest { name: name.into(), lease };
     told(raw.call(request).await, |answer| {
         let key = text(&answer.key);
-        // Without a lease in the request the server grants one, with a random id.
+        // Without a lease in the request, the server grants one. Its random id ends the key, so leave it out.
         let (queue, waiter) = key.split_once('/').expect("a queue");
         at(answer.header, if lease == 0 && i64::from_str_radix(waiter, 16).is_ok() { queue } else { &key })
     })
@@ -89,8 +90,8 @@ async fn resign(raw: &Raw, leader: Option<election::LeaderKey>) -> String {
     told(raw.call(election::ResignRequest { leader }).await, |answer| at(answer.header, "resigned"))
 }
 
-/// Makes a call that must queue behind the holder, and abandons it. Returns the text "waits" if the call was
-/// still unanswered then, and otherwise its answer.
+/// Makes a call that must queue behind the holder of the lock or the election, and abandons the call. Returns
+/// the text "waits" if the call was still unanswered then, and otherwise its answer.
 async fn abandon(
     raw: &Raw,
     call: impl Future<Output = String>,
@@ -158,7 +159,8 @@ const LOCKS: [&str; 11] = [
     "1 @7",
 ];
 
-/// Runs the calls about elections. It follows [`locks`], which leaves the store at revision 7.
+/// Makes the calls to the election service. Must run after [`locks`], because the expected answers assume
+/// that the store is at revision 7.
 async fn elections(raw: &Raw) -> Vec<String> {
     let no_leader = leader(raw).await;
     let request = election::LeaderRequest { name: "e".into() };
@@ -257,8 +259,8 @@ async fn a_lock_has_one_holder() {
     }
 }
 
-/// Callers that wait at a member that stops are told at once to go to another member, and get their turn
-/// there.
+/// When a member stops, the callers that wait there for a lock or an election get an error at once. They
+/// repeat their calls at another member, and get their turn there.
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_callers_do_not_delay_the_end_of_a_member() {
     let mut cluster = start(3);

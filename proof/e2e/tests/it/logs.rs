@@ -1,4 +1,5 @@
-//! The log of a member: logging never waits for the reader, and log shippers find etcd's fields.
+//! Tests a member's log messages. Logging must not block the member if nobody reads the output, and JSON
+//! lines must have the same fields as etcd's, on which log shippers rely.
 
 use std::io::{PipeReader, Read};
 use std::process::{Child, ExitStatus};
@@ -8,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::{full_pipe, quorate, setup};
 
-/// A member whose log goes into a pipe that is full already.
+/// A member whose log messages go into a pipe that is already full.
 struct Unread {
     child: Child,
     log: PipeReader,

@@ -1,5 +1,5 @@
-//! Tests of the `quorate` binary with real processes, real ports and real files. One test binary, so that it
-//! is compiled and linked once.
+//! Tests of the `quorate` binary with real processes, real ports and real files. They are all in one test
+//! binary, so that there is only one to compile and link.
 //!
 //! The body of an asynchronous test may block: it has a thread of its own, and its tasks run on others.
 

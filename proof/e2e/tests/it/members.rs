@@ -1,5 +1,5 @@
-//! Members join, leave, move and transfer the leadership, under a light load: etcd's Cluster API with real
-//! processes.
+//! Tests etcd's Cluster API with real processes. Under a light load, members join, leave, change their
+//! addresses and transfer the leadership.
 
 mod load;
 
@@ -206,7 +206,7 @@ async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     load.ends_kept(&cluster.endpoint(lost)).await;
 }
 
-/// Waits until the member `at` is a voter, and asserts that member `by` lists it under a new id, not `old`.
+/// Waits until member `at` is a voter. Asserts that member `by` lists it under an id other than `old`.
 async fn votes_again(cluster: &Cluster, at: usize, by: usize, old: &str) {
     let begun = std::time::Instant::now();
     while raw::status(&cluster.endpoint(at))
@@ -268,8 +268,8 @@ async fn a_damaged_log_is_read_around_and_named(protocol: &str) {
     load.ends_kept(&cluster.endpoint(0)).await;
 }
 
-/// While one member is down, all the members that it knows are replaced. The new members must find it when it
-/// comes back.
+/// While one member is down, all other members that it knows are replaced. When it comes back it has no valid
+/// address to call, so the new members must connect to it.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() {
     let mut cluster = Cluster::found(setup(5).flag(LAX), 3);

@@ -1,13 +1,13 @@
 //! Compares the Cluster API with a genuine etcd's: the same requests must give the same answers, and refusals
 //! with the same code and text.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes. Member
-//! ids are derived from URLs and the time, so they differ between the two servers. They are replaced by names
-//! before the answers are compared.
+//! The test looks for a genuine etcd in `$ETCD_BIN` and on PATH. If there is none, it prints a note and
+//! passes. Member ids are derived from URLs and the time, so they differ between the two servers. They are
+//! replaced by names before the answers are compared.
 //!
-//! Known and deliberate differences, kept out of the requests: etcd stores peer URLs given to an update
-//! without validating them, forgets at an update that a member is a learner (3.5.1), and never answers a
-//! change that comes while it is not done with the one before.
+//! The requests avoid three behaviours of etcd that Quorate deliberately does not copy. etcd does not
+//! validate the peer URLs in a member update. etcd 3.5.1 forgets that a member is a learner when that member
+//! is updated. And etcd never answers a membership change that arrives before the previous one is complete.
 
 use std::time::Duration;
 
@@ -18,8 +18,7 @@ use tonic::Status;
 
 use crate::common::start;
 
-/// A request, with members by number: 0 is the initial member, and the others follow in the order in which
-/// they were added.
+/// A request to the Cluster API. It refers to members by `Who`, because ids differ between the two servers.
 #[derive(Clone, Debug)]
 enum Op {
     List { linearizable: bool },

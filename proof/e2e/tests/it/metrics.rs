@@ -8,7 +8,7 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use crate::common::{setup, start};
 use crate::http::{ask, get, post};
 
-/// Metrics that etcd's published alerts and dashboards name, with their types.
+/// The metrics that etcd's published alerts and dashboards use, with their types.
 const PUBLISHED: &[(&str, &str)] = &[
     ("etcd_server_has_leader", "gauge"),
     ("etcd_server_is_leader", "gauge"),
@@ -152,8 +152,8 @@ fn calls_are_counted_by_outcome() {
     }
 }
 
-/// Scripts search for a metric's name and labels as one string, so the labels must be in the order in which
-/// Go's library writes them.
+/// Scripts search for a metric's name and labels as one string. So the labels must be sorted by name, as
+/// etcd's Prometheus library sorts them.
 #[test]
 fn labels_are_sorted() {
     let cluster = Cluster::start(setup(2).flag("--metrics=extensive"));
@@ -174,9 +174,10 @@ fn labels_are_sorted() {
     assert!(labelled > 20, "{labelled} samples have several labels");
 }
 
-/// etcd's alerts compare the total size with the quota, and assume that a defragmentation frees the part that
-/// is not in use. So both sizes must be equal here. The alerts also assume that requests wait for a backend
-/// commit, so that metric must count only a small part of a checkpoint's duration.
+/// etcd's alerts compare the database's total size with the quota, and assume that a defragmentation frees
+/// the part that is not in use. So Quorate must report the same total size and size in use. The alerts also
+/// assume that requests wait during a backend commit. So the metric for commits must count only a small part
+/// of a checkpoint's duration, since requests go on during the rest.
 #[test]
 fn sizes_and_commits_mean_what_alerts_take_them_for() {
     let cluster = start(1);

@@ -1,6 +1,6 @@
-//! `quorate follow` with real processes: clusters are moved while clients write, watch and keep leases alive.
-//! Some tests have a genuine etcd on one side. It is looked for in `$ETCD_BIN` and on PATH; without one the
-//! test says so and passes.
+//! Tests `quorate follow` with real processes. It moves the data from one cluster to another while clients
+//! write, watch and keep leases alive. Some tests use a genuine etcd as the source or the target. They look
+//! for it in `$ETCD_BIN` and on PATH. If there is none, they print a note and pass.
 
 mod limits;
 
@@ -19,11 +19,11 @@ use tokio::task::JoinHandle;
 
 use crate::common::{free_ports, ok, quorate, refused, run, setup, start};
 
-/// The environment variable with the number of keys before the first move. 50000 keys take a minute.
+/// The environment variable that sets how many keys are written before the first move. With 50000 keys the
+/// test takes a minute.
 const KEYS: &str = "QUORATE_TEST_MOVED_KEYS";
 
-/// The limit on the time between two acknowledged puts or deletions of a writer. It has a margin for running
-/// processes on a busy machine.
+/// The longest time allowed between two acknowledged writes of a writer. It has a margin for busy machines.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 const WRITERS: usize = 4;
@@ -35,7 +35,7 @@ const KEPT: i64 = 7;
 /// between two acknowledgements.
 type Written = (BTreeMap<i64, String>, Duration);
 
-/// Puts and deletes keys at the current endpoint, one after the other, until there is no current endpoint.
+/// Puts and deletes keys, one after the other, at the endpoint in `place`. Ends when `place` becomes empty.
 async fn write(number: usize, mut place: watch::Receiver<String>) -> Written {
     let (mut written, mut pause, mut last) = (BTreeMap::new(), Duration::ZERO, Instant::now());
     for count in 0.. {
@@ -79,7 +79,7 @@ async fn write(number: usize, mut place: watch::Receiver<String>) -> Written {
     (written, pause)
 }
 
-/// Renews the lease at the current endpoint.
+/// Keeps renewing the lease `KEPT` at the endpoint in `place`, until `place` becomes empty.
 async fn keep_alive(mut place: watch::Receiver<String>) {
     loop {
         let at = place.borrow_and_update().clone();
@@ -111,7 +111,7 @@ impl Clients {
         Clients { place, writers, keeper }
     }
 
-    /// Returns everything that was acknowledged, and the longest pause.
+    /// Stops the clients. Returns all acknowledged puts, and the longest pause of any writer.
     async fn end(self) -> Written {
         self.place.send_replace(String::new());
         self.keeper.await.expect("the lease was always there");
@@ -350,7 +350,7 @@ async fn a_lease_that_is_kept_alive_does_not_expire_at_the_target() {
     let follower = Follower::start(&from, &to);
     tokio::time::sleep(Duration::from_secs(7)).await;
     assert_eq!(leases(&to).await, [KEPT, 8]);
-    // Without its client, the lease expires in both clusters, with its key.
+    // Once the client stops renewing the lease, it expires in both clusters, and its key is deleted.
     place.send_replace(String::new());
     keeper.await.expect("it was there");
     wait_until!(leases(&to).await == [8], Duration::from_secs(20), "the lease is still at the target");
@@ -435,7 +435,7 @@ async fn users_come_along_and_an_empty_etcd_is_explained() {
     assert!(said.contains("etcdutl snapshot restore"), "{said}");
 }
 
-/// Ctrl-C in the middle of a move leaves the clients where they are, and they can go on writing.
+/// After Ctrl-C in the middle of a move, the source accepts writes again, so its clients can go on using it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_move_opens_the_source_again() {
     let (source, target) = (start(1), start(1));
@@ -455,7 +455,7 @@ async fn an_interrupted_move_opens_the_source_again() {
             ok(&["put", "key", "again", "--endpoints", &from]);
             return;
         }
-        // The move was complete before the interrupt.
+        // The move ended before the interrupt, so the source is closed to writes. Reopen it, and try again.
         refused(&["put", "key", "again", "--endpoints", &from], 1);
         ok(&["alarm", "disarm", "--endpoints", &from]);
     }

@@ -1,5 +1,5 @@
-//! Tests calls that take a single request, from a client that keeps the request stream open until it has the
-//! answer.
+//! Some clients do not close their side of a gRPC stream until they have the answer. A call that takes a
+//! single request must therefore be answered without waiting for the end of the stream.
 
 use quorate_api::schema::Schema;
 use quorate_harness::TIMEOUT;

@@ -1,4 +1,4 @@
-//! Targets with a quota, or with a limit on their rate of writes.
+//! Tests `quorate follow` with a target that has a quota, or a limit on its rate of writes.
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
@@ -8,8 +8,8 @@ use crate::common::{free_ports, run, start};
 
 const VALUE_BYTES: usize = 100_000;
 
-/// Starts a cluster with a key, and a keyspace `t` with these settings. Returns the endpoint of the keyspace,
-/// too.
+/// Starts a cluster with one key in the default keyspace, and creates the keyspace `t` with these settings.
+/// Returns the cluster and the endpoint of `t`.
 fn with_target(settings: &[&str]) -> (Cluster, String) {
     let cluster = start(1);
     let port = free_ports(1).to_string();
