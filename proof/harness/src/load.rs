@@ -2,9 +2,9 @@
 //!
 //! Half of the writers use plain puts. A put with an unknown outcome is not repeated until the kills are over
 //! and no request can be in flight any more, since repeating it earlier could write the key twice. The other
-//! half use transactions (*if the key does not exist, put it, else read it*) and repeat them until answered.
-//! Every attempt is recorded for the checkers. Sometimes a writer uses one of a few contended keys, so that
-//! operations overlap.
+//! half use transactions (*if the key does not exist, put it, else read it*) and repeat each transaction
+//! until it is answered. Every attempt is recorded for the checkers. Sometimes a writer uses one of a few
+//! contended keys, so that operations overlap.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -155,7 +155,7 @@ impl Writer {
         self.attempt(call, self.client.kv_client().delete(key, None), answer).await;
     }
 
-    /// Returns the key's mod_revision, 0 if it does not exist, or `None` without an answer.
+    /// Returns the key's `mod_revision`, 0 if the key does not exist, or `None` if there was no answer.
     async fn get(&mut self, key: &[u8]) -> Option<u64> {
         let call = Call::Get { key: Bytes::copy_from_slice(key) };
         let answer = |answer: &GetResponse| Return::Get {

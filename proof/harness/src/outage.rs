@@ -3,10 +3,11 @@
 //! Writers send small puts with a short timeout, and switch to the next endpoint if no answer comes; nothing
 //! tells them which member leads. An outage lasts from the delivery of the signal to the first
 //! acknowledgement of a put that was sent after it. The time at which a survivor first reports another leader
-//! is recorded as well, which separates the election from the rest.
+//! is recorded as well, to show how much of the outage the election takes.
 //!
-//! Between two rounds the member is started again and the cluster settles, so that the next election has all
-//! members. The next signal falls at a random phase of the heartbeats.
+//! Each loss of the leader is one round. Between two rounds the lost member is brought back and catches up,
+//! so that every round begins with a complete cluster. The next signal falls at a random phase of the
+//! heartbeats.
 //!
 //! Caveat: on a busy machine the scheduler's delays are included, so measure on an idle one.
 
@@ -94,7 +95,8 @@ struct Board {
     /// When the signal was delivered; `u64::MAX` between rounds.
     struck: AtomicU64,
     acknowledged: AtomicU64,
-    /// The member id of the lost leader. `elected` is the time at which a survivor reported another leader.
+    /// The member id of the lost leader. Once a survivor reports a different leader, the time is stored in
+    /// `elected`.
     leader: Mutex<Option<u64>>,
     elected: AtomicU64,
 }
@@ -105,7 +107,7 @@ impl Board {
     }
 }
 
-/// Kills or stops the leader this many times.
+/// Kills or stops the leader `rounds` times, and measures each outage.
 pub fn measure(cluster: &mut Cluster, how: How, rounds: usize, seed: u64) -> Outages {
     let runtime = Runtime::new().expect("a runtime");
     let board = Arc::new(Board {
@@ -163,7 +165,8 @@ fn round(cluster: &mut Cluster, runtime: &Runtime, board: &Board, how: How, rand
     Round { elected, writes_back }
 }
 
-/// Waits until all members agree on the leader and have its state. Returns the leader.
+/// Waits until all members agree on the leader and none lags by 500 applied entries or more. Returns the
+/// leader.
 async fn settled(cluster: &Cluster) -> usize {
     let begun = Instant::now();
     loop {

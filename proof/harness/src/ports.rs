@@ -22,8 +22,9 @@ pub fn free_pairs(pairs: u16) -> u16 {
     panic!("no free ports");
 }
 
-/// Returns true if the port can be bound. The socket does not listen: a child that another thread has just
-/// forked would inherit a listener, and keep the port busy for a moment.
+/// Returns true if the port can be bound. The socket is only bound and does not listen. A child process that
+/// another thread forks at this moment inherits the socket, and a listening socket would then keep the port
+/// busy for a moment.
 fn is_free(port: u16) -> bool {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.set_reuseaddr(true).and_then(|()| socket.bind(([127, 0, 0, 1], port).into())).is_ok()

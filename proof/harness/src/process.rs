@@ -10,7 +10,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{TIMEOUT, wait_until};
 
-/// How long to wait for the rest of an ended process's output. One of its children may keep the pipes open.
+/// How long to wait for the rest of an ended process's output. The wait needs a limit, because a child of
+/// that process may keep the pipes open.
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running process; killed when dropped.

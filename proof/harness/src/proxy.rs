@@ -9,13 +9,13 @@
 //!
 //! - *cut*: nothing passes, and new connections are accepted and left hanging, as with lost packets. Bytes
 //!   sent before and during the cut arrive after it, if the connection lasts that long.
-//! - *epoch*: connections made under an earlier number are closed. With a cut this is a partition that also
-//!   loses messages in flight.
+//! - *epoch*: a counter; when it changes, the link's existing connections are closed. Together with a cut,
+//!   this gives a partition that also loses the messages in flight.
 //! - *delay*: every chunk is forwarded this much later, in order.
-//! - *bytes per second*.
+//! - *bytes per second*: limits the bandwidth.
 //!
-//! Caveat: a member that is down refuses connections, while its proxy accepts and closes them. Peers can tell
-//! the two apart, so their reaction to a refused connection is not tested through proxies.
+//! Caveat: a member that is down refuses connections, but its proxy accepts them and then closes them. So
+//! tests with proxies do not cover how peers react to a refused connection.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -152,7 +152,7 @@ async fn greeting(socket: &mut TcpStream) -> io::Result<(u64, Vec<u8>)> {
     let mut decoder = FrameDecoder::new(MAX_HELLO_BYTES);
     let mut head = Vec::new();
     loop {
-        // Read byte by byte, since everything after the frame is forwarded as it arrives.
+        // Read byte by byte, so that everything after the frame stays in the socket, to be forwarded later.
         let byte = socket.read_u8().await?;
         head.push(byte);
         decoder.feed(&[byte]);
@@ -169,8 +169,8 @@ fn speaker(payload: Bytes) -> Result<u64, Malformed> {
     hello.u64()
 }
 
-/// Forwards bytes according to the rule of the link. The end of one direction is forwarded too, and
-/// the other direction continues.
+/// Forwards bytes according to the rule of the link. When the sender closes its side, that is forwarded too,
+/// and the opposite direction stays open.
 async fn pump(
     mut from: OwnedReadHalf,
     mut into: OwnedWriteHalf,
@@ -229,7 +229,7 @@ mod tests {
         encode_frame(Kind::Hello, payload).expect("a frame").concat()
     }
 
-    /// Connects `from` through the proxy. Returns both ends.
+    /// Connects through the proxy as the member with the id `from`. Returns both ends of the connection.
     fn connect(
         cluster: &Cluster,
         listener: &net::TcpListener,

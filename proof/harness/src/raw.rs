@@ -53,8 +53,8 @@ pub async fn save_snapshot(endpoint: &str, token: &str, path: &std::path::Path) 
 pub struct Watching(Responses<pb::WatchResponse>);
 
 impl Watching {
-    /// Opens a watch stream. The server sends no headers before its first response, so the stream must be
-    /// opened together with its first request.
+    /// Opens a watch stream. The first request is sent along with the opening of the stream, because the
+    /// server holds back its response headers while it waits for that request.
     ///
     /// # Errors
     /// The server's error.
@@ -110,7 +110,7 @@ pub fn range(key: impl Into<Vec<u8>>, end: impl Into<Vec<u8>>) -> pb::RangeReque
     pb::RangeRequest { key: key.into().into(), range_end: end.into().into(), ..Default::default() }
 }
 
-/// Converts a record for the checkers.
+/// Converts etcd's `KeyValue` into the checkers' `Record`.
 pub(crate) fn record(kv: &mvccpb::KeyValue) -> Record {
     Record {
         value: kv.value.clone(),

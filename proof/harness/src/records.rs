@@ -10,13 +10,15 @@ use quorate_checker::digest;
 /// Prefix of every key.
 pub const PREFIX: &[u8] = b"file:";
 
-/// Maximum number of bytes hashed per file, since the test is about the store, not this machine's disk.
+/// Maximum number of bytes hashed per file. The limit keeps tests from spending their time on reading large
+/// files.
 const HASHED_BYTES: u64 = 1 << 20;
 
 /// A key and its value.
 pub type Record = (Vec<u8>, Vec<u8>);
 
-/// Returns up to `wanted` records, one for each path below `root`: kind, size and hash.
+/// Returns up to `wanted` records, one for each path below `root`. The key contains the path, and the value
+/// describes what is there: a file's size and hash, a link's target, or just `directory`.
 pub fn below(root: &Path, wanted: usize) -> Vec<Record> {
     let mut records = Vec::with_capacity(wanted);
     let mut directories = vec![root.to_path_buf()];

@@ -1,12 +1,12 @@
 //! Flipped bits on the disk of a stopped member.
 //!
-//! One member of three is stopped, one bit of one file in its data directory is flipped, and it is started
-//! again. Within [`RECOVERY_TIMEOUT`] it must have the state of the others, by HashKV, which covers every
-//! revision. Its answers to serializable reads in the meantime must match the history at the revision they
-//! name. Alternatively it may end with a message that says what it cannot repair and names
-//! `--replace-lost-disk`. Everything else is a failure ([`FlipResult::good`]). Then the bit is flipped back,
-//! unless that place was overwritten, and a member that was not repaired must recover with its intact disk
-//! before the next flip.
+//! One member of three is stopped, one bit of one file in its data directory is flipped, and the member is
+//! started again. Within [`RECOVERY_TIMEOUT`] it must have the same state as the others. States are compared
+//! by HashKV, which covers every revision. Its answers to serializable reads in the meantime must match the
+//! history at the revision they name. Alternatively it may end with a message that says what it cannot repair
+//! and names `--replace-lost-disk`. Everything else is a failure ([`FlipResult::good`]). Then the bit is
+//! flipped back, unless that place was overwritten, and a member that was not repaired must recover with its
+//! intact disk before the next flip.
 //!
 //! The directory is not restored from a copy: starting a member appends to its log, and a member with an
 //! older copy of its disk has lost promises it made since, which is a different fault.
@@ -62,7 +62,7 @@ pub struct Options {
     pub flips: usize,
     /// The number of keys written before the first phase. Each later phase adds a seventh of that number.
     pub keys: u64,
-    /// Selects the bits. Runs with the same seed differ only if the files do.
+    /// Selects the bits to flip. Runs with the same seed flip different bits only if their files differ.
     pub seed: u64,
     /// Additional flags for the members.
     pub flags: Vec<String>,
@@ -84,7 +84,7 @@ pub fn run(options: &Options, progress: &dyn Fn(&Flip, &FlipResult)) -> Rot {
             // The member has not recovered even with the bit flipped back. Count that, and start
             // a new cluster.
             rot.abandoned += 1;
-            // Ends the old cluster first, so that two never compete for the machine.
+            // End the old cluster first, so that two never compete for the machine.
             drop(field);
             field = Field::prepare(options, options.seed + 1 + number as u64);
             field.next_phase(number / PHASE);
@@ -185,7 +185,8 @@ impl Field {
     }
 
     /// Selects a bit in one of three equally likely ways: in a random byte of the whole directory, in a
-    /// random byte of a random file, or in a random file's sector that is not all zeros.
+    /// random byte of a random file, or in a random sector of a random file, provided that the sector is not
+    /// all zeros.
     fn choose(&mut self) -> Flip {
         let directory = self.cluster.data_dir(self.victim);
         let files = files(&directory);

@@ -1,8 +1,8 @@
 //! A blocking S3 client: HTTP/1.1 with keep-alive, signature V4, path style, loopback only.
 //!
 //! It never repeats a request, and a [`Failure`] says whether the request may have taken effect. Tests of
-//! consistency need both, and client libraries give neither. Bodies are sent as `UNSIGNED-PAYLOAD`, so that a
-//! load costs this side little processor time.
+//! consistency need both, and client libraries give neither. Bodies are sent as `UNSIGNED-PAYLOAD`, so the
+//! client need not hash them and uses little processor time under load.
 
 mod http;
 mod signature;
@@ -201,13 +201,13 @@ impl Client {
         Client { tls: Some(config), ..self }
     }
 
-    /// Sends any request.
+    /// Sends an arbitrary request. A status other than 2xx is returned as an error.
     pub fn send(&mut self, request: &Request) -> Result<Response, Failure> {
         self.send_reusing(request, Vec::new())
     }
 
-    /// Works like `send`, but reads the response body into this buffer: a load of large objects would
-    /// otherwise spend its time in page faults.
+    /// Works like `send`, but reads the response body into `buffer`. With a new buffer for each response, a
+    /// benchmark of large objects would spend its time in page faults.
     pub fn send_reusing(&mut self, request: &Request, buffer: Vec<u8>) -> Result<Response, Failure> {
         let (mut connection, sent) = self.begin(request)?;
         // Read the response even if sending has failed. A server that refuses a request may answer and close

@@ -1,11 +1,12 @@
-//! The storm: every fault that can be inflicted on real processes from outside, under load, and the verdict.
+//! The storm: a test that inflicts every kind of external fault on real processes while they are under load,
+//! and then checks the result.
 //!
 //! Three members run with [proxies](crate::proxy) between them. For a given time a [nemesis](nemesis) kills
 //! and stops them, cuts, delays and throttles the links between them, and fills the disk of one. Meanwhile
 //! [clients](clients) put, get, compare and swap, delete, read ranges, write several keys in one transaction
-//! and read serializably, others hold [leases](leases), and watchers follow everything. All of it is recorded
-//! by one clock. Then everything is healed, and the cluster has [`RECOVERY_TIMEOUT`] to serve through every
-//! member and to reach one state.
+//! and read serializably. Other clients hold [leases](leases), and watchers follow everything. All of this is
+//! recorded, with timestamps from a single clock. Then everything is healed, and the cluster has
+//! [`RECOVERY_TIMEOUT`] to serve through every member and to reach one state.
 //!
 //! The checks are those of the simulator (crate `quorate-checker`), applied to the recording:
 //!

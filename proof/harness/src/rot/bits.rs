@@ -48,7 +48,7 @@ pub(super) fn forget_what_was_set_aside(directory: &Path) {
     }
 }
 
-/// Returns the sector around a byte; empty if the file is shorter now.
+/// Returns the 512-byte sector that contains `offset`; empty if the file is gone or ends before that sector.
 pub(super) fn sector(file: &Path, offset: u64) -> Vec<u8> {
     let mut sector = Vec::new();
     if let Ok(mut file) = fs::File::open(file) {

@@ -17,9 +17,9 @@ pub enum FlipResult {
     Unharmed,
     /// The member recovered, and logged the damage.
     Repaired,
-    /// The member ended and named the remedy.
+    /// The member exited, and its output named the flag `--replace-lost-disk`.
     Refused,
-    /// The member ended without naming the remedy.
+    /// The member exited without naming the flag `--replace-lost-disk`.
     Unhelpful(String),
     /// The member panicked or was killed by a signal.
     Crashed(String),
@@ -62,7 +62,7 @@ pub struct Rot {
     /// The messages with which members exited, each with its count and one flip that caused it.
     pub texts: BTreeMap<String, (u64, Flip)>,
     pub flips: u64,
-    /// Members that did not recover after the bit was flipped back.
+    /// The number of times that a member did not recover even after the bit was flipped back.
     pub abandoned: u64,
 }
 

@@ -40,8 +40,8 @@ impl Connection {
         Ok(Connection { socket, stream: BufReader::new(stream) })
     }
 
-    /// Returns false if the server has closed the connection. Checking this before a request avoids a failure
-    /// whose outcome would count as unknown.
+    /// Returns false if the server has closed the connection. This is checked before each request, because a
+    /// request sent on a closed connection would fail with an unknown outcome.
     pub(super) fn is_idle(&self) -> bool {
         poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], Some(&Timespec::default())) == Ok(0)
     }
