@@ -65,8 +65,8 @@ impl Tmpfs {
 
     /// Frees the space again.
     pub fn free(&self) {
-        // Truncate the file first: a child that another thread has forked may still hold it open, and would
-        // keep its space.
+        // Truncate the file first. A child process that another thread has forked may still hold the file
+        // open, and then removing it would not free its space.
         let _ = fs::File::options().write(true).truncate(true).open(self.filler());
         let _ = fs::remove_file(self.filler());
     }

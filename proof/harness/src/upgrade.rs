@@ -44,7 +44,7 @@ pub fn run(
         let mut upgrade =
             Upgrade { cluster, runtime, progress, old, releases, keyspaces: Vec::new(), steps: 0 };
         upgrade.hold(true);
-        // A release that does not report its levels has level 3.
+        // An old release that does not report its levels shows 0 here; its level is 3.
         let old_level = upgrade.levels()[0].1.max(3);
         for at in [2, 0, 1] {
             upgrade.exchange(at, new);
@@ -137,7 +137,8 @@ impl Upgrade<'_> {
         }
     }
 
-    /// Runs a command of the release that a member has, until it succeeds.
+    /// Runs a client command against member `at`, using that member's binary, and repeats it until it
+    /// succeeds.
     fn command(&self, at: usize, words: &[&str]) -> String {
         self.cluster.retry(&[at], words, TIMEOUT)
     }
@@ -158,8 +159,8 @@ impl Upgrade<'_> {
     }
 
     /// Pauses each member of the old release in turn, so that the others elect a leader without it. This
-    /// works around release 0.1, which restarts a new keyspace's campaign at every tick. On a slow disk, none
-    /// of those campaigns finishes.
+    /// works around a bug of release 0.1, which restarts the election of a new keyspace's leader at every
+    /// tick, so that on a slow disk no election ever finishes.
     fn pause_old_members(&self) {
         for at in (0..self.cluster.len()).filter(|&at| self.releases[at] == self.old) {
             self.cluster.hang(at, true);

@@ -1,10 +1,10 @@
 //! A member loses its whole disk and is replaced with `--replace-lost-disk`.
 //!
-//! In each round a member is killed, a follower or the leader in turn, its directory is removed, and
-//! something is written without it. An ordinary start must fail and name the flag. Then the member is started
-//! with that one flag. It has [`RECOVERY_TIMEOUT`] to reach the state of the others. Afterwards it must
-//! survive an ordinary restart, and its vote must count: with one of the others killed, the cluster accepts
-//! writes.
+//! In each round a member is killed (alternately a follower and the leader), its directory is removed, and
+//! keys are written while it is down. An ordinary start must fail and name the flag. Then the member is
+//! started with that one flag. It has [`RECOVERY_TIMEOUT`] to reach the state of the others. Afterwards it
+//! must survive an ordinary restart, and its vote must count: with one of the others killed, the cluster
+//! accepts writes.
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ pub fn run(cluster: &mut Cluster, rounds: usize, keys: u64) -> Result<Vec<Durati
         cluster.launch_with(lost, &[REPLACE]);
         whole(cluster, &runtime, lost, without, begun).map_err(|why| format!("round {round}: {why}"))?;
         took.push(begun.elapsed());
-        // Kill the member at once, before the cluster can have promoted it.
+        // Kill the member at once, before the cluster can have made it a voter again.
         cluster.kill(lost);
         cluster.restart(lost);
         runtime.block_on(all_vote(cluster, without, lost)).map_err(|why| format!("round {round}: {why}"))?;
@@ -52,7 +52,8 @@ pub fn run(cluster: &mut Cluster, rounds: usize, keys: u64) -> Result<Vec<Durati
     Ok(took)
 }
 
-/// Checks that a start without the flag fails: the member has forgotten its votes and its log.
+/// Checks that a start without the flag fails, as it must because the member has forgotten its votes and its
+/// log.
 fn empty_handed(cluster: &mut Cluster, lost: usize) -> Result<(), String> {
     cluster.launch(lost);
     let status = cluster.member_mut(lost).ends();
@@ -67,7 +68,7 @@ fn empty_handed(cluster: &mut Cluster, lost: usize) -> Result<(), String> {
     }
 }
 
-/// Puts keys through one member. A put that fails, as in an election, is repeated.
+/// Puts keys through one member. A put that fails, for example during an election, is repeated.
 async fn write(cluster: &Cluster, at: usize, prefix: &str, keys: u64) -> Result<(), String> {
     let mut client = cluster.client(at).await;
     for number in 0..keys {

@@ -1,5 +1,6 @@
-//! `quorate-lab doubt`: how long a site of atomic commit stays in doubt after a crash, with two phases and
-//! with three, and how many transactions the simulated worlds carry out per second of real time.
+//! `quorate-lab doubt`: how long a site of atomic commit stays in doubt after a crash, under two-phase and
+//! under three-phase commit, and how many transactions the simulated worlds carry out per second of real
+//! time.
 //!
 //! The worlds have five sites, ticks of 10 ms, and election timeouts of 10 to 20 ticks. Processes crash about
 //! once a second and are down for up to 5 s; nothing else fails. Sites are single processes, or groups of

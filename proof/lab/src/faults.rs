@@ -1,8 +1,8 @@
-//! `quorate-lab faults`: faults against three real processes, and the verdict.
+//! `quorate-lab faults`: injects faults into a cluster of three real processes, and checks the result.
 //!
 //! Needs the `quorate` binary: build both with `cargo build --release -p quorate -p quorate-lab`. See
-//! `docs/develop/checking.md`, "Real processes", and the modules of `quorate_harness` that carry the names of
-//! the commands.
+//! `docs/develop/checking.md`, "Real processes", and the modules of `quorate_harness` that are named after
+//! the subcommands.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

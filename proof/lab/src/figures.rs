@@ -1,4 +1,5 @@
-//! `quorate-lab figures`: the papers' figures measured on these cores, and charts of them.
+//! `quorate-lab figures`: repeats the papers' experiments on Quorate's protocol cores, and draws charts of
+//! the results.
 
 use std::path::{Path, PathBuf};
 

@@ -1,10 +1,10 @@
 //! `quorate-lab lookups`: measures the lookups per second of each placement function, and compares them with
 //! those of public crates.
 //!
-//! There are a hundred nodes. Every function looks up a million random keys, the slow ones fewer. The public
-//! crates hash keys themselves, which costs some of them more than the lookup. Quorate's functions take a
-//! hashed key, so they have two columns: "placed" without hashing, and "hashed" with the hashing of eight
-//! bytes. The command takes about two seconds.
+//! There are a hundred nodes. Each function looks up a million random keys, or fewer if it is slow. The
+//! public crates hash keys themselves, which costs some of them more than the lookup. Quorate's functions
+//! take a hashed key, so they have two columns: "placed" without hashing, and "hashed" with the hashing of
+//! eight bytes. The command takes about two seconds.
 
 use std::hash::Hash;
 use std::hint::black_box;

@@ -1,9 +1,9 @@
-//! `quorate-lab sim`: seeded worlds from the command line.
+//! `quorate-lab sim`: runs the simulator's seeded worlds from the command line.
 //!
 //! After a failure, the first line of the output is the command that repeats it. Then come the violated
-//! property, a smaller run that violates it too, if one was found, and its diagram. Progress goes to standard
-//! error. The exit code is 0 if every property held, 1 if one was violated, and 2 if the command line or a
-//! file is at fault.
+//! property, a smaller run that also violates it (if one was found), and a diagram of the run. Progress goes
+//! to standard error. The exit code is 0 if every property held, 1 if one was violated, and 2 if the command
+//! line or a file is at fault.
 
 mod args;
 mod failed;
@@ -133,7 +133,7 @@ fn cannot_write(args: &SimArgs, error: &io::Error) -> u8 {
     2
 }
 
-/// Prints every seed's digest, in the order of the seeds, and nothing else.
+/// Prints each seed with the digest of its run, in the order of the seeds, and nothing else.
 fn hashes(args: &SimArgs, options: Options) -> u8 {
     let mut next = args.seeds().start;
     let mut waiting: BTreeMap<u64, u64> = BTreeMap::new();

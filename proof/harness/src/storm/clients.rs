@@ -37,7 +37,7 @@ const KEYS: u64 = 10;
 /// The request failed; another member may answer.
 pub(super) struct NoAnswer;
 
-/// Waits for an answer. Records an error that no fault explains as a violation.
+/// Waits for an answer. If the answer is an error that no injected fault can explain, records a violation.
 pub(super) async fn ask<T>(
     history: &History,
     who: &str,
@@ -77,7 +77,7 @@ pub struct Client {
     random: Random,
     history: Arc<History>,
     made: u64,
-    /// The last known mod_revision of this generation's keys.
+    /// The last `mod_revision` that this client has seen for each key of this generation.
     seen: BTreeMap<Bytes, u64>,
     generation: u64,
 }
@@ -201,7 +201,8 @@ impl Client {
         self.end(invoked, vec![Call::Delete { key }], answer.map(deleted))
     }
 
-    /// Writes the key if its revision is the last known one, otherwise reads it.
+    /// Writes a random key if its `mod_revision` is still the one that this client saw last, otherwise reads
+    /// the key.
     async fn compare_and_swap(&mut self) -> Result<(), NoAnswer> {
         let (key, value) = (self.key(), self.value());
         let expect = self.seen.get(&key).copied().unwrap_or(0);
@@ -251,7 +252,7 @@ impl Client {
     /// Reads all keys of the generation at one revision.
     async fn range(&mut self) -> Result<(), NoAnswer> {
         let prefix = self.prefix();
-        // '0' is the character after '/'.
+        // '0' is the character after '/', so the range covers exactly the keys with this prefix.
         let range_end = format!("{}0", prefix.trim_end_matches('/'));
         let request = raw::range(prefix.clone(), range_end);
         let calls = (0..KEYS).map(|n| Call::Get { key: format!("{prefix}{n}").into() }).collect::<Vec<_>>();

@@ -1,4 +1,4 @@
-//! The recorded history of a storm. All times are nanoseconds since its start, by one clock.
+//! The recorded history of a storm. All times are nanoseconds since its start, taken from a single clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -106,7 +106,8 @@ impl History {
         self.with(|seen| {
             judge(&seen.operations, &seen.stale, &seen.transactions, history)?;
             streams.iter().try_for_each(|stream| watch::check(stream, history))?;
-            // A violation that a client detected is reported last: it often only follows from one above.
+            // A violation that a client detected is reported last: it is often just a consequence of a
+            // violation that the checks above find.
             seen.broken.clone().map_or(Ok(()), Err)
         })
     }
@@ -126,7 +127,7 @@ impl History {
                     lines.insert((operation.invoked, format!("  {operation}")));
                 }
             }
-            // The last lines matter most.
+            // If there are too many lines, keep the last ones, which are closest to the violation.
             let skipped = lines.len().saturating_sub(AROUND_LINES);
             let mut lines: Vec<(u64, String)> = lines.into_iter().skip(skipped).collect();
             let recent =
@@ -185,8 +186,8 @@ fn judge(
     linearizable::check(operations)
 }
 
-/// Checks that the puts of each transaction are in the history at one revision, or not at all. Values are
-/// unique.
+/// Checks that the puts of each transaction are in the history at one revision, or not at all. No value is
+/// written twice to a key, so key and value identify a put.
 fn transactions_whole(transactions: &[Vec<(Bytes, Bytes)>], history: &[Event]) -> Result<(), Violation> {
     let mut found: BTreeMap<(Bytes, Bytes), u64> = BTreeMap::new();
     for event in history {
@@ -207,7 +208,7 @@ fn transactions_whole(transactions: &[Vec<(Bytes, Bytes)>], history: &[Event]) -
     Ok(())
 }
 
-/// Returns the faults between two times, and the last one before.
+/// Describes the faults and healings between `from` and `to`, preceded by the last one before `from`.
 fn amid(marks: &[(u64, String)], from: u64, to: u64) -> String {
     let first = marks.partition_point(|(at, _)| *at <= from).saturating_sub(1);
     let amid = marks.iter().skip(first).take_while(|(at, _)| *at <= to);

@@ -5,7 +5,8 @@
 //!
 //! The key must not vanish early (property LeaseNotEarly). The holder measures the time from *sending* the
 //! last successful renewal to *receiving* an answer without the key. The renewal and the read both took
-//! effect within that time. So if it is shorter than the time to live, the lease has expired too early.
+//! effect within that time. So if the measured time is shorter than the time to live, the lease has expired
+//! too early.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -17,7 +17,7 @@ use crate::proxy::{Proxies, Rule};
 use crate::tmpfs::Tmpfs;
 use crate::{Cluster, raw};
 
-/// The member on the small disk, if there is one.
+/// The index of the member whose data is on the small disk that gets filled, if the run has such a disk.
 pub const SMALL_DISK: usize = 2;
 
 /// Timeout of a query for the leader.
@@ -34,7 +34,8 @@ pub struct Nemesis {
     /// Member ids by index.
     ids: Vec<u64>,
     paused: Vec<usize>,
-    /// True while the small disk is full, and as long as its member may end because of it.
+    /// True from the filling of the small disk until the next healing. During that time the disk's member is
+    /// allowed to exit.
     full: bool,
 }
 

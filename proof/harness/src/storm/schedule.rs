@@ -1,8 +1,9 @@
-//! The faults of a storm and their durations. They depend only on the seed: a busy machine takes longer, but
-//! leaves none out.
+//! The faults of a storm and their durations. They depend only on the seed: on a busy machine the storm takes
+//! longer, but no fault is left out.
 //!
-//! Fault classes come in rounds: every class once, in a new random order each round. A fault lasts a moment,
-//! then everything is healed for another moment; one fault in four is accompanied by a slow or delayed link.
+//! Fault classes come in rounds: every class once, in a new random order each round. A fault lasts up to a
+//! few seconds; then everything is healed, and a pause of similar length follows. One fault in four is
+//! accompanied by a slow or delayed link.
 
 use std::time::Duration;
 

@@ -14,7 +14,8 @@ const LOOK: Duration = Duration::from_millis(50);
 /// Timeout of one attempt.
 const ATTEMPT: Duration = Duration::from_secs(3);
 
-/// How long to wait for all leases to expire: the longest time to live, plus a new leader's extension of it.
+/// How long to wait for all leases to expire: the longest time to live, plus the time by which a new leader
+/// extends leases.
 const LEASES_END: Duration = Duration::from_secs(20);
 
 /// Waits until every member accepts a write and serves a linearizable read.

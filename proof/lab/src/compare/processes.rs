@@ -1,8 +1,8 @@
 //! The protocols as real processes: three members each, on this machine, loaded by `quorate bench`.
 //!
 //! Machines are noisy, so the protocols take turns: each round starts every protocol on empty directories,
-//! loads it and stops it. The table shows the median over the rounds, with its ratio to the first protocol's.
-//! The measured cluster shares the machine with the load tool only.
+//! loads it and stops it. The table shows each protocol's median over the rounds, and its ratio to the first
+//! protocol's median. Only one cluster runs at a time, so it shares the machine only with the load tool.
 
 use std::fs::File;
 use std::net::TcpListener;

@@ -65,7 +65,7 @@ pub(crate) struct SimArgs {
 pub(super) enum Mistake {
     /// No such protocol.
     Protocol(String),
-    /// No such kind of site.
+    /// The value of `--groups` is neither a consensus protocol nor `none`.
     Groups(String),
     /// `--groups none` was given with `--protocol files`, but buckets are always replicated.
     UnreplicatedBuckets,
@@ -124,7 +124,7 @@ const CONSENSUS: &str = "consensus";
 /// The maximum number of nodes that replicate one log.
 const MOST_NODES: usize = 9;
 
-/// The maximum number of sites that are groups of three.
+/// The maximum number of sites if each site is a replicated group of three nodes.
 const MOST_GROUPS: usize = 16;
 
 impl SimArgs {
@@ -142,13 +142,13 @@ impl SimArgs {
     }
 
     /// Returns true for `--protocol files`, under which some names in `--faults` have a special meaning.
-    /// Under `--protocol all` the world of files also runs. It then ignores the faults that it cannot have,
-    /// and the names mean the same as in other worlds.
+    /// `--protocol all` also simulates the object store, but gives false here: the names then mean the same
+    /// as in the other worlds, and the object store's world ignores the faults that do not apply to it.
     fn is_files(&self) -> bool {
         self.protocol.as_deref() == Some(Protocol::Files.name())
     }
 
-    /// Returns the requested changes to what the seeds draw.
+    /// Returns how `--faults`, `--set` and `--actions` override the values that each seed would draw.
     fn plan(&self) -> Result<Plan, PlanError> {
         let mut plan = Plan::default();
         let allow = if self.is_files() { Plan::allow_in_files } else { Plan::allow };
@@ -181,7 +181,7 @@ impl SimArgs {
     }
 
     /// Returns one set of options for each requested protocol. If many seeds are to be run, the options
-    /// contain the first of them.
+    /// contain the first seed.
     pub(super) fn worlds(&self) -> Result<Vec<Options>, Mistake> {
         let mut protocols = self.protocols()?;
         let plant = match &self.plant {
@@ -236,7 +236,8 @@ impl SimArgs {
         self.jobs.map_or_else(cores, usize::from)
     }
 
-    /// Returns the effort that shrinking may take, or `None` if it is disabled.
+    /// Returns the budget for shrinking (the search for a smaller run with the same failure), or `None` if
+    /// shrinking is disabled.
     pub(super) fn effort(&self) -> Option<Effort> {
         let effort = Effort {
             events: EVENTS_A_SECOND.saturating_mul(self.shrink),
