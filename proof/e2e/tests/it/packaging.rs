@@ -1,4 +1,4 @@
-//! The files of `packaging/` fit the binary: its metrics, its flags and its commands.
+//! Tests that the metrics, flags and commands which the files in `packaging/` use exist in the binary.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,7 +20,7 @@ fn read(file: &str) -> String {
     fs::read_to_string(folder().join(file)).expect(file)
 }
 
-/// Returns all metrics that a text names.
+/// Returns the names of all metrics that occur in a text.
 fn metrics_in(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     words

@@ -40,14 +40,14 @@ async fn a_member_that_was_paused_for_a_moment_costs_no_write(protocol: &str) {
     }
 }
 
-/// Puts through a follower, while its connection to the leader is closed repeatedly, losing the data in
-/// flight.
+/// Sends puts to a follower, while the follower's connection to the leader is closed repeatedly. Each time
+/// the data in flight is lost, but no put may fail.
 async fn a_lost_connection_between_members_costs_no_write(protocol: &str) {
     const WRITERS: usize = 8;
     const MIN_PUTS: usize = 40;
     const MIN_LOSSES: usize = 6;
     let mut cluster = Cluster::prepare(setup(3).protocol(protocol).with_stable_leader().proxied());
-    // The proxies have a runtime of their own.
+    // `Proxies::start` blocks on a runtime of its own, so it needs `block_in_place`.
     let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
     cluster.start_all();
     let leader = cluster.leader().await;

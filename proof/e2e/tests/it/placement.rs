@@ -1,7 +1,8 @@
-//! Replicas of keyspaces on some members only: they move, and clients do not notice.
+//! Tests keyspaces that have replicas on only some of the members. Clients must not notice when these
+//! replicas move.
 //!
-//! `QUORATE_TEST_KEYSPACES` says how many keyspaces there are while members come and go; the default is
-//! small.
+//! `QUORATE_TEST_KEYSPACES` sets the number of keyspaces in the test in which members join and leave. The
+//! default is small.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +17,7 @@ use crate::common::{Process, ok, quorate, refused, setup, start};
 
 quorate_harness::under_each_protocol!(async a_replica_that_comes_back_knows_what_it_promised);
 
-/// Returns the output of `quorate keyspace show` or `node list`.
+/// Runs a command, such as `keyspace show` or `node list`, and returns its output as JSON.
 fn json(endpoint: &str, words: &[&str]) -> Value {
     let shown = ok(&[words, &["-w", "json", "--endpoints", endpoint]].concat());
     serde_json::from_str(&shown).expect("JSON")
@@ -219,7 +220,7 @@ fn a_watch_misses_nothing_while_replicas_move() {
         .position(|id| u64::from_str_radix(id, 16).is_ok_and(|id| id == first[0]))
         .expect("a place");
     let mut watch = quorate();
-    // Watch from the first change on, because the watch may be created after that change.
+    // Start the watch at revision 2, the first put, because the process may connect only after that put.
     watch.args(["watch", "k", "--rev", "2", "--keyspace", "t", "--endpoints", &cluster.endpoint(at)]);
     let mut watch = Process::start(&mut watch);
     let mut number = 0;
@@ -251,7 +252,8 @@ fn a_watch_misses_nothing_while_replicas_move() {
 /// started all its replicas.
 #[test]
 fn a_call_waits_for_a_member_that_restarts() {
-    // The request timeout grows with the election timeout, and must cover the pause below and a start.
+    // A longer election timeout lengthens the request timeout, which must cover the pause below and the
+    // restart.
     let mut cluster = Cluster::start(setup(3).flag("--election-timeout=3000"));
     let endpoint = cluster.endpoint(0);
     // These keyspaces make the restart take longer: their replicas are started before that of `t`.

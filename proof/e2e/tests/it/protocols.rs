@@ -1,5 +1,6 @@
-//! Tests the choice of protocol and quorums with real processes. A cluster and a data directory keep their
-//! choice, and incompatible settings are refused with an explanation.
+//! Tests the choice of the consensus protocol and of the quorum sizes, with real processes. Once a cluster or
+//! a data directory exists, its protocol and quorums are fixed. A member with incompatible settings is
+//! refused, with an explanation.
 
 use std::time::{Duration, Instant};
 
@@ -43,8 +44,8 @@ async fn two_of_five_accept_and_four_of_five_elect() {
     }
     assert_eq!(cluster.leader_among(&[leader, helper]).await, leader);
 
-    // The leader is killed too. Three of five, though a majority, may not elect: the two missing members
-    // might be the only ones that have accepted a write.
+    // Kill the leader too, and restart two of the others. These three are a majority, but must not elect a
+    // leader: the two missing members might be the only ones that have accepted a write.
     cluster.kill(leader);
     failed[..2].iter().for_each(|&at| cluster.launch_monitored(at));
     tokio::time::sleep(Duration::from_secs(5)).await;
@@ -74,8 +75,8 @@ async fn a_directory_and_a_cluster_keep_their_protocol() {
         let mut cluster = Cluster::found(setup(2).protocol(own), 1);
         let other_flag = format!("--protocol={other}");
         cluster.ok(0, &["put", "kept", own]);
-        // Member 1 has the other protocol, and tries to found a cluster with member 0. It exits with a
-        // message that names the protocol to use.
+        // Member 1 is started with the other protocol, and tries to found a cluster with member 0. It exits
+        // with a message that names the protocol to use.
         cluster.launch_among(1, &[0, 1], &[&other_flag]);
         cluster
             .member_mut(1)

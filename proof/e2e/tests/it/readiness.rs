@@ -1,7 +1,8 @@
-//! Members serve clients only once they have caught up with everything that clients may have seen: after a
-//! start, and when they join.
+//! A member that restarts or joins must not serve clients until it has caught up with everything that clients
+//! may already have seen.
 //!
-//! Observers connect all the time, and compare what a member says with what it has said before.
+//! Observer tasks keep opening new connections to a member, and check that the revision it reports never goes
+//! backwards.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
@@ -20,7 +21,7 @@ const KILLS: usize = 50;
 /// How long an observer waits for the first event of a new watch.
 const EVENT_TIMEOUT: Duration = Duration::from_millis(10);
 
-/// The revisions that a keyspace of a member has shown to clients.
+/// Tracks the highest revision that one member has shown to clients, for one keyspace.
 struct Shown {
     endpoint: String,
     /// The keyspace's name; empty for the default keyspace.
@@ -32,7 +33,7 @@ struct Shown {
 }
 
 impl Shown {
-    /// Creates the record for a keyspace of a member. The member must never show a revision below `revision`.
+    /// Begins to track a keyspace at a member. The member must never show a revision below `revision`.
     fn after(revision: i64, endpoint: String, keyspace: &'static str) -> Arc<Shown> {
         let (reads, watches) = Default::default();
         Arc::new(Shown {

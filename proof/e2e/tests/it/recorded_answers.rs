@@ -1,6 +1,7 @@
-//! Recorded answers of etcd, over the wire: the rows of `platform/kv/tests/it/recorded.rs` and
-//! `recorded_watch.rs` that the `etcd-client` crate cannot request or does not show, at a member that is not
-//! the leader. The numbers in the messages of assertions are those of the rows.
+//! Compares Quorate's answers over gRPC with answers that were recorded from etcd. The recorded cases are the
+//! numbered rows in `platform/kv/tests/it/recorded.rs` and `recorded_watch.rs`. This file covers the rows
+//! whose requests or answer fields the `etcd-client` crate does not expose, and sends them to a follower. The
+//! message of each assertion is the number of its row.
 
 use std::time::Duration;
 

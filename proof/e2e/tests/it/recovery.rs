@@ -1,6 +1,6 @@
-//! Members that were down: caught up by the log, by a snapshot, or killed in the middle of being caught up;
-//! members that were suspended with clients connected; an interrupted compaction; damage found while a member
-//! runs.
+//! Tests how members recover. A member that was down catches up from the log or from a snapshot, even if it
+//! is killed while it does so. Further tests suspend a member that has clients, interrupt a compaction, and
+//! damage the disk of a running member.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 
 use crate::common::{setup, start};
 
-/// A number of puts that exceeds the log entries that a leader keeps for followers (10,000 by default).
+/// More puts than the number of log entries that a leader keeps for its followers (10,000 by default).
 const PUTS: u64 = 20_500;
 
 /// The number of puts in flight at a time.
@@ -56,7 +56,7 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
     client.put("before", "1", None).await.expect("put");
     cluster.kill(away);
     fill(&client, "snapshot/", PUTS, &"v".repeat(300)).await;
-    // A checkpoint must happen before the log is truncated.
+    // Wait for a checkpoint, because only then is the log truncated.
     cluster.await_checkpoint(&[leader, (leader + 2) % 3]).await;
     fill(&client, "after/", 200, "v").await;
     // The leader must not keep making snapshots for a member that is down: they slow everything down.
@@ -150,7 +150,7 @@ async fn a_leader_that_slept_ends_no_lease_that_others_kept_alive(protocol: &str
     }
 }
 
-/// Checks that a leader that was suspended does not answer from the state that it had before.
+/// Resumes a suspended leader, and checks that it does not answer reads from its outdated state.
 async fn wakes_to_the_present(cluster: &Cluster, asleep: usize, awake: &mut Client) {
     let put = awake.put("fresh", "x", None).await.expect("put");
     let revision = put.header().expect("header").revision();
@@ -169,8 +169,9 @@ async fn wakes_to_the_present(cluster: &Cluster, asleep: usize, awake: &mut Clie
     assert_eq!(kvs.first().map(etcd_client::KeyValue::mod_revision), Some(revision), "a stale read");
 }
 
-/// A client watches through a follower. The follower is suspended until the leader's log no longer has the
-/// entries that it missed. The snapshot that brings it up to date must not cost the watch an event.
+/// A client watches through a follower, which is suspended until the leader's log no longer has the entries
+/// that the follower missed. The follower then catches up from a snapshot, and the watch must still get every
+/// event.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_survives_the_snapshot_its_member_is_given() {
     let cluster = Cluster::start(setup(3).with_stable_leader());
@@ -245,7 +246,7 @@ fn prefix() -> GetOptions {
     GetOptions::new().with_prefix()
 }
 
-/// Disk damage while a member runs is detected without a restart, is reported, and is repaired by a restart.
+/// A running member detects and reports damage to its disk. A restart then repairs the damage.
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_is_found_while_a_member_runs_and_repaired_by_a_restart() {
     let mut cluster = start(3);

@@ -1,8 +1,9 @@
-//! Earlier releases: all their data is readable, and their members are upgraded one by one.
+//! Tests that the data of earlier releases is fully readable, and that their members can be upgraded one by
+//! one.
 //!
-//! `QUORATE_RELEASED` names a directory with a subdirectory for each release, which has the program
-//! (`quorate.xz`), and for each protocol the data directories of three members (`raft.tar.zst`), with the
-//! hash of their history and the content of one of their keyspaces.
+//! `QUORATE_RELEASED` names a directory with one subdirectory per release. Each subdirectory has the program
+//! (`quorate.xz`). For each protocol it also has the data directories of three members (such as
+//! `raft.tar.zst`), the hash of their history, and the content of one of their keyspaces.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! Members that are restarted one by one, as in every upgrade, while clients go on.
+//! Restarts the members one by one, as every upgrade does, while clients keep sending requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -88,7 +88,7 @@ async fn rolling_restarts_fail_no_request(protocol: &str) {
     assert!(created > 100, "{created} keys, {refused:?} calls refused");
 }
 
-/// A cluster behind proxies.
+/// A cluster whose members reach each other through proxies, so that a test can delay or cut their links.
 struct Proxied {
     cluster: Cluster,
     proxies: Proxies,
@@ -99,7 +99,7 @@ struct Proxied {
 impl Proxied {
     async fn start(setup: Setup) -> Proxied {
         let mut cluster = Cluster::prepare(setup.proxied());
-        // The proxies have a runtime of their own.
+        // `Proxies::start` blocks on a runtime of its own, so it needs `block_in_place`.
         let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
         cluster.start_all();
         cluster.raw(0).call(raw::put("first", "v")).await.expect("a put");
@@ -163,8 +163,8 @@ async fn a_leader_stops_behind_slow_links_and_no_request_fails(protocol: &str) {
     tokio::task::block_in_place(|| drop(proxied));
 }
 
-/// The stopping leader loses its quorum before it has a successor. It must keep running, because only it can
-/// tell the followers that it has not accepted the requests that they forwarded meanwhile.
+/// The stopping leader loses its quorum before it has a successor. It must keep running: the followers have
+/// forwarded requests to it, and may send them again only once it has told them that it did not accept them.
 async fn a_leader_stops_while_its_followers_stall_and_no_request_fails(protocol: &str) {
     let mut proxied = Proxied::start(setup(3).protocol(protocol)).await;
     proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
@@ -201,9 +201,10 @@ async fn a_leader_that_stops_takes_no_write_after_its_transfer_has_timed_out(pro
     });
 }
 
-/// Each CheckQuorum clears the leader's record of active followers. Until a follower answers again, the
-/// leader has no successor to choose. The test tries to send SIGTERM within that window, and reads from the
-/// log whether it did. After a miss it tries again with a longer election timeout.
+/// CheckQuorum is the leader's periodic check that a majority still answers. Each check clears the leader's
+/// record of active followers, so until a follower answers again, the leader has no successor to choose. The
+/// test tries to send SIGTERM within that window, and reads from the log whether it did. After a miss it
+/// tries again with a longer election timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stops_right_after_check_quorum_transfers_its_leadership() {
     for election_ms in [8000, 16_000, 24_000] {

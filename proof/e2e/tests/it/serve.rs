@@ -1,5 +1,5 @@
-//! `quorate serve` as operators run it: refusals before anything is touched, three processes that survive
-//! the loss of any one, and mistakes that must not harm data.
+//! Tests `quorate serve` as operators run it. Invalid settings are refused before any file is touched, a
+//! cluster of three survives the loss of any one process, and an operator's mistakes do not harm the data.
 
 use std::path::Path;
 
@@ -80,8 +80,8 @@ fn three_processes_survive_the_loss_of_any_and_of_all() {
         assert_eq!(cluster.ok(at, &["get", "", "--prefix"]), "first\n1\nsecond\n2\n", "member {at}");
     }
 
-    // Two mistakes while the members run: starting a member twice on the same ports, and starting another one
-    // with its data directory.
+    // Make two mistakes while the members run: start member 0 a second time on the same ports, and start a
+    // member of another cluster with member 0's data directory.
     Process::start(quorate().args(cluster.words(0))).ends_with(1, &["--listen-client-urls", "in use"]);
     let mut other = Cluster::prepare(setup(3));
     other.launch_with(0, &[&format!("--data-dir={}", cluster.data_dir(0).display())]);

@@ -1,7 +1,7 @@
 //! Runs `quorate snapshot save` while other clients write. Snapshots are taken from each member and from a
 //! keyspace, and are restored by Quorate and by a genuine etcd.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and
+//! The test looks for a genuine etcd in `$ETCD_BIN` and on PATH. If there is none, it prints a note and
 //! restores with Quorate only.
 
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::snapshots::restored;
 /// The keyspaces whose snapshots are taken; the first is the default one.
 const KEYSPACES: [&str; 2] = ["", "shop"];
 
-/// Writes to a keyspace through all members until it is dropped.
+/// Starts a process that writes to a keyspace through all members. Dropping the `Process` ends it.
 fn write(cluster: &Cluster, keyspace: &str) -> Process {
     let endpoints = cluster.endpoints().join(",");
     let mut command = quorate();

@@ -1,7 +1,8 @@
-//! Snapshots in etcd's format: from a cluster to a new one, and to and from a genuine etcd. Keys and leases
-//! first, then users and alarms.
+//! Tests snapshots in etcd's format. They carry data from one Quorate cluster to a new one, to a genuine
+//! etcd, and back. The first tests cover keys and leases, the later ones users and alarms.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the test says so and passes.
+//! The tests look for a genuine etcd in `$ETCD_BIN` and on PATH. If there is none, they print a note and
+//! pass.
 
 use std::path::Path;
 
@@ -16,8 +17,8 @@ use crate::common::{setup, start};
 
 const KEYS: usize = 10_000;
 
-/// Writes every kind of record: several versions, deletions, leases, values of several pages, and a
-/// compaction.
+/// Writes every kind of record: several versions of a key, deletions, leases, and values that span several
+/// pages of the snapshot file. Also compacts the history.
 async fn fill(client: &mut Client) {
     client.lease_grant(1000, Some(etcd_client::LeaseGrantOptions::new().with_id(77))).await.expect("a lease");
     let leased = PutOptions::new().with_lease(77);
@@ -38,7 +39,7 @@ async fn fill(client: &mut Client) {
     client.put("last", "x", None).await.expect("put");
 }
 
-/// Returns the data on which the members of both clusters must agree.
+/// Returns the hash and the lease ids, which must be the same in the original and in the restored cluster.
 async fn content(endpoint: &str) -> (Option<(u32, i64, i64)>, Vec<i64>) {
     let mut client = Client::connect([endpoint], None).await.expect("a client");
     let leased = client.get("leased", None).await.expect("get");
@@ -170,7 +171,8 @@ async fn save(endpoint: &str, path: &Path) {
     raw::save_snapshot(endpoint, &token, path).await.expect("a snapshot");
 }
 
-/// Asserts that both descriptions are equal, as far as both servers report them.
+/// Asserts that two results of `access` are equal. Compares the auth revisions only if both servers report
+/// one.
 fn compare(got: &(String, Option<u64>), due: &(String, Option<u64>), what: &str) {
     assert_eq!(got.0, due.0, "{what}");
     assert!(got.1.is_none() || due.1.is_none() || got.1 == due.1, "{what}: auth revision {got:?}");

@@ -68,8 +68,8 @@ fn certificates_decide_who_is_served_and_are_renewed_without_a_restart() {
 }
 
 /// Connects with settings that the server refuses, and returns the error that the client reads. With TLS 1.3
-/// a client sends requests before it learns of the refusal. These writes must succeed, because many clients
-/// never read the refusal after a failed write.
+/// a client sends requests before it learns of the refusal. The server must let these writes succeed, because
+/// many clients give up at a failed write, and never read the alert that explains the refusal.
 async fn told(port: u16, settings: ClientSettings) -> String {
     let mut stream = secure(port, settings).await.expect("its half of a handshake");
     for _ in 0..3 {
@@ -124,7 +124,7 @@ fn each_port_speaks_what_its_urls_say() {
     assert!(!socket.exists(), "the socket's file is left");
 }
 
-/// Dials until there is a connection: on a busy machine, some handshakes take longer than a server waits.
+/// Retries until a handshake succeeds: on a busy machine, some exceed the server's handshake timeout.
 async fn dial(port: u16, settings: ClientSettings) {
     let begun = Instant::now();
     while let Err(error) = secure(port, settings.clone()).await {
@@ -132,7 +132,8 @@ async fn dial(port: u16, settings: ClientSettings) {
     }
 }
 
-/// A thousand clients connect at once, and as many connect and send nothing.
+/// A thousand clients do their handshakes at once, and another thousand connect but send nothing. Meanwhile
+/// an established client must still be served.
 #[test]
 fn handshakes_do_not_stall_the_serving_of_others() {
     const CLIENTS: usize = 1000;
@@ -207,7 +208,8 @@ fn dev_makes_certificates_and_says_how_to_use_them() {
     assert_eq!(String::from_utf8_lossy(&put.stdout), "OK\n", "{put:?} {version:?}");
 }
 
-/// Runs a load over TLS, as a user. `flags` name the servers and the files.
+/// Turns authentication on, and runs `quorate bench` over TLS as a user. `flags` name the endpoints and the
+/// certificate files.
 fn bench(flags: &[&str]) {
     for line in
         ["user add root:secret", "user grant-role root root", "auth enable", "--user root:secret user list"]

@@ -1,4 +1,5 @@
-//! A certificate authority with its files, and clients that use them.
+//! `Office` is a certificate authority for tests, which writes its certificates and keys into a temporary
+//! directory. This file also has TLS clients that use them.
 
 use std::io;
 use std::path::PathBuf;
@@ -64,7 +65,7 @@ impl Office {
         flags.iter().map(|(flag, name)| format!("--{flag}={}", self.path(name).display())).collect()
     }
 
-    /// Starts a single member with a client port and these flags, and waits until it is ready.
+    /// Starts a single member that serves clients at `urls` and peers at `port + 1`. Waits until it is ready.
     pub fn serve(&self, port: u16, urls: &str, flags: &[String]) -> Process {
         let mut command = quorate();
         command.args(["serve", "--wal-segment-bytes=4194304"]);
@@ -124,8 +125,8 @@ pub async fn channel(port: u16, settings: ClientSettings) -> Result<Channel, Str
     endpoint.connect_with_connector(dial).await.map_err(|error| format!("{error:?}"))
 }
 
-/// Connects etcd's client over TLS and makes a read, because a server refuses a client only after the
-/// client's handshake.
+/// Connects etcd's client over TLS and makes a read. The read is needed because, with TLS 1.3, a client
+/// finishes its handshake before it learns whether the server accepts its certificate.
 pub async fn connect(port: u16, settings: ClientSettings) -> Result<Client, String> {
     let channel = channel(port, settings).await?;
     let mut client = Client::from_channel(etcd_client::Channel::Tonic(channel), None)

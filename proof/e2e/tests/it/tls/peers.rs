@@ -40,7 +40,7 @@ fn members_with_certificates_form_a_cluster_and_others_stay_out() {
     let mut cluster = three("http", office.flags(&peer));
     works(&cluster, "a");
 
-    // A peer without a valid certificate gets no answer, not even a hello.
+    // A peer without a valid certificate gets no answer, not even the hello that opens a peer connection.
     let port = cluster.peer_port(0);
     let stranger = elsewhere.client("member");
     let far = office.issue("far", &Subject::new("member", &["10.255.255.1"]));
@@ -91,8 +91,8 @@ fn members_make_certificates_themselves() {
     assert!(greet(cluster.peer_port(0), careless) > 0, "a peer port does not speak TLS");
 }
 
-/// A member without the keyspace passes on the caller's identity, and does not trust an identity that a
-/// client claims itself.
+/// A member that relays a call, because it has no replica of the keyspace, passes on the user that the
+/// caller's certificate names. It does not trust an identity that the caller merely claims.
 #[test]
 fn a_certificate_names_the_user_of_a_keyspace_that_another_member_has() {
     certificates_name_users(&["--keyspace", "t"], &["--keyspace", "t"]);
@@ -103,7 +103,8 @@ fn a_certificate_names_the_clusters_user_in_a_closed_keyspace() {
     certificates_name_users(&[], &["--all-keyspaces"]);
 }
 
-/// Adds users with the flags `adding`, and turns authentication on with the flags `enabling`.
+/// Checks that a client's certificate identifies its user. `adding` has extra flags for the commands that add
+/// the users, and `enabling` has those for `auth enable`.
 fn certificates_name_users(adding: &[&str], enabling: &[&str]) {
     let office = Office::new();
     office.server();

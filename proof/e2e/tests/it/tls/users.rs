@@ -1,7 +1,8 @@
-//! The common name of a client's certificate as its user, compared with a genuine etcd.
+//! Tests that the common name in a client's certificate is taken as the client's user name, as in a genuine
+//! etcd.
 //!
-//! A genuine etcd is looked for in `$ETCD_BIN` and on PATH; without one the answers are only compared with
-//! what etcd 3.5.1 gave.
+//! The test looks for a genuine etcd in `$ETCD_BIN` and on PATH. If there is none, the answers are only
+//! compared with those recorded from etcd 3.5.1.
 
 use std::fmt::Write;
 
