@@ -7,9 +7,9 @@
 //! ```
 //!
 //! The header has its own checksum, so that a damaged length is detected before the decoder waits for that
-//! many bytes. TCP's checksum misses about one damaged segment in 2^16, and a damaged consensus message can
-//! lose data; so the payload has a checksum, too. The header's layout never changes: the
-//! [`Hello`](crate::Hello) in the first frame has the version, so every version can read it.
+//! many bytes. The payload has a checksum too, because TCP's checksum misses about one damaged segment in
+//! 2^16, and a damaged consensus message can cause data loss. The header's layout never changes, so every
+//! release can read the first frame, whose [`Hello`](crate::Hello) says which levels the sender supports.
 //!
 //! Encoding returns segments for a vectored write without copying large values; decoding returns slices of
 //! the read buffer. A slice keeps its whole read buffer alive, so copy small parts that are stored for long.
@@ -44,7 +44,7 @@ pub enum Kind {
     Ping = 6,
     /// The answer to a ping, with its token.
     Pong = 7,
-    /// The last frame on its connection, which then carries relayed client calls over HTTP/2.
+    /// The last frame on its connection. After it, the connection carries relayed client calls over HTTP/2.
     Tunnel = 8,
     /// The rest of the connection carries requests of the object store. Needs cluster level 5.
     FileTunnel = 9,
@@ -59,7 +59,7 @@ impl Kind {
     }
 }
 
-/// One frame, its checksums verified.
+/// A received frame whose checksums have been verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     pub kind: Kind,

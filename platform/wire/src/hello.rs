@@ -6,13 +6,13 @@
 //! connection of the same one.
 //!
 //! A process that joins a cluster knows neither its own id nor the cluster's. As a *stranger*, it sends a
-//! hello with zeros ([`Hello::stranger`]) and gets a hello addressed to id 0. It is not a peer, and may only
-//! [ask](crate::peer_request) questions. A removed member learns of its removal from the hello that answers
-//! its own, since the remaining members no longer connect to it.
+//! hello in which all ids are 0 ([`Hello::stranger`]) and gets a hello addressed to id 0. It is not a peer,
+//! and may only [ask](crate::peer_request) questions. Nobody connects to a removed member any more, so it
+//! learns of its removal when it connects to a peer: the peer's hello has `removed` set.
 //!
-//! The highest and the lowest [level](quorate_protocol::level) that the sender supports come first. The
-//! fields after them never move, and new fields are appended, where earlier releases ignore them. So any two
-//! releases can decode each other's hello, and report why a connection is refused.
+//! A hello begins with the highest and the lowest [level](quorate_protocol::level) that the sender supports.
+//! The fields after them never move, and new fields are appended, where earlier releases ignore them. So any
+//! two releases can decode each other's hello, and report why a connection is refused.
 //!
 //! Releases of level 3 begin their hello with the number 3 instead of the two levels, append nothing, and
 //! refuse every other hello. Members send this old format as long as the cluster is at level 3.

@@ -22,9 +22,9 @@ use crate::{Hello, PeerRequest, PeerResponse};
 /// A part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotChunk {
-    /// The transfer, numbered by the sender.
+    /// The number that the sender has given to this snapshot transfer.
     pub stream: u64,
-    /// The offset in the transfer in bytes, with which the receiver detects missing parts.
+    /// The byte offset of this chunk within the transfer. The receiver uses it to detect missing chunks.
     pub offset: u64,
     pub last: bool,
     pub bytes: Bytes,
@@ -83,8 +83,8 @@ impl Packet {
         Packet::Response { token, body: Writer::whole(response) }
     }
 
-    /// Encodes the packet as a frame, in segments for a vectored write; a body is a separate segment, without
-    /// a copy.
+    /// Encodes the packet as a frame, and returns the buffers for a vectored write. The packet's body becomes
+    /// one of these buffers, so it is not copied.
     ///
     /// # Errors
     /// The packet exceeds the maximum payload.

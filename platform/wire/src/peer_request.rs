@@ -5,7 +5,8 @@
 //! neither its own id nor the cluster's; it asks as a [stranger](crate::Hello::stranger), with the questions
 //! that [`PeerRequest::is_for_strangers`] allows.
 //!
-//! A question may be lost with its connection; repeating it is harmless. Layout: a tag byte, then the fields.
+//! A question may be lost if its connection breaks; asking again is harmless. Questions and answers are
+//! encoded as a tag byte followed by the fields.
 
 use bytes::Bytes;
 use quorate_kv::Member;
@@ -30,10 +31,10 @@ pub enum PeerRequest {
     InSync {
         id: u64,
     },
-    /// Requests a new identity for the sender, which was the member `old` and has lost its disk. If `old` is
-    /// gone or has other URLs, the member that has `peer_urls` is replaced instead. So a repeated request
-    /// replaces the identity that the first request created. The request is refused while the member to be
-    /// replaced is connected: that member is still running, so the request must be a mistake.
+    /// Requests a new member id for the sender, which was the member `old` and has lost its disk. If `old` is
+    /// no longer a member or has other URLs, the member that has `peer_urls` is replaced instead. So a
+    /// repeated request replaces the id that the first request created. The request is refused while the
+    /// member to be replaced is connected: that member is still running, so the request must be a mistake.
     ReplaceLost {
         old: u64,
         /// The member's peer URLs, as a safeguard against mistakes, not as authentication.

@@ -338,7 +338,8 @@ fn a_release_without_a_common_level_is_told_so() {
     assert_eq!(later.check(&local()), Err(HelloError::Levels { theirs }), "whatever else is wrong");
 }
 
-/// A later release may append fields to the known ones.
+/// A later release may append fields to its hello, and decoding skips them. In the old format without levels,
+/// trailing bytes are an error.
 #[test]
 fn what_a_later_release_adds_to_its_greeting_is_skipped() {
     let later = Hello { levels: Some(Levels { min: 4, max: 5 }), ..greeting() };

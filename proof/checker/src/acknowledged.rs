@@ -1,7 +1,8 @@
-//! Property **Acknowledged**: no acknowledged write is lost, none is applied twice, none that failed appears.
+//! Property **Acknowledged**: no acknowledged write is lost, no write is applied twice, and no failed write
+//! takes effect.
 //!
 //! Source: etcd's API guarantees (durability): an operation that was answered is in the store permanently.
-//! Against the store's full event history:
+//! Two rules are checked against the store's full event history:
 //!
 //! 1. Each acknowledged put (or successful compare-and-swap) has exactly one event with its key, revision and
 //!    value; each acknowledged delete that deleted has exactly one delete event with its key and revision.

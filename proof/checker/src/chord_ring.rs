@@ -1,15 +1,16 @@
 //! Property **ChordRing**: every member has a live successor, and there are at least r + 1 principals, where
-//! r is the length of a successor list and a principal is a member that no such list skips. Hence there is
-//! one ring, in order, and every member leads to it.
+//! r is the length of a successor list and a principal is a member that no such list skips. It follows that
+//! the successors form exactly one ring, ordered by position, and that following the successors from any
+//! member leads into that ring.
 //!
 //! Source: Zave, "Reasoning about Identifier Spaces: How to Make Chord Correct" (IEEE Transactions on
 //! Software Engineering 2017). The invariant is that of her theorem. Its consequences are checked separately,
 //! so that a mistake in either check is noticed. The theorem has two assumptions: no live node is considered
 //! dead, and a node leaves or fails only if the invariant holds without it. See [`may_go`].
 //!
-//! Positions are numbers on a circle. A node changes its pointers when an answer arrives, and does not reveal
-//! them while it waits. So if an answer is in flight, the caller must give its receiver's `Node` the state
-//! that it will have after the answer has arrived.
+//! Positions are numbers on a circle. A node changes its pointers when the answer to its query arrives, and
+//! does not show its pointers to other nodes while it waits. So if an answer is in flight, the `Node` that
+//! the caller passes for its receiver must already have the state that the answer will produce.
 
 use crate::Violation;
 use alloc::collections::BTreeMap;
@@ -24,7 +25,7 @@ const PROPERTY: &str = "ChordRing";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     pub id: u64,
-    /// Nodes that are not members are ignored.
+    /// True if the node is a member of the ring. The checks ignore all other nodes.
     pub member: bool,
     /// True if the node is the only member, and its own successor.
     pub alone: bool,

@@ -27,7 +27,7 @@ struct Slot {
     accepted: Vec<(u64, Entry)>,
 }
 
-/// Chosen and accepted values.
+/// The checker of ChosenStays. It keeps the chosen and the accepted values of each slot.
 #[derive(Clone, Debug, Default)]
 pub struct ChosenStays {
     slots: BTreeMap<u64, Slot>,

@@ -1,8 +1,9 @@
-//! Property **NoOrphanLock**: every lock belongs to a transaction with an unresolved record at the site.
+//! Property **NoOrphanLock**: every lock at a site belongs to a transaction that the site has recorded and
+//! not yet resolved.
 //!
-//! An orphaned lock would never be released: the site has forgotten its vote, or has finished a transaction
-//! without releasing its locks. Conversely, a site that voted yes and has not decided must hold its locks:
-//! see `need` in [`check`].
+//! An orphaned lock would never be released. It arises if the site has forgotten its vote, or has finished a
+//! transaction without releasing its locks. Conversely, a site that voted yes and has not decided must hold
+//! its locks: see `need` in [`check`].
 
 use super::Txn;
 use crate::Violation;

@@ -1,7 +1,8 @@
 //! Property **AC2**: a site cannot reverse its decision after it has reached one.
 //!
-//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC2. A decision that was neither durable when its
-//! site went down nor sent to anyone does not count: feed only decisions that a site has written.
+//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC2. A site may lose a decision in a crash if the
+//! decision was neither durable nor sent to anyone. So report to this checker only decisions that a site has
+//! written.
 
 use super::{Decision, Txn};
 use crate::Violation;
