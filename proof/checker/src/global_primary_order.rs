@@ -1,8 +1,9 @@
 //! Property **GlobalPrimaryOrder**: proposals of an earlier leader are delivered before those of a later one.
 //!
-//! Source: Junqueira and others, "Zab" (DSN 2011), §III: of two primaries of epochs i < j, "if a process
-//! delivers both (v, z) and (v', z'), then it must deliver (v, z) before (v', z')". Raft has it, too: terms
-//! never decrease along a log. It does not apply to Multi-Paxos, where ballots are rewritten.
+//! Source: Junqueira and others, "Zab" (DSN 2011), §III: if primaries of epochs i < j broadcast (v, z) and
+//! (v', z') respectively, and "a process delivers both (v, z) and (v', z'), then it must deliver (v, z)
+//! before (v', z')". The property also holds for Raft: terms never decrease along a log. It does not apply to
+//! Multi-Paxos, where a later leader proposes an entry again under its own ballot.
 //!
 //! Fed with every commit, of any node, in any order.
 

@@ -50,7 +50,8 @@ pub enum Call {
     Delete {
         key: Bytes,
     },
-    /// A compare-and-swap: a put if the key's `mod_revision` equals `expect` (0: no such key), else a get.
+    /// A compare-and-swap: it acts as a put if the key's `mod_revision` equals `expect`, and as a get
+    /// otherwise. An `expect` of 0 requires that the key does not exist.
     Cas {
         key: Bytes,
         /// The `mod_revision` that the key must have for the put to happen.
@@ -94,7 +95,7 @@ pub enum Return {
     Cas {
         revision: u64,
         succeeded: bool,
-        /// The record that the get found, if the comparison failed.
+        /// The key's current record, which is returned if the comparison failed and the key exists.
         found: Option<Record>,
     },
 }

@@ -18,7 +18,7 @@ use super::anomaly::{Kind, Time};
 use super::graph::{Edge, Graph, Mask, Why};
 use super::index::number;
 
-/// The maximum number of nodes visited to find a cycle's kind, in each component.
+/// The maximum number of node visits that are spent on classifying the cycles of one component.
 const WORK: usize = 3_000_000;
 
 /// The maximum number of start nodes that are tried in the search for a short cycle.

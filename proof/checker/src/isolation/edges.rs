@@ -167,9 +167,9 @@ fn processes(index: &Index, graph: &mut Graph) {
     of.into_values().for_each(|own| line(index, graph, own, Why::Process));
 }
 
-/// Orders these transactions by time with a linear number of edges. Each completion gets a helper node, and
-/// these form a chain in time order. A committed transaction has an edge to its helper, and the last helper
-/// before an invocation has an edge to the invoked transaction.
+/// Adds edges that order the transactions in `of` by time, using only a linear number of edges. Each
+/// completion gets a helper node, and the helpers form a chain in time order. A committed transaction has an
+/// edge to its helper, and the last helper before an invocation has an edge to the invoked transaction.
 fn line(index: &Index, graph: &mut Graph, mut of: Vec<usize>, why: Why) {
     let mut ends = of.clone();
     ends.retain(|at| index.history[*at].status == Status::Committed);

@@ -17,8 +17,8 @@ pub(super) enum Why {
     Ww { key: u32, before: u64, after: u64 },
     /// The source wrote the value that the target read.
     Wr { key: u32, value: u64 },
-    /// The source read a version that precedes the target's write. Without `next` the edge leads to a key's
-    /// helper node.
+    /// The source read a version that precedes the target's write, whose value is `next`. If `next` is
+    /// `None`, the target is the key's helper node.
     Rw { key: u32, seen: Version, next: Option<u64> },
     /// The edge leads from a key's helper node to a transaction whose write has no known position in the
     /// key's order of versions.

@@ -1,7 +1,7 @@
 //! The writers and readers of all versions, and the known order of each key's versions.
 //!
-//! A version of a list is identified by its last element, one of a register by its value; `None` is the
-//! initial version of both. For both kinds of key there are:
+//! A version of a list is identified by its last element, and a version of a register by its value. `None` is
+//! the initial version of both. For each key, the index keeps:
 //!
 //! - the **chain**: the versions whose order is known. For a list, its longest read, of which all others must
 //!   be prefixes; for a register, the versions whose positions the store reported.
@@ -61,7 +61,8 @@ pub(super) struct Key<'h> {
 /// The index of a history.
 pub(super) struct Index<'h> {
     pub history: &'h [Transaction],
-    /// Whether each transaction happened.
+    /// For each transaction, whether it happened: it committed, or its outcome is unknown and a transaction
+    /// that happened has read one of its values.
     pub happened: Vec<bool>,
     pub keys: Vec<Key<'h>>,
     names: BTreeMap<&'h [u8], u32>,
@@ -294,7 +295,7 @@ impl<'h> Index<'h> {
     }
 }
 
-/// A key as one transaction sees it.
+/// What one transaction has read from a key and written to it so far.
 #[derive(Default)]
 struct Local {
     /// The key's content before the transaction's own writes: a list's elements, or a register's value if it

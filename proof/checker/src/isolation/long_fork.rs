@@ -1,9 +1,9 @@
 //! Property **NoLongFork**: if keys are written once each, all readers agree on the order of these writes.
 //!
 //! Source: Sovran, Power, Aguilera and Li, "Transactional storage for geo-replicated systems" (SOSP 2011),
-//! §3, long fork; as a workload, Kingsbury's Jepsen tests. The keys that a reader saw written form a set; the
-//! sets of all readers of the same keys must be a chain, each a subset of the next. So sorting by size and
-//! comparing neighbours is sufficient.
+//! §3, long fork; the workload is from Kingsbury's Jepsen tests. For each reader, take the set of keys in
+//! which it found a value. Among readers of the same keys, these sets must be nested, each a subset of the
+//! next. So it is enough to sort the sets by size and compare neighbours.
 
 use super::history::{Op, Status, Transaction};
 use crate::Violation;

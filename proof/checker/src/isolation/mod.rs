@@ -1,6 +1,6 @@
 //! Properties **Serializable**, **SessionSerializable** and **StrictSerializable**: some serial order of the
-//! transactions explains all reads. The second property also requires the order of each process's own
-//! transactions, the third that of real time.
+//! transactions explains all reads. For the second property, this order must also preserve the order of each
+//! process's own transactions. For the third, it must preserve real-time order.
 //!
 //! Sources: Adya, "Weak Consistency: A Generalized Theory and Optimistic Implementations for Distributed
 //! Transactions" (PhD thesis, MIT 1999), for the dependencies and the names of the anomalies; Kingsbury and

@@ -1,9 +1,9 @@
 //! Property **Linearizability**: each key behaves like one register whose operations happen one at a time,
 //! each at an instant between its invocation and its response.
 //!
-//! Sources: Herlihy & Wing 1990 (the property, and its locality: a history is linearizable if the history of
-//! each object is. So keys are searched one by one, which Lowe calls P-compositionality); Wing & Gong 1993
-//! and Lowe 2017 (the search with memoisation).
+//! Sources: Herlihy & Wing 1990 for the property and its locality; Wing & Gong 1993 and Lowe 2017 for the
+//! search with memoisation. Locality means that a history is linearizable if the history of each object is.
+//! So keys are searched one by one, which Lowe calls P-compositionality.
 //!
 //! # The search
 //!

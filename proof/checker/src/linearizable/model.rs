@@ -137,7 +137,8 @@ impl State {
         Some(Live { value, create, modified: at, version: old.version.saturating_add(1) })
     }
 
-    /// Narrows the state, given that the key's `mod_revision` is `expect` (0: there is no key).
+    /// Narrows the bounds of the state, given that the key's `mod_revision` is `expect` (0 if the key does
+    /// not exist). Returns `None` if the state rules that out.
     fn pin(self, expect: u64) -> Option<Self> {
         let Some(live) = self.live else { return (expect == 0).then_some(self) };
         if expect == 0 || !live.modified.contains(expect) {
