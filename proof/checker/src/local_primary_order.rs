@@ -34,8 +34,8 @@ impl LocalPrimaryOrder {
         self.proposed.entry(ballot).or_default().push(*entry);
     }
 
-    /// Records that `node` learned that this entry is committed. It must have learned of all earlier entries
-    /// first.
+    /// Records that `node` learned that this entry is committed. The commits of all earlier entries must have
+    /// been recorded first.
     pub fn observe_commit(&mut self, node: u64, entry: &Entry) -> Result<(), Violation> {
         if self.delivered.insert(entry.index, *entry).is_some() {
             return Ok(());

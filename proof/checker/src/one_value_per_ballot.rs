@@ -1,12 +1,13 @@
-//! Property **OneValuePerBallot**: under one ballot, all nodes accept at most one value in a slot.
+//! Property **OneValuePerBallot**: nodes that accept a value in the same slot under the same ballot accept
+//! the same value.
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001), §2.2: a proposal is a number and a value, and "different
 //! proposals have different numbers"; so all acceptors of number n accept the same value. For Raft and Zab it
 //! is the part of LogMatching about an entry's index and ballot; LogMatching as a whole does not hold for
 //! Paxos.
 //!
-//! Fed with every entry that any node writes to its log. A proposer that reuses a ballot after a restart
-//! violates it.
+//! Fed with every entry that any node writes to its log. The check catches, for example, a proposer that
+//! reuses a ballot for another value after a restart.
 
 use crate::Violation;
 use crate::log::Entry;

@@ -1,4 +1,5 @@
-//! Property **PromiseKept**: a node's promise never decreases, and it makes one promise per ballot.
+//! Property **PromiseKept**: the ballot that a node has promised never decreases. In Raft and Zab, a node
+//! also promises each round to only one node.
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001), §2.2, P1a, for the acceptor's promise; Raft, fig. 2, for
 //! currentTerm, which increases, and votedFor, one per term; Junqueira and others, "Zab" (DSN 2011), §V, for
@@ -38,7 +39,8 @@ impl PromiseKept {
         Self::default()
     }
 
-    /// Creates a checker for protocols that may promise a round to several nodes, in ascending order (Paxos).
+    /// Creates a checker for protocols in which a node may promise the same round to several nodes, in
+    /// ascending order of their ids (Paxos).
     pub fn of_whole_ballots() -> Self {
         Self { whole_ballots: true, ..Self::default() }
     }

@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 const PROPERTY: &str = "Replay";
 
-/// Each key's changes, ascending.
+/// The events of each key, in the order of their revisions.
 type Changes<'a> = BTreeMap<&'a Bytes, Vec<&'a Event>>;
 
 /// Checks every response against the history at its revision.

@@ -2,8 +2,8 @@
 //!
 //! Source: Raft, fig. 3, State Machine Safety, extended: equal commands in equal order must lead to equal
 //! state, so the state machine must be deterministic and snapshots must restore exactly the state they
-//! captured. It detects what [`crate::committed`] cannot: a clock, a random number or the order of a hash map
-//! in `apply`.
+//! captured. This check detects what [`crate::committed`] cannot: an `apply` that depends on a clock, a
+//! random number or the iteration order of a hash map.
 
 use crate::Violation;
 use alloc::collections::BTreeMap;

@@ -43,8 +43,8 @@ const CONTEXT_SHOWN: usize = 8;
 struct Class {
     action: Action,
     invoked: Vec<u64>,
-    /// Whether the search may insert these writes before any answered operation. False if all ambiguous
-    /// writes of their value are needed to explain the reads that returned that value.
+    /// True if the search may insert these writes in any gap between answered operations. False if all
+    /// ambiguous writes of their value are needed to explain the reads that returned that value.
     free: bool,
 }
 

@@ -9,7 +9,7 @@ const PROPERTY: &str = "WatchAtomic";
 
 /// Checks that each response holds, for each revision in it, every matching event of that revision.
 ///
-/// A revision of which no event arrived is a gap, which [`super::reliable`] checks.
+/// If no event of a revision arrived at all, [`super::reliable`] reports that instead.
 pub fn check(stream: &Stream, history: &[Event]) -> Result<(), Violation> {
     for delivery in stream.deliveries() {
         let Delivery::Events(events) = delivery else { continue };

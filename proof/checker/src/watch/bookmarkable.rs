@@ -1,7 +1,7 @@
 //! Property **WatchBookmarkable**: after a progress response at revision `R` no event at or below `R` comes.
 //!
-//! Progress revisions never decrease either. [`super::reliable`] checks that every event up to `R` arrived
-//! before the progress response.
+//! Also, the revisions of successive progress responses never decrease. [`super::reliable`] checks that every
+//! event up to `R` arrived before the progress response.
 
 use super::{Delivery, Stream};
 use crate::Violation;

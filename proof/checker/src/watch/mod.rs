@@ -11,9 +11,10 @@
 //! | WatchResumable | after a reconnect from a revision, all events from there come, none from before | [`resumable`] |
 //! | WatchBookmarkable | after progress at `R`, no event at or below `R` comes | [`bookmarkable`] |
 //!
-//! A [`Stream`] is one *logical* watcher: it keeps its range and filters across reconnects. A client that
-//! loses its connection within a series of fragments must discard them, since they are not a complete
-//! revision; the checks do the same ([`Stream::deliveries`]).
+//! A [`Stream`] is one *logical* watcher: it keeps its range and filters across reconnects. A large response
+//! may be split into a series of fragments. A client that loses its connection within such a series must
+//! discard the fragments it has, since they are not a complete revision; the checks do the same
+//! ([`Stream::deliveries`]).
 //!
 //! A reconnect may start from a revision that was received before. Events received again are not duplicates:
 //! at a reconnect, every check forgets the events at or above the requested revision.

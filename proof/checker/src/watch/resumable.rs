@@ -1,9 +1,10 @@
-//! Property **WatchResumable**: a broken watch is resumed by a new one from the last revision seen plus one.
+//! Property **WatchResumable**: after a watch breaks, a new watch that starts at the revision after the last
+//! one received continues it without a gap.
 //!
 //! After a reconnect from revision `s`, the first event is the first matching one at or after `s`: earlier
 //! ones do not arrive, and none is skipped. The server may refuse because of a compaction only if the next
-//! revision needed is below the compaction revision. The client has an obligation, too: no matching event may
-//! lie between the last revision received (or compacted) and `s`, since it would never arrive.
+//! revision needed is below the compaction revision. The client's choice of `s` is checked too: no matching
+//! event may lie between the last revision received (or compacted) and `s`, since it would never arrive.
 
 use super::{Delivery, Stream};
 use crate::Violation;

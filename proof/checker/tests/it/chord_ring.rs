@@ -1,4 +1,4 @@
-//! Valid rings, and every kind of invalid one.
+//! Tests that the ChordRing check accepts valid rings and rejects each kind of invalid ring.
 
 use crate::common::broken;
 use quorate_checker::chord_ring::{Node, check, ideal, may_go};

@@ -215,7 +215,7 @@ fn a_stale_read_needs_time() {
     let found = worst(&history, Level::Strict);
     assert_eq!((found.kind, found.time), (Kind::GSingle, Time::Realtime), "{found}");
     assert!(found.detail.contains("realtime: T1 was over at 2, before T2 began"), "{found}");
-    // Equal times are concurrent.
+    // T1 completes at the same time as T2 is invoked, so they count as concurrent and the history is valid.
     let touching = [during(1, 3, history[0].clone()), history[1].clone()];
     fine(&touching);
 

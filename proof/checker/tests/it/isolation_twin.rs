@@ -1,5 +1,5 @@
-//! Compares the search for cycles with brute force, which executes on a concrete store all orders of all sets
-//! of transactions that may have happened.
+//! Compares the search for cycles with a brute-force check. That check takes every set of transactions that
+//! may have happened, and executes it on a concrete store in every order.
 //!
 //! Histories come from a small faulty store: it serves some reads from old states and keeps some aborted
 //! writes.
@@ -208,7 +208,8 @@ proptest! {
     }
 }
 
-/// Checks that there are both correct and incorrect histories.
+/// Checks that the generator produces both correct and incorrect histories, so that the comparison with brute
+/// force covers both verdicts.
 #[test]
 fn the_random_histories_include_good_and_bad_ones() {
     use proptest::strategy::ValueTree;

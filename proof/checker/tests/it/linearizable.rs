@@ -141,8 +141,8 @@ fn failed_operations_constrain_nothing_and_keys_are_separate() {
     broken(check(&hidden), NAME, "ghost");
 }
 
-/// Generates a long history on one key: some clients time out, and what they wrote arrives late, in time, or
-/// never.
+/// Generates a long history on one key. Some writes time out; each of these takes effect before its timeout,
+/// after it, or never.
 fn long_history(operations: u64, lose_one_in: u64, values: u64) -> Vec<Operation> {
     let mut recorder = Recorder::new();
     let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
