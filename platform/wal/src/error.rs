@@ -66,8 +66,8 @@ pub enum WalError {
         /// The file that could not be created or extended.
         file: String,
     },
-    /// Acknowledged data cannot be read, and the rest of the log does not tell what it was. Nothing was
-    /// changed.
+    /// Acknowledged data cannot be read, and the rest of the log is not enough to recover from that. Nothing
+    /// was changed.
     #[error(
         "{file} is damaged at byte {offset} (frame {sequence}): {why}. What this member promised and stored \
          there cannot be told from the rest of the log, so the log is left as it is and this member does not \

@@ -16,7 +16,7 @@ pub const MAX_PAYLOAD_BYTES: usize = 1 << 30;
 
 static PADDING: [u8; SECTOR as usize] = [0; SECTOR as usize];
 
-/// The position of a frame; part of its header's checksum.
+/// The position of a frame. It is an input of the header's checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameAddress {
     /// A value derived from the log's identity, so that a file of another member's log is never valid.

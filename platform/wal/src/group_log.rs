@@ -8,7 +8,7 @@
 //! 1. `base.index <= last`, and `held_before_damage` never decreases.
 //! 2. The entries have indexes from `base.index + 1` to `last`, without holes in an appended log. Each entry
 //!    is the last one written at its index.
-//! 3. `held` is the entries' high-water mark. Only a truncation of a log that still reaches `held` lowers it.
+//! 3. `held` is a high-water mark. Only a truncation lowers it, and only if the log still reached `held`.
 //!
 //! Every frame carries a summary of these states. After a *gap* (lost frames), recovery must know which
 //! earlier entries a lost frame may have replaced. An appended log drops those entries; see
@@ -18,7 +18,7 @@
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::{Ballot, Entry, Index, LogId, WriteOp};
 
-/// The value of `lowest_truncated` if this segment has no truncation.
+/// The value of `lowest_truncated` if the group's log was not truncated in the current segment.
 const NO_TRUNCATION: Index = Index(u64::MAX);
 
 /// How a log's entries are written.
@@ -43,19 +43,19 @@ pub struct GroupLog {
     pub base: LogId,
     /// The greatest index of an entry, or `base.index` if the log has no entries.
     pub last: Index,
-    /// In an appended log, the greatest entry by (round, index) that it ever had, not counting truncated
-    /// ones. In a put log, the greatest ballot and, independently, the greatest index that it ever had.
+    /// The greatest entry, by (round, index), that an appended log ever had, not counting truncated ones. For
+    /// a put log, the greatest ballot and the greatest index that it ever had, possibly of different entries.
     pub held: LogId,
     pub form: Form,
-    /// What `held` was when a put log was last found damaged or reset to an earlier index. Otherwise zero.
+    /// The value of `held` when a put log was last found damaged or reset to an earlier index; zero if never.
     pub held_before_damage: LogId,
-    /// The sequence number of the last frame that replaced or removed entries. If a recovery removed them, it
-    /// is the first frame after the recovery. In a put log, every frame that put entries counts.
+    /// The sequence number of the last frame that replaced or removed entries. Entries dropped by a recovery
+    /// count as removed by the next frame. In a put log, every `Put` counts as replacing entries.
     pub last_truncation: u64,
     /// The lowest index at which entries were replaced or removed in this segment. In a start frame's
     /// summary, it refers to the previous segment.
     pub lowest_truncated: Index,
-    /// If a recovery has truncated this log: the sequence number at which its last run of lost frames began.
+    /// If a recovery has truncated this log: the sequence number at which that recovery's last gap began.
     pub unchanged_since: u64,
     /// The sequence number of the last frame that reset the log.
     pub last_reset: u64,
@@ -178,7 +178,7 @@ impl GroupLog {
         }
     }
 
-    /// Checks that `entries` are the whole log, as far as this state can tell. The error says what is wrong.
+    /// Checks, as far as this state allows, that `entries` are the whole log, as a rewrite requires.
     pub fn check_rewrite(&self, entries: &[Entry], ballots: &BallotStarts) -> Result<(), String> {
         if self.form == Form::Put {
             return self.check_put(entries);
@@ -284,7 +284,7 @@ impl GroupLog {
         }
     }
 
-    /// Counts the entries up to the new base `id` as held, if this is an appended log that ever had entries.
+    /// Raises `held` to the new base `id`, if this is an appended log that has ever had entries.
     fn record_base(&mut self, id: LogId) {
         if self.form == Form::Appended && self.held != LogId::default() {
             self.held = later(self.held, id);
@@ -298,7 +298,7 @@ impl GroupLog {
         self.lowest_truncated = self.lowest_truncated.min(first);
     }
 
-    /// Starts a new segment.
+    /// Resets the state that is kept per segment.
     pub fn begin_segment(&mut self) {
         self.lowest_truncated = NO_TRUNCATION;
     }
@@ -318,7 +318,7 @@ impl GroupLog {
             return NO_TRUNCATION;
         }
         match covered {
-            // An earlier recovery has handled this gap, so all the entries that it kept are valid.
+            // This state was written by an earlier recovery from the same gap, so all its entries are valid.
             _ if self.last_truncation == sequence && self.unchanged_since <= gap => {
                 Index(self.last.0.saturating_add(1))
             }
@@ -328,7 +328,7 @@ impl GroupLog {
     }
 
     /// Returns the greatest ballot and index of the entries that may be lost in a gap that begins with frame
-    /// `gap`. Only a log written by [`WriteOp::Put`], whose slots can be overwritten, has such a loss.
+    /// `gap`. Returns `None` if the gap cannot affect this log, or if it is not written by [`WriteOp::Put`].
     pub fn possible_loss(&self, gap: u64) -> Option<LogId> {
         let some = self.form == Form::Put && self.last_truncation >= gap && self.last > self.base.index;
         some.then_some(LogId { index: self.last, ..self.held })
@@ -439,7 +439,7 @@ impl Decode for GroupLog {
     }
 }
 
-/// The first entry of each ballot in an appended log. It gives the last entry's ballot after a truncation.
+/// Where each ballot begins in an appended log. A truncation looks up the ballot of the new last entry here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BallotStarts {
     /// The first entry of each ballot. The earliest of them may be purged.

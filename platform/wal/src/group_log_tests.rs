@@ -47,7 +47,7 @@ fn held_never_decreases_without_truncation() {
 }
 
 /// Regression (Zab, seed 612639): a replica was fetching many lost entries when the leader truncated its log.
-/// From then on, `held` no longer covered the lost entries, so its member could have helped elect a leader
+/// From then on, `held` no longer covered the lost entries, so the replica could have helped elect a leader
 /// that lacked a committed entry.
 #[test]
 fn truncation_lowers_held_only_for_entries_the_log_has() {

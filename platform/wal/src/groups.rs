@@ -16,8 +16,9 @@ use crate::group_log::GroupLog;
 /// The state of each group's log, by group id.
 pub type GroupLogs = BTreeMap<GroupId, GroupLog>;
 
-/// Up to this many groups, every summary covers all of them. With more groups, a summary covers only those
-/// that the previous frame changed, so that one group's commit does not write the state of thousands.
+/// If there are at most this many groups, every summary covers all of them. With more groups, a summary
+/// covers only those that the previous frame changed, so that one group's commit does not write the state of
+/// thousands.
 const SUMMARY_GROUPS: usize = 64;
 
 /// The state of the groups before a frame.

@@ -44,7 +44,8 @@
 //!   written together with a seal and synced before anything follows it.
 //! - *Operations* carry, until the payload ends: group (u32), count (u32), that many [`WriteOp`]s. A count of
 //!   0 announces that the group's next operations write its whole log again ([`Wal::rewrite`]).
-//! - *Seal* has no payload. It carries the sequence number of the next frame, which will overwrite it.
+//! - *Seal* has no payload. It carries the sequence number of the next frame, because that frame will
+//!   overwrite the seal.
 //!
 //! The *summary* describes the state of the groups just before the frame. A group's log is either *appended*
 //! (Raft, Zab) or *put* slot by slot (Paxos), and a *gap* is a run of lost frames. The summary has a sequence
@@ -71,11 +72,11 @@
 //! # Several groups
 //!
 //! A segment can be reused once no group needs an entry in it. Segments are retired from the oldest on, so
-//! one idle group with a few entries in an old segment would keep everything that the others have written
-//! since. [`Wal::groups_pinning`] lists such groups, and [`Wal::rewrite`] writes their logs again into the
-//! current segment. Promises and bases keep no segment in use, because every start frame repeats them. If the
-//! summary of a start frame is damaged, recovery needs the previous segment instead, so the two segments are
-//! retired together.
+//! one idle group with a few entries in an old segment would prevent the reuse of all later segments too.
+//! [`Wal::groups_pinning`] lists such groups, and [`Wal::rewrite`] writes their logs again into the current
+//! segment. Promises and bases keep no segment in use, because every start frame repeats them. If the summary
+//! of a start frame is damaged, recovery needs the previous segment instead, so the two segments are retired
+//! together.
 //!
 //! # Torn or damaged
 //!
@@ -90,9 +91,9 @@
 //! generation, frame N had been durable and is damaged. Otherwise frame N is a torn tail. A header is
 //! sufficient proof: it fits into a sector, and its payload may itself be torn.
 //!
-//! By this rule nothing would prove that the last acknowledged frame of an idle log was durable.
-//! [`Wal::seal`] adds the proof: a frame without operations, written after the commit and without waiting for
-//! the disk. The subtle cases:
+//! No frame follows the last acknowledged frame of an idle log, so nothing would prove that it was durable.
+//! [`Wal::seal`] adds the proof: a frame without operations, which is written after the commit and is not
+//! synced. The subtle cases:
 //!
 //! - *A seal is lost or torn by a crash.* It has no sequence number of its own: the next frame takes its
 //!   place and number, so nothing depends on a seal having reached the disk.
@@ -100,38 +101,38 @@
 //!   survives, and either proves that the frame before was durable.
 //! - *A process killed between write and fdatasync* leaves a frame that is complete in the page cache but not
 //!   on the disk. Recovery therefore syncs before anything acts on what it read. If the process ended because
-//!   this fdatasync failed, the kernel considers the frame clean although it is not on the disk: recovery
-//!   writes the last frame again, with the same bytes, before it syncs.
+//!   the frame's fdatasync failed, the kernel considers its pages clean although they are not on the disk. So
+//!   recovery writes the last frame again, with the same bytes, before it syncs.
 //! - *A torn frame is dropped, then another crash.* Recovery writes a seal over the torn frame's header and
 //!   syncs it before anything is appended, so that sectors of two unacknowledged frames never combine into a
 //!   valid one.
 //! - *A crash between the creation of a segment and its start frame* leaves an unused segment; it is removed
 //!   at open.
-//! - *A segment is missing, or its start frame.* The superblock contains the number of the newest segment in
-//!   use, written after its start frame and before its first operations. So recovery knows that the log
-//!   reaches at least to that segment. Segments are removed from the oldest on, one at a time, with the
-//!   directory synced in between, and only when their entries are purged.
+//! - *A segment or its start frame is missing.* The superblock contains the number of the newest segment in
+//!   use. That number is written after the segment's start frame and before its first operations. So recovery
+//!   knows that the log reaches at least to that segment. Segments are removed from the oldest on, one at a
+//!   time, with the directory synced in between, and only when their entries are purged.
 //! - *A write that the disk acknowledged and lost.* The old bytes fail the checksum or are zeros; the next
-//!   frame proves that there was one.
+//!   frame proves that a frame had been written there.
 //!
 //! Not detectable: damage in the very last frame if the member lost power before its seal reached the disk,
 //! or in the last frame and its seal at once.
 //!
 //! # Reading around damage
 //!
-//! A damaged log can be opened if its readable frames give two values for every group: its last promise, and
-//! the greatest entry, by (round, index), that it ever held. Then the replica neither breaks a promise nor
-//! denies having had an entry: [`Recovered::held`] tells it how far its log had reached, and it fetches
-//! missing entries from its peers. Recovery continues at the first later frame with a readable summary, which
-//! has both values and the bounds of the log. Several damaged frames, a start frame, a whole segment: all are
-//! handled alike, as long as anything after them can be read. A sector that the device cannot read (EIO)
-//! counts as damage of the frames that touch it.
+//! A damaged log can be opened if its readable frames give two values for every group: the group's last
+//! promise, and the greatest entry, by (round, index), that the group ever held. Then the replica neither
+//! breaks a promise nor denies having had an entry: [`Recovered::held`] tells it how far its log had reached,
+//! and it fetches missing entries from its peers. Recovery continues at the first later frame with a readable
+//! summary, which has both values and the bounds of the log. Several damaged frames, a start frame, a whole
+//! segment: all are handled alike, as long as anything after them can be read. A sector that the device
+//! cannot read (EIO) counts as damage of the frames that touch it.
 //!
 //! A replica that appends ([`WriteOp::Append`]) always gets a *prefix* of the log it had. Entries from before
 //! the gap are kept if the summary shows that no lost frame can have replaced them. This estimate is
 //! conservative, so the replica may fetch entries that were in fact intact. Entries from after the gap are
-//! useless without the entries before them, unless the caller of [`Wal::open_at`] has a state machine that is
-//! past the gap; then the log begins after that position.
+//! useless without the entries before them, unless the caller of [`Wal::open_at`] has a state machine that
+//! has applied the lost entries already. The log then begins after the last applied entry.
 //!
 //! Nothing is repaired in place: the damage stays, and every later start reads around it again, until its
 //! segment is purged. But the result of a recovery is recorded, in the seal it writes at the end and in the
@@ -139,10 +140,10 @@
 //! that `held` never decreases. So the next crash or damage is handled correctly whether the replica has
 //! fetched all, some or none of its entries by then, and even if a sector becomes readable again.
 //!
-//! A log is refused, with [`WalError::Damaged`] and without changing the directory, if something had been
-//! durable after the last readable summary:
+//! If a durable frame may follow the last readable summary, that frame's effect is unknown. The log is then
+//! refused with [`WalError::Damaged`], and the directory is left unchanged. That is the case if:
 //!
-//! - there is a valid header, but its summary is damaged too;
+//! - a valid header follows a damaged frame, but the summary behind that header is damaged too;
 //! - the superblock refers to a segment of which nothing can be read, or the newest segment's file is
 //!   cut short: it is shorter than its start frame says or, if that frame is lost as well, too short
 //!   for the next seal;
@@ -159,29 +160,30 @@
 //! truncated: each slot contains what an acceptor has accepted there, and holes are normal. An entry that was
 //! read was really accepted, even if a later entry of the same slot is lost; at worst it is outdated. So
 //! after damage all readable entries are returned. [`Recovered::held`] is zero without damage; with damage,
-//! it has the greatest ballot and, independently, the greatest index that the lost frames can have put. No
-//! entry with a greater index or a greater ballot is lost. Until every slot up to that index is chosen, or
-//! accepted again at that ballot or a later one, the replica must promise nothing. Promise, joined ballot and
-//! base are exact, as always.
+//! it has the greatest ballot and the greatest index that the lost frames can have put, which may belong to
+//! different entries. No entry with a greater index or a greater ballot is lost. Until every slot up to that
+//! index is chosen, or accepted again at that ballot or a later one, the replica must promise nothing. The
+//! promise, the joined ballot and the base are recovered exactly, as in an appended log.
 //!
 //! The ballot and the index in `held` come from the summary *after* the gap, so every start that reads around
-//! the same damage gets the same ones, whatever has been put since. They are recorded with the rest of the
-//! recovery's result and never decrease: later starts return them after the entries have been fetched, after
-//! the segment is gone, and when the sector has become readable again (then newer entries appear, all of them
-//! within these values). A lost frame does not affect a group if it cannot have put any of the group's
-//! entries, or if those entries are purged.
+//! the same damage gets the same values, whatever has been put since. They are recorded with the rest of the
+//! recovery's result and never decrease. Later starts still return them, even after the entries have been
+//! fetched, the segment is gone, or the sector has become readable again. In the last case the lost entries
+//! reappear, and none of them exceeds these values. A lost frame does not affect a group if it cannot have
+//! put any of the group's entries, or if those entries are purged.
 //!
-//! Entries at or before the caller's `applied` ([`Wal::open_at`]) are dropped where a lost frame may have
-//! overwritten their slots: another value may have been chosen there, and a replica never compares applied
-//! entries with the chosen values again.
+//! Entries at or before the caller's `applied` ([`Wal::open_at`]) are dropped if a lost frame may have
+//! overwritten their slots. Another value may have been chosen there, and a replica never compares applied
+//! entries with the chosen values again, so an outdated entry would stay in the log.
 //!
 //! A segment is reused once every entry put in it is purged, even entries whose slot has been put again
 //! since. A segment with a lost frame is reused once every slot that the frame can have put is purged.
 //!
-//! A log that contains entries of one form refuses the other's operations, since a mixture could not be read
-//! back. Both forms have the same frames, checksums and recovery, so one crate serves them. The alternative
-//! is to append every acceptance as a new entry. That would avoid the second form, but it would need an index
-//! from slots to entries, which amounts to a second state machine in the log.
+//! A log that contains entries of one form (appended or put) refuses operations of the other form, since a
+//! mixture could not be read back. Both forms have the same frames, checksums and recovery, so one crate
+//! serves them. The alternative is to append every acceptance as a new entry. That would avoid the second
+//! form, but it would need an index from slots to entries, which amounts to a second state machine in the
+//! log.
 //!
 //! # Failure
 //!
@@ -191,10 +193,11 @@
 //!
 //! # Usage
 //!
-//! One thread holds the [`Wal`]: it appends what is waiting, commits, releases what depends on the commit,
-//! and seals after some idle milliseconds. After a change of segment ([`Wal::wants_next`]) it wakes another
-//! thread that holds the [`Preparer`]. A simulator splits [`Wal::commit`] into [`Wal::write`] and
-//! [`Wal::sync`], so that the power can fail in between.
+//! One thread holds the [`Wal`]: it appends the waiting operations, commits, releases the messages that
+//! waited for the commit, and seals after some idle milliseconds. After a change of segment
+//! ([`Wal::wants_next`]) it wakes another thread, whose [`Preparer`] gets the next segment's file ready. A
+//! simulator splits [`Wal::commit`] into [`Wal::write`] and [`Wal::sync`], so that the power can fail in
+//! between.
 //!
 //! ```
 //! use quorate_wal::{Identity, MemoryDisk, Options, Wal, WriteOp};

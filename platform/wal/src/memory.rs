@@ -2,8 +2,8 @@
 //!
 //! Used by this crate's tests and by the simulator. Handles are cheap to clone and share one disk; the
 //! simulator keeps one, so that it can cut the power ([`MemoryDisk::crash`]) while a member uses another.
-//! There is no randomness here: a crash gets a function that picks a number below a bound, and faults come
-//! from a hook that sees every operation and returns an [`Injection`]. The caller seeds both.
+//! There is no randomness here: the caller passes `crash` a function that picks a number below a bound, and
+//! faults come from a hook that sees every operation and returns an [`Injection`]. The caller seeds both.
 //!
 //! The model of a crash:
 //! - Unsynced data survives or is lost *per sector of 512 bytes*: a sector keeps its content as of the last

@@ -14,7 +14,7 @@ const SECTOR: usize = 512;
 
 type Sector = [u8; SECTOR];
 
-/// A file's current content and earlier ones.
+/// A file's current content, and the earlier contents of its sectors that a crash could bring back.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Inode {
     bytes: Vec<u8>,

@@ -19,7 +19,7 @@ pub struct World {
     /// The owner's blobs, each with its number of blocks.
     pub listed: BTreeMap<BlobId, u32>,
     pub epoch: u32,
-    /// The host has no handle to the owner.
+    /// If true, the host returns no handle to the owner, so the owner is unreachable.
     pub is_owner_unknown: bool,
     directory: Directory,
     now_ms: u64,

@@ -5,8 +5,8 @@ use quorate_volumes::{Blob, Host};
 
 use crate::host::{BlobList, Process, run};
 
-/// Starts a member with one owner, and uploads a blob of three blocks that is committed and one of two blocks
-/// that is not. Returns the owner's id and the first blob.
+/// Starts a member with one owner, and uploads two blobs. The first has three blocks and is committed; the
+/// second has two and is not. Returns the member, the owner's id and the first blob.
 fn start() -> (Process, u32, Blob) {
     let process = Process::default();
     let volumes = process.volumes();
