@@ -10,9 +10,9 @@
 //!                                             └─▶ checkpoint thread ──▶ state file
 //! ```
 //!
-//! Orderer and machine belong to no thread: the thread that has an input runs them (see
-//! [`combiner`](crate::node::combiner)). They publish in a [`Replica`] the values that other threads must be
-//! able to read without waiting for the orderer or the machine.
+//! The orderer and the machine belong to no thread: each is run by the thread that has an input for it (see
+//! [`combiner`](crate::node::combiner)). Other threads must be able to read some of their values without
+//! waiting for them, so those values are published in a [`Replica`].
 
 pub mod apply;
 pub mod checkpoint;
@@ -70,7 +70,7 @@ pub struct StateFiles {
 }
 
 impl StateFiles {
-    /// Restores the state of a kind, from the store in these files.
+    /// Rebuilds a kind's state from `store`, which was opened from these files.
     ///
     /// # Errors
     /// [`StorageError::Damaged`].
@@ -105,7 +105,7 @@ pub struct Replica {
     /// Signals that the state has changed, or that the replica stops.
     changed: Notify,
     /// The time at which this member's state was last known to be current, in milliseconds of [`ticks::now`].
-    /// It is stored plus one, so that 0 can mean never.
+    /// One is added to the stored value, so that 0 can mean never.
     current_at: AtomicU64,
     /// Clients that wait for a read to be confirmed. They get `false` if it could not be confirmed.
     pub reads: Waiters<bool>,
@@ -182,7 +182,8 @@ impl Replica {
         self.others.read().values().cloned().collect()
     }
 
-    /// Returns this replica's part of the member's report, or `None` until it has its group's state.
+    /// Returns this replica's part of the member's report, or `None` until the replica has received its
+    /// group's state.
     pub(crate) fn report(&self) -> Option<ReplicaReport> {
         self.view.report(self.leadership.is_leader())
     }

@@ -1,6 +1,7 @@
 //! Binds the ports of a member.
 //!
-//! A file at the path of a local socket is removed only if it is a socket, and refuses a connection.
+//! If a file exists at the path of a Unix socket, it is removed only if it is a socket that refuses
+//! connections, which shows that a dead process has left it behind.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
@@ -44,7 +45,8 @@ pub struct Binder {
 
 impl Binder {
     /// Binds the URLs of one flag. URLs with the same address share a port, which, as in etcd, serves both
-    /// plaintext and TLS if their schemes differ. Call it within the clients' runtime.
+    /// plaintext and TLS if their schemes differ. Call this function within the tokio runtime that serves
+    /// clients.
     ///
     /// # Errors
     /// A port is in use, or needs permissions that the process lacks.
@@ -84,7 +86,7 @@ impl Binder {
 }
 
 /// Returns the port numbers on which the member listens at an IPv6 address. On these ports, a listener on
-/// `0.0.0.0` must be bound for IPv4 only.
+/// `0.0.0.0` must be bound for IPv4 only, or the two listeners would conflict.
 pub fn ipv6_ports(config: &Config, listeners: &[Listener]) -> Vec<u16> {
     let urls = listeners.iter().flat_map(|listener| &listener.urls).chain(&config.listen_peer_urls);
     urls.filter_map(Url::bind_address).filter(SocketAddr::is_ipv6).map(|address| address.port()).collect()
@@ -172,8 +174,8 @@ impl ListenAddress<'_> {
     }
 }
 
-/// Removes the file of a local socket that a killed process has left. Only a refused connection proves that
-/// no process listens on it.
+/// Removes the file of a Unix socket that a killed process has left behind. Only a refused connection proves
+/// that no process listens on it.
 fn remove_left_over(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::FileTypeExt;
     let is_socket = std::fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
@@ -209,8 +211,8 @@ mod tests {
         let free =
             TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
         let _port = ListenAddress::Tcp(free).bind(&[], Acceptor::plain()).expect("it is free");
-        // Nothing accepts these connections, so all 500 must fit into the listen backlog. One that does not
-        // fit would be retried only after a second, and so would exceed the timeout of 500 ms.
+        // Nothing accepts these connections, so all 500 must fit into the listen backlog. A connection that
+        // does not fit is retried only after a second, which exceeds the timeout of 500 ms.
         let connect = |_| TcpStream::connect_timeout(&free, Duration::from_millis(500));
         let connected: Result<Vec<_>, _> = (0..500).map(connect).collect();
         assert_eq!(connected.expect("there is room").len(), 500);

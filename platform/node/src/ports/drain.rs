@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_budget::{Busy, Client, Slot};
 use tokio::sync::{mpsc, watch};
 
-/// A guard held by everything that must end before the ports are closed.
+/// A guard held by each port and connection. `Drain::close` waits until all guards have been dropped.
 #[derive(Clone, Debug)]
 pub struct DrainGuard {
     closing: watch::Receiver<bool>,
@@ -28,20 +28,20 @@ impl DrainGuard {
         DrainGuard { slot: Some(Arc::new(slot)), ..self.clone() }
     }
 
-    /// Marks the connection as busy until it ends.
+    /// Keeps `busy` until the connection ends, so that the connection never counts as idle.
     pub fn hold(&mut self, busy: Busy) {
         self._busy = Some(Arc::new(busy));
     }
 
-    /// Returns the client of the connection's slot. Without a slot, returns a new client that does not count
-    /// against any port's limit.
+    /// Returns the `Client` under which the connection counts in its budget. Without a slot, returns a new
+    /// client that does not count against any port's limit.
     pub fn client(&self) -> Client {
         self.slot.as_ref().map_or_else(Client::default, |slot| slot.client().clone())
     }
 
     /// Completes when draining begins. The holder of this guard must then close its port or connection.
     pub async fn closing(&mut self) {
-        // An error means that the `Drain` is gone.
+        // An error means that the `Drain` has been dropped, which also counts as a signal to close.
         let _ = self.closing.wait_for(|&closing| closing).await;
     }
 
@@ -50,8 +50,8 @@ impl DrainGuard {
     pub async fn run<C: Future>(&mut self, connection: C, shut_down: impl FnOnce(Pin<&mut C>)) -> C::Output {
         let mut connection = pin!(connection);
         tokio::select! {
-            // Poll the connection first, so that it sees a request that has arrived before it is told
-            // to shut down.
+            // Poll the connection first, so that it reads any request that has already arrived before
+            // `shut_down` is called.
             biased;
             result = &mut connection => result,
             () = self.closing() => {

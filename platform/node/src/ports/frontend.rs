@@ -39,12 +39,13 @@ pub trait Frontend: Send + Sync {
     /// [authenticated](quorate_budget::Standing), its connection may be evicted to make room for a new one.
     fn connections(&self) -> &Arc<Connections>;
 
-    /// Returns the first bytes by which a protocol is distinguished from others on the same port.
+    /// Returns the opening bytes that distinguish one protocol from the others on this port, such as HTTP/2's
+    /// preface.
     fn preface(&self) -> &'static [u8] {
         &[]
     }
 
-    /// Returns true if clients wait until the member is [ready](crate::readiness).
+    /// Returns true if no connections are accepted until the member is [ready](crate::readiness).
     fn waits_for_readiness(&self) -> bool {
         true
     }

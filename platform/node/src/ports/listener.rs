@@ -166,8 +166,8 @@ struct Accepting {
 
 impl Accepting {
     /// Accepts connections until the port must close. Then it also accepts the connections left in the
-    /// kernel's accept queue. The kernel would otherwise reset these, and their clients could not tell that
-    /// their calls were never read.
+    /// kernel's accept queue. The kernel would otherwise reset those connections, and their clients could not
+    /// tell that their calls were never read.
     async fn run(self, mut port: Port, mut open: DrainGuard) {
         if self.frontend.waits_for_readiness() {
             tokio::select! {
@@ -194,8 +194,8 @@ impl Accepting {
             match port.accept().await {
                 Ok(socket) => self.serve(port, socket, self.frontend.connections().admit().await),
                 Err(error) => {
-                    // Out of file descriptors, for example: existing connections continue, new ones wait a
-                    // little.
+                    // The process may be out of file descriptors. Pause before the next attempt, so as not to
+                    // spin. Existing connections continue.
                     tracing::warn!("a client's connection cannot be accepted: {error}");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }

@@ -1,6 +1,6 @@
 //! A port that clients connect to.
 //!
-//! A port removes the file of a local socket only if it has bound that socket itself.
+//! A port removes the file of a Unix socket only if it has bound that socket itself.
 
 use std::io;
 use std::path::PathBuf;
@@ -30,7 +30,7 @@ enum Listener {
 const REFUSE_SYN: [(u16, u8, u8, u32); 4] = [
     // Load byte 13 of the TCP header, the flags (RFC 9293, section 3.1).
     (0x30, 0, 0, 13),
-    // Skip an instruction unless SYN is set.
+    // Skip the next instruction unless SYN is set.
     (0x45, 0, 1, 0x02),
     // Return how many bytes of the packet to keep: none for a SYN, all for any other.
     (0x06, 0, 0, 0),
@@ -42,7 +42,7 @@ impl Port {
         Port { listener: Listener::Tcp(listener), acceptor }
     }
 
-    /// Creates a port on a local socket. The socket's file is removed with the port.
+    /// Creates a port on a Unix socket. The socket's file is removed with the port.
     pub(super) fn unix(listener: UnixListener, path: PathBuf, acceptor: Acceptor) -> Port {
         Port { listener: Listener::Unix(listener, path), acceptor }
     }
@@ -62,7 +62,7 @@ impl Port {
         match &mut self.listener {
             Listener::Tcp(listener) => {
                 let filter = REFUSE_SYN.map(|(code, jt, jf, k)| SockFilter::new(code, jt, jf, k));
-                // Without the filter, a connection that is made just before the port is closed may be reset.
+                // An error is ignored. At worst, a connection made just before the port closes is reset.
                 let _ = SockRef::from(&*listener).attach_filter(&filter);
             }
             Listener::Unix(_, path) => remove(path),

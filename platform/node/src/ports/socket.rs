@@ -57,8 +57,8 @@ impl Socket {
         })
     }
 
-    /// Makes writes wait while the kernel holds `bytes` unsent bytes. Does nothing on systems without that
-    /// option.
+    /// Makes writes wait while the kernel holds at least `bytes` unsent bytes (`TCP_NOTSENT_LOWAT`). Has an
+    /// effect only on Linux.
     pub fn limit_unsent(&self, bytes: u32) {
         match self {
             #[cfg(target_os = "linux")]

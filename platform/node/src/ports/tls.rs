@@ -51,7 +51,7 @@ const HTTP1_REFUSAL: &[u8] =
     b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n\
     Client sent an HTTP request to an HTTPS server.\n";
 
-/// The message for an HTTP/2 client in the clear (RFC 9113, section 6.8).
+/// The text of the GOAWAY frame (RFC 9113, section 6.8) for an HTTP/2 client that does not use TLS.
 const REFUSAL: &str = "this port speaks TLS: use https://";
 const INADEQUATE_SECURITY: u8 = 0xc;
 

@@ -10,7 +10,7 @@ use quorate_kv::GroupKind;
 use crate::cluster::{Assessed, Cluster};
 use crate::node::metrics::family::{Family, Value, one};
 
-/// The age at which a survey is too old to be shown. Its metrics are then left out.
+/// If the last survey is older than this, the metrics that are based on it are left out.
 pub const MAX_SURVEY_AGE: Duration = Duration::from_secs(30);
 
 pub fn families(cluster: &Cluster) -> Vec<Family> {

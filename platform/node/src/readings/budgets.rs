@@ -1,4 +1,4 @@
-//! Metrics for each resource limit of the member: its usage, and the requests that it has turned away.
+//! Metrics for each resource limit of the member: how much is in use, and how many requests were refused.
 
 use std::sync::atomic::Ordering;
 

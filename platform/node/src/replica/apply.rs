@@ -2,8 +2,8 @@
 //!
 //! Small batches are applied by the thread that submits them, large ones by the apply thread (see
 //! [`combiner`](crate::node::combiner)). Either way entries are decoded without a lock, and applied under the
-//! state's write lock in slices short enough not to stall readers. All other inputs take the read lock.
-//! Outputs are carried out without a lock.
+//! state's write lock in slices short enough not to stall readers. All other inputs take the read lock. The
+//! outputs are carried out without a lock.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -57,7 +57,8 @@ pub trait KindHost: Sized + Send + Sync + 'static {
 
     fn proposer(&self) -> &Proposer<Self::Outcome>;
 
-    /// Returns the member and request that proposed an entry, or `None` if no client waits for such an entry.
+    /// Returns the member and the request that proposed an entry, or `None` if the entry is of a type for
+    /// which no client waits.
     fn origin_of(entry: &Bytes) -> Option<Origin>;
 
     /// Encodes a command that changes nothing.
@@ -80,7 +81,7 @@ pub trait KindHost: Sized + Send + Sync + 'static {
     }
 }
 
-/// A machine that its host can inspect and send inputs to.
+/// A machine behind a lock, so that its host can inspect it and submit inputs to it from any thread.
 pub struct SharedMachine<H: KindHost> {
     machine: Mutex<Machine<H::Kind>>,
     applier: OnceLock<Weak<Running<H>>>,
@@ -210,7 +211,7 @@ impl<H: KindHost> Applier<H> {
             }
             ApplyInput::Ticks(count) => (0..count).for_each(|_| self.step(Input::Tick)),
             // The orderer waits on `done`, and also continues when `done` is dropped. So a failure must raise
-            // the stop signal here, before that drop.
+            // the stop signal here, before the orderer can continue.
             ApplyInput::Install(image, done) => match self.install(&image) {
                 Ok(()) => _ = done.send(()),
                 Err(error) => self.host.replica().node.stop_signal.fail(error.to_string()),

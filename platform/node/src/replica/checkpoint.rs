@@ -1,8 +1,8 @@
 //! The checkpoint thread: writes applied changes to the state's file, and advances compactions.
 //!
 //! A checkpoint is written when enough changes have accumulated, enough time has passed, or a compaction is
-//! complete. Writing it needs no lock on the state. Once it is durable, the log may be compacted. Shrinking a
-//! nearly empty file does hold the lock.
+//! complete. The state is not locked while the file is written, but it is locked while a nearly empty file is
+//! shrunk. Once a checkpoint is durable, the log may be compacted.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -52,7 +52,7 @@ impl Progress {
 pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
     let (mut saved, mut last) = (machine.read(Progress::of), Instant::now());
     let has_ended = || replica.is_stopping() || replica.node.stop_signal.has_failed();
-    // The previous incarnation may have left a compaction unfinished.
+    // A compaction may have been left unfinished before the restart.
     let mut has_more = true;
     while !has_ended() {
         let is_saved = || replica.applied.load(Ordering::SeqCst) == saved.applied;
@@ -92,16 +92,16 @@ fn continue_compaction(replica: &Replica, machine: &Arc<dyn AnyMachine>) -> bool
 
 fn shrink_if_nearly_empty(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
     let Size { total, in_use } = machine.read(|store| store.storage().size());
-    // The factor 4 allows for normal overhead: the storage engine's pages may be half empty, and it doubles
-    // the file to grow it.
+    // The factor 4 allows for normal overhead: the storage engine's pages may be half empty, and the engine
+    // grows the file by doubling its size.
     if in_use <= MAX_SHRUNK_BYTES && total >= 4 * in_use + MIN_UNUSED_BYTES {
         let _files = replica.files_lock.lock();
         machine.write(false, |store| store.storage_mut().shrink());
     }
 }
 
-/// Writes everything applied so far to the state's file, durably. Returns the index of the last entry in it;
-/// 0 if the replica has ended.
+/// Writes everything applied so far to the state's file, durably. Returns the index of the last entry that
+/// the checkpoint covers, or 0 if the replica has ended.
 ///
 /// # Errors
 /// The disk has failed; the member must stop.
@@ -123,8 +123,8 @@ pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     drop((retired, files));
     replica.node.metrics.backend_commit.observe(held_up.as_secs_f64());
     replica.node.metrics.checkpoint.observe(began.elapsed().as_secs_f64());
-    // No lock may be held here: this call may run the core, which may install a snapshot and needs the
-    // locks for that.
+    // No lock may be held here: this call may run the core, which may install a snapshot, and installing
+    // takes the same locks.
     replica.orderer().checkpointed(Index(applied));
     Ok(applied)
 }

@@ -1,11 +1,11 @@
 //! The members of a group as this member sees them.
 //!
-//! [`ClusterView`] holds the cluster's members table, the group's [`Target`] and its membership as last
-//! applied, and the status that its orderer last reported.
+//! [`ClusterView`] holds the cluster's members table, the group's [`Target`] (its desired membership), its
+//! last applied membership, and the status that its orderer last reported.
 //!
-//! A member that has just joined has no members table yet, and one that was away may have an old one. It
-//! therefore also links to *unconfirmed peers*: members that it has learned of from other members' lists
-//! (*rosters*), and that its own table does not list yet.
+//! A member that has just joined has no members table yet, and a member that was down may have an outdated
+//! table. A member therefore also connects to *unconfirmed peers*: members that it has learned of from other
+//! members' lists (*rosters*), and that its own table does not list yet.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ struct View {
     settled: Option<u64>,
     /// The last membership applied.
     applied: Membership,
-    /// The membership in force in the core, committed or not.
+    /// The membership that the consensus core currently uses, whether or not it is committed.
     in_force: Membership,
     /// The followers' progress, if this member leads.
     progress: Vec<PeerStatus>,
@@ -53,8 +53,8 @@ struct View {
 }
 
 impl ClusterView {
-    /// Creates the view. `meta` is from the group's state at startup. `first` is the first group's view, and
-    /// is given for all other groups.
+    /// Creates the view. `meta` is from the group's state at startup. `first` is the first group's view, or
+    /// `None` if this is the first group.
     pub fn new(meta: &Meta, first: Option<&ClusterView>, unconfirmed_peers: PeerAddresses) -> Self {
         let table = first.map_or_else(|| Arc::clone(&meta.members), ClusterView::table);
         let target = first.map_or_else(|| Target::of_members(&table), |_| Target::default());
@@ -108,7 +108,7 @@ impl ClusterView {
         self.known.read().settled
     }
 
-    /// Returns true if a member belongs to the membership in force.
+    /// Returns true if `node` belongs to the membership that the consensus core currently uses.
     pub fn is_configured(&self, node: NodeId) -> bool {
         self.known.read().in_force.contains(node)
     }
@@ -164,8 +164,9 @@ impl ClusterView {
     }
 
     /// Returns the peers that this member needs links to, and the former members whose connections it
-    /// refuses. A removed member keeps its link until the membership without it is committed. The members
-    /// table no longer has its address then, so the address is taken from `linked`, the current links.
+    /// refuses. The link to a removed member is kept until the membership without that member is committed.
+    /// The members table has already dropped its address, so the address is taken from `linked`, the current
+    /// links.
     pub fn peers(&self, linked: PeerAddresses) -> (PeerAddresses, Vec<NodeId>) {
         let known = self.known.read();
         let mut wanted = known.unconfirmed_peers.clone();
@@ -186,8 +187,9 @@ impl ClusterView {
         known.target.successor(&known.in_force, &known.progress)
     }
 
-    /// Returns whether member `id` has at least 90% of the log, which is etcd's criterion; `None` if there is
-    /// no such member. Meaningful only while this member, `own`, leads.
+    /// Returns whether member `id` has at least 90% of the log, which is etcd's criterion for promoting a
+    /// learner, or `None` if there is no such member. `own` is this member's id. Meaningful only while this
+    /// member leads.
     pub fn is_in_sync(&self, id: u64, own: u64) -> Option<bool> {
         let known = self.known.read();
         known.table.get(id)?;
@@ -209,7 +211,7 @@ impl ClusterView {
         })
     }
 
-    /// Returns the last entry of this member's log.
+    /// Returns the index of the last entry in this member's log.
     pub fn last_index(&self) -> Index {
         self.known.read().last.index
     }
