@@ -1,9 +1,9 @@
 //! The volumes on a member: the threads, disk and network for [`quorate_volumes::Volumes`], which makes all
 //! decisions.
 //!
-//! Block I/O has threads of its own, so that hashing and copying uploads never delays a small request.
-//! These threads have a lower priority: when uploads use all processors, that more than halves the
-//! latency of a put.
+//! Block I/O has threads of its own, so that hashing and copying uploads never delays a small request. These
+//! threads have a lower priority: when uploads use all processors, the lower priority more than halves the
+//! latency of a put to a keyspace.
 
 mod disk;
 mod folder;
@@ -45,11 +45,11 @@ pub fn runtime(config: &Config) -> std::io::Result<Runtime> {
 }
 
 /// Lowers the calling thread's priority. Only Linux has per-thread priorities. The new priority is computed
-/// from the process's, because the thread may have inherited one that is lowered already.
+/// from the process's, because the thread may have inherited an already lowered priority.
 fn lower_priority() {
     use rustix::process::{getpid, getpriority_process, setpriority_process};
     if cfg!(target_os = "linux") {
-        // If that is not allowed, the priority stays unchanged.
+        // Errors are ignored: the priority then stays unchanged.
         _ = getpriority_process(Some(getpid())).and_then(|nice| setpriority_process(None, nice + NICENESS));
     }
 }

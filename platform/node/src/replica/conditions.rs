@@ -1,5 +1,5 @@
-//! Waits for a condition on a group: a revision has arrived, a transaction is decided, a compaction is
-//! complete.
+//! Waits for a condition on a group's state, for example that a revision has been applied, a transaction is
+//! decided, or a compaction is complete.
 //!
 //! Every such wait has a deadline, which the caller passes in. A wait also ends when the group stops, and it
 //! is dropped if its client goes away.
@@ -23,7 +23,7 @@ pub struct Deadline {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Waited<T> {
     Done(T),
-    /// The member stops.
+    /// The replica or its member is stopping.
     Stopped,
     /// The deadline passed.
     Expired,
@@ -69,8 +69,8 @@ impl Replica {
         }
     }
 
-    /// Waits until `is_met` returns true. It is called whenever entries have been applied, a compaction has
-    /// advanced or a checkpoint has been written.
+    /// Waits until `is_met` returns true. `is_met` is called again whenever entries have been applied, a
+    /// compaction has advanced or a checkpoint has been written.
     ///
     /// # Errors
     /// The deadline has passed, or the group stops.

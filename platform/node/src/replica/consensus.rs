@@ -3,12 +3,12 @@
 //! The thread that has an input runs the orderer (see [`combiner`](crate::node::combiner)): a peer's receiver
 //! thread for a message, the log thread for a completed write, a client's thread for a proposal. A run takes
 //! everything that has arrived, merges the proposals into one batch and the reads into another, and never
-//! waits for a disk or a socket. The exceptions are the installation of a snapshot and a rebuild, during
-//! which the replica has nothing else to do.
+//! waits for a disk or a socket. A run waits only to install a snapshot or to rebuild the replica after a
+//! loss of quorum. In both cases the replica has nothing else to do.
 //!
-//! While a log write or a round of reads is in progress, clients only queue their requests. The run that
-//! handles its completion then takes all of them together. So requests are batched all the way from the
-//! client's connection.
+//! While a log write is in progress, or a round of heartbeats that confirms reads, clients only queue their
+//! requests. The run that handles the completion then takes all queued requests together. So requests are
+//! batched all the way from the client's connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,8 +37,8 @@ pub trait Core: Consensus<Message: Send + 'static> + Send + 'static {}
 
 impl<C: Consensus<Message: Send + 'static> + Send + 'static> Core for C {}
 
-/// Whether the core is waiting for a log write or a round of reads. When that completes, the core runs and
-/// also processes all inputs queued until then.
+/// Whether the core is waiting for a log write, or for the confirmation of reads. When the wait ends, the
+/// core runs and also processes all inputs queued until then.
 #[derive(Debug, Default)]
 pub struct InProgress {
     pub write: AtomicBool,
@@ -47,7 +47,7 @@ pub struct InProgress {
 
 pub enum ConsensusInput<M> {
     Orderer(Input<M>),
-    /// A peer's message with the snapshot that came before it.
+    /// A peer's message, with the snapshot that preceded it on the connection.
     WithImage(Input<M>, Box<Image>),
     /// Ticks may be due.
     Clock,
@@ -55,7 +55,7 @@ pub enum ConsensusInput<M> {
     Silent(NodeId),
     /// The log thread asks for all entries of this group, in order to rewrite them and reuse old segments.
     RewriteLog,
-    /// See [`Orderer::rebuild`]. It is ignored unless the replica needs it.
+    /// See [`Orderer::rebuild`]. It is ignored unless `Orderer::needs_rebuild` is true.
     Rebuild(Index),
     Stop,
 }
@@ -77,7 +77,7 @@ pub struct Driver<C: Core> {
     /// A buffer for the orderer's outputs, reused to avoid allocations.
     outputs: Vec<Output<C::Message>>,
     ticks: Ticks,
-    /// A rebuild that waits for the write in progress.
+    /// The index of a requested rebuild, which is postponed until no log write is in progress.
     rebuild: Option<Index>,
 }
 
@@ -152,8 +152,8 @@ impl<C: Core> Work for Driver<C> {
         if !proposals.is_empty() {
             self.step(Event::Propose(proposals).into());
         }
-        // The leader's own commands are not merged with the clients' proposals, which may be forwarded to
-        // another leader.
+        // The leader's own commands are not merged with the clients' proposals, because only the latter may
+        // be forwarded to another leader.
         if !own.1.is_empty() {
             self.step(Input::LeaderCommands { round: own.0, commands: own.1 });
         }
@@ -218,8 +218,8 @@ impl<C: Core> Driver<C> {
     }
 
     /// Tells the core that a snapshot is ready for a peer, and drops the snapshot unless the core sends it.
-    /// Dropping it whenever this replica is not the leader would be wrong: under Zab, a candidate
-    /// synchronises its followers before it is the leader.
+    /// The core's outputs decide this, not its role: under Zab, a candidate sends snapshots to its followers
+    /// before it is the leader.
     fn offer_image(&mut self, to: NodeId, ready: Input<C::Message>) {
         self.orderer.step(ready, &mut self.outputs);
         let sends_it = |output: &Output<C::Message>| match output {
@@ -338,7 +338,8 @@ impl<C: Core> Driver<C> {
         }
     }
 
-    /// Installs the staged snapshot and waits for it: it must be durable before the log is reset.
+    /// Installs the staged snapshot and waits until that is done, because the snapshot must be durable before
+    /// the log is reset.
     fn install(&mut self, id: LogId) {
         let Some(image) = self.staged.take() else {
             return self

@@ -37,8 +37,8 @@ pub fn connect<C: Core>(
     core
 }
 
-/// The replica's handle to its orderer. It is weak, because the orderer holds the replica. It does nothing
-/// once the core has stopped.
+/// The replica's handle to its orderer. The reference is weak, because the orderer holds the replica. Calls
+/// do nothing once the core has stopped.
 struct ConsensusHandle<C: Core> {
     core: Weak<Combiner<Driver<C>>>,
     in_progress: Arc<InProgress>,
@@ -64,7 +64,7 @@ impl<C: Core> ConsensusHandle<C> {
     }
 
     /// Queues an input, and runs the core unless `will_run` is set. That flag means that a log write or a
-    /// read is in progress, and that the core will run anyway when it completes.
+    /// read is in progress, and that its completion will run the core anyway.
     fn submit_unless(&self, will_run: &AtomicBool, input: Input<C::Message>) {
         let Some(core) = self.core.upgrade() else { return };
         core.enqueue([ConsensusInput::Orderer(input)]);
@@ -180,7 +180,7 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
             round,
             last: Index(last),
         }));
-        // `Rest` is a notification: its sender waits for no answer, so this value is only a placeholder.
+        // `Rest` (the group goes quiescent) is a notification: no answer is sent, so this value is a dummy.
         PeerResponse::InSync { ready: true }
     }
 

@@ -6,7 +6,7 @@ pub enum RequestError {
     Stopped,
     #[error("too many requests are in progress")]
     Overloaded,
-    /// The deadline that the client has set has passed.
+    /// The client's own deadline has passed.
     #[error("the deadline has passed")]
     DeadlineExceeded,
     #[error("the request timed out")]

@@ -22,8 +22,8 @@ pub trait AnyOrderer: Send + Sync {
 
     fn suspend(&self, is_suspended: bool);
 
-    /// See [`Orderer::rebuild`](quorate_group::Orderer::rebuild). It does nothing unless the replica needs
-    /// it.
+    /// See [`Orderer::rebuild`](quorate_group::Orderer::rebuild). Does nothing unless
+    /// `Orderer::needs_rebuild` is true.
     fn rebuild(&self, index: Index);
 
     /// Tells the orderer that ticks may be due.
@@ -31,8 +31,8 @@ pub trait AnyOrderer: Send + Sync {
 
     fn transfer_leadership(&self, to: NodeId);
 
-    /// Reports that a snapshot with this last entry and membership is staged for a peer; `None` if none can
-    /// be sent now.
+    /// Reports that a snapshot is ready to be sent to a peer. `image` has the snapshot's last entry and
+    /// membership, or is `None` if no snapshot can be sent now.
     fn image_staged(&self, to: NodeId, image: Option<(LogId, Membership)>);
 }
 
@@ -62,8 +62,8 @@ pub trait AnyMachine: Send + Sync {
     /// Calls `read` under the state's read lock.
     fn lock_shared(&self, read: &mut dyn FnMut(&State<Store>));
 
-    /// Calls `write` under the state's write lock. With `is_saving`, the kind first saves to the store all
-    /// other state that a checkpoint must contain.
+    /// Calls `write` under the state's write lock. If `is_saving` is true, the kind first writes to the store
+    /// any state that it keeps elsewhere and that a checkpoint must contain.
     fn lock_exclusive(&self, is_saving: bool, write: &mut dyn FnMut(&mut State<Store>));
 
     /// See [`KindHost::answer`](super::apply::KindHost::answer).

@@ -11,8 +11,8 @@ pub struct Leadership {
     leader: AtomicU64,
     round: AtomicU64,
     is_leader: AtomicBool,
-    /// The time at which the last leader was lost, in milliseconds of the member's clock. It is stored plus
-    /// one, so that 0 can mean never.
+    /// The time at which the last leader was lost, in milliseconds of the member's clock. One is added to the
+    /// stored value, so that 0 can mean never.
     lost_ms: AtomicU64,
     pub changed: Notify,
 }
@@ -33,7 +33,7 @@ impl Leadership {
         Some(self.leader.load(Ordering::SeqCst)).filter(|&leader| leader != 0)
     }
 
-    /// Returns the round of the ballot (Raft's term); never decreases.
+    /// Returns the current round (Raft's term), which never decreases.
     pub fn round(&self) -> u64 {
         self.round.load(Ordering::SeqCst)
     }

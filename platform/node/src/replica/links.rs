@@ -21,12 +21,12 @@ use crate::node::peers::registry::PeerAddresses;
 /// How long a removed member keeps running so that its last answers get out, as in etcd.
 const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
-/// The longest time that a removed member keeps running for the sake of its other groups. Each of them may
-/// need its vote to commit the removal.
+/// The longest time that a removed member keeps running for the sake of its other groups. Each of those
+/// groups may need the member's vote to commit its removal.
 const KEYSPACES_GRACE: Duration = Duration::from_secs(5);
 
-/// The delay between two attempts at the linearizable read that confirms a target, and between two checks
-/// whether all groups have removed this member.
+/// The delay between two attempts at the linearizable read that precedes a new target membership, and between
+/// two checks of whether all groups have removed this member.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Replica {
@@ -86,8 +86,8 @@ impl Replica {
         self.view.changed.send_replace(());
     }
 
-    /// Keeps links to the peers that this group needs. A stopping replica needs none, unless it is the
-    /// first group's.
+    /// Keeps links to the peers that this group needs. A stopping replica needs no links, unless it belongs
+    /// to the first group.
     pub fn update_links(&self) {
         let peers = &self.node.peers;
         peers.follow(self.id, |linked| {
@@ -138,7 +138,7 @@ impl Replica {
         }
     }
 
-    /// Merges a peer's list of members, which may have some that this member does not know yet.
+    /// Merges a peer's list of members, which may include members that are not known here yet.
     pub fn merge_roster(&self, roster: &Roster) {
         if roster.cluster == self.node.identity.cluster && self.view.add_unconfirmed(roster) {
             self.update_links();

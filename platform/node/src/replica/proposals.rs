@@ -17,14 +17,14 @@ use super::waiters::{Inbox, Sent, Waiter, Waiters};
 use super::{MAX_REQUESTS, Replica, RequestError};
 use crate::node::entropy;
 
-/// Proposals that a former leader has not accepted are forwarded again, to the new leader. This is how long
-/// to wait for that, after the new leader's first entry is applied here.
+/// The time allowed for forwarding to a new leader the proposals that the former leader has not accepted. It
+/// begins when the new leader's first entry is applied here.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
 /// New writes are refused while more than this many entries are committed but not applied.
 const MAX_UNAPPLIED: u64 = 5_000;
 
-/// The member that has proposed a command, and its number for the request.
+/// The member that has proposed a command, and the number that this member gave the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
     pub member: u64,
@@ -49,7 +49,7 @@ impl ProposalError {
 
 pub type Proposed<T> = Result<T, ProposalError>;
 
-/// The proposals of one replica whose outcomes, of type `T`, are awaited.
+/// Proposes commands on one replica, and tracks the clients that wait for their outcomes, of type `T`.
 pub struct Proposer<T> {
     replica: Arc<Replica>,
     waiters: Waiters<Proposed<T>>,
@@ -62,7 +62,7 @@ pub struct Ticket<'a, T> {
     deadline: Deadline,
 }
 
-/// Counts a proposal as pending while it exists.
+/// A guard that counts a proposal in the gauge of pending proposals until the guard is dropped.
 struct Pending<'a>(&'a Gauge);
 
 impl<'a> Pending<'a> {
@@ -80,11 +80,11 @@ impl Drop for Pending<'_> {
 
 impl<T> Proposer<T> {
     pub fn new(replica: &Arc<Replica>) -> Self {
-        // The first number is random, so that the numbers differ between incarnations of a member.
+        // The first number is random, so that a restarted member does not reuse request numbers.
         Proposer { replica: Arc::clone(replica), waiters: Waiters::new(entropy() | 1, MAX_REQUESTS) }
     }
 
-    /// Admits a client's write.
+    /// Checks whether a client's write can be accepted now.
     ///
     /// # Errors
     /// The replica is stopping, its member has been removed, or too many committed entries are waiting to be
@@ -103,7 +103,8 @@ impl<T> Proposer<T> {
     }
 
     /// Reserves a ticket for a proposal. For a command that makes the state grow, `growth` is the number of
-    /// bytes that it takes of the quota; such a command first waits while checkpoints are behind.
+    /// bytes that count against the quota. Such a command first waits as long as too many changes are not yet
+    /// in a checkpoint.
     ///
     /// # Errors
     /// Too many proposals are in progress, or the checkpoints have not caught up in time.
@@ -191,15 +192,15 @@ impl<T> Proposer<T> {
         self.waiters.next()
     }
 
-    /// Fails the proposals, numbered below `before`, that were probably lost in a leader change. Called when
-    /// a new leader's first entry has been applied. By then, everything that its predecessors have committed
-    /// is applied, too. A proposal that was sent to a predecessor and is not applied by then is probably
-    /// lost: its client gets an error without waiting for the request timeout.
+    /// Fails the proposals with request numbers below `before` that were probably lost in a leader change.
+    /// Called when a new leader's first entry has been applied. By then, everything that its predecessors
+    /// have committed is applied, too. A proposal that was sent to a predecessor and is not applied by then
+    /// is probably lost: its client gets an error without waiting for the request timeout.
     ///
     /// But a leader that has transferred its leadership tells the sender which proposals it has not accepted,
-    /// and these are proposed again. So this function waits for a short grace period, and then replicates a
-    /// no-op. The no-op is ordered after all proposals that were repeated by then. Only the proposals that
-    /// are still unanswered after the no-op are failed.
+    /// and the sender proposes those again. So this function waits for a short grace period, and then
+    /// replicates a no-op. The no-op is ordered after all proposals that were repeated by then. Only the
+    /// proposals that are still unanswered after the no-op are failed.
     pub(super) async fn fail_lost(&self, before: u64, leader: NodeId, noop: impl FnOnce(Origin) -> Bytes) {
         tokio::time::sleep(FORWARDING_GRACE).await;
         let unanswered = || self.waiters.sent_to_others(before, leader.0);

@@ -18,7 +18,7 @@ impl Replica {
     /// Sends a question to the leader. If this member leads, `here` answers it.
     ///
     /// # Errors
-    /// There was no leader until the deadline.
+    /// No leader has answered by the deadline, or the group stops.
     pub async fn ask_leader(
         &self,
         ask: &PeerRequest,

@@ -9,7 +9,8 @@ use super::conditions::{Deadline, Waited, wait_for};
 use super::{Replica, ticks};
 
 impl Replica {
-    /// Like [`confirm_read_by`](Self::confirm_read_by), for the member's own requests.
+    /// Like [`confirm_read_by`](Self::confirm_read_by), with the default deadline. For the member's own
+    /// requests.
     pub async fn confirm_read(&self) -> Result<(), RequestError> {
         self.confirm_read_by(self.deadline(None)).await
     }
@@ -38,8 +39,8 @@ impl Replica {
     }
 
     /// Waits until [`has_caught_up`](Self::has_caught_up) is true, by a linearizable read if necessary.
-    /// Groups other than the first call this only on their first client request, so that a start does not
-    /// wake thousands of quiescent groups.
+    /// Groups other than the first call this only on their first client request, so that a member's start
+    /// does not wake thousands of quiescent groups.
     ///
     /// # Errors
     /// The group has no majority, for example.

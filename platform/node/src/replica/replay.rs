@@ -36,7 +36,7 @@ pub struct Replay<'a> {
 
 impl Replay<'_> {
     /// # Errors
-    /// The state or an entry is not one of this kind, or the disk fails.
+    /// The state or an entry is not valid for this kind of group, or the disk fails.
     pub fn run<K: Kind<State: Replicated<Storage = Store>>>(self, kind: K) -> ReplayResult {
         let mut state: K::State = self.files.restore(self.store)?;
         apply_log(kind, &mut state, self.recovered)?;
@@ -45,7 +45,8 @@ impl Replay<'_> {
     }
 }
 
-/// Applies the entries in the log, and then a no-op whose index is above any that the log has ever held.
+/// Applies the log's entries up to its first hole, and then a no-op whose index is above any that the log has
+/// ever held.
 fn apply_log<K: Kind>(kind: K, state: &mut K::State, recovered: Recovered) -> Result<(), UnknownEntry> {
     let applied = applied_id(state.store().meta());
     let ids = recovered.entries.iter().map(|entry| entry.id).chain([recovered.held, applied]);

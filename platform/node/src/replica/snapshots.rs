@@ -20,7 +20,8 @@ use crate::node::threads;
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Stages a snapshot for a peer, on a thread of its own, and tells the core which entry it ends with.
+/// Prepares a snapshot for a peer, on a new thread, and tells the core the last entry that the snapshot
+/// covers.
 pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId) {
     let (asking, replica, machine) = (replica, Arc::clone(replica), Arc::clone(machine));
     let started = threads::spawn(move || {

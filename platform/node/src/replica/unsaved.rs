@@ -1,5 +1,5 @@
-//! Back pressure from checkpoints. Without it, clients that write faster than the disk takes checkpoints
-//! would fill the memory.
+//! Back pressure from checkpoints. Without it, clients that write faster than checkpoints can be written to
+//! disk would fill the memory.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

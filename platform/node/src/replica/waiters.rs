@@ -4,9 +4,8 @@
 //! waiter under the number until the entry is applied here or the client gives up. Reads wait the same way.
 //! The number of waiters is bounded: a member refuses requests that it could not answer in time.
 //!
-//! A request is awaited either by a task of its own, through a [`Waiter`], or together with many
-//! others, whose outcomes gather in an [`Inbox`]. The inbox wakes its owner once for all outcomes that
-//! arrive together.
+//! A task can wait for one request through a [`Waiter`], or for many requests through an [`Inbox`], which
+//! collects their outcomes. The inbox wakes its task only once for all outcomes that arrive together.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -58,7 +57,7 @@ enum Client<T> {
 pub struct Sent {
     /// The leader that the request was sent to; 0 if unknown, or none in particular.
     pub leader: u64,
-    /// The bytes of the quota that the request will take.
+    /// The number of bytes that the request will count against the quota.
     pub bytes: u64,
 }
 
@@ -158,7 +157,8 @@ impl<T> Waiters<T> {
         self.next.load(Ordering::Relaxed)
     }
 
-    /// Returns the numbers below `before` of requests that were sent to a leader other than `leader`.
+    /// Returns the numbers of the waiting requests that were sent to a leader other than `leader`. Only
+    /// numbers below `before` are included.
     pub fn sent_to_others(&self, before: u64, leader: u64) -> Vec<u64> {
         let waiting = self.waiting.lock();
         let is_sent_to_other = |(&number, (sent, _)): (&u64, &(Sent, _))| {

@@ -58,8 +58,8 @@ impl Disk {
     }
 
     pub async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
-        // A read error is logged only if the block still counts as stored. So each unreadable block is logged
-        // once, and nothing is logged if the whole folder is gone.
+        // An error is logged only if the block counted as stored before the read, which an unreadable block
+        // then no longer does. So it is logged once, and not at all if the whole folder is gone.
         let is_news = self.has_block(block);
         let read = self.run(move |folder| folder.blocks.read(block.to_key(), offset, length)).await?;
         let read = read.inspect_err(|error| {
@@ -80,7 +80,7 @@ impl Disk {
     }
 
     /// Runs a write or a removal. A failing disk does not stop the member: other members have the blocks, and
-    /// its log may be on another disk.
+    /// this member's log may be on another disk.
     async fn change(
         &self,
         work: impl FnOnce(&Folder) -> Result<(), BlockError> + Send + 'static,
