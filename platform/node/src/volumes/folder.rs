@@ -1,9 +1,9 @@
 //! The folder of a member's blocks. Checks that it belongs to this member and that it can be used.
 //!
-//! The folder has a *label* that names its owner, and the data directory has a copy of it. From these,
-//! [`judge`] decides whether the folder belongs to the member. Until then the pack files are not even loaded,
-//! so nothing in the folder is removed, hole-punched or overwritten, including its label. The copy is deleted
-//! only if `judge` finds the folder unused.
+//! The folder has a *label* that names its member, and the data directory has a copy of the label. From these
+//! two, [`judge`] decides whether the folder belongs to the member. Until then the pack files are not even
+//! loaded, so nothing in the folder is removed, hole-punched or overwritten, including its label. The copy of
+//! the label is deleted only if `judge` finds the folder unused.
 //!
 //! A folder that cannot be read or written does not stop the member: its keyspaces and the other members keep
 //! working. [`Folder::check`] finds out when such a failure has passed.
@@ -28,8 +28,8 @@ use quorate_config::Config;
 const COPY: &str = "files-label";
 
 /// How often the generation counter in the label is incremented while blocks are written. If the data
-/// directory is restored from a backup, its copy of the label has a lower counter than the folder. That
-/// reveals an outdated backup, unless the backup is younger than this interval.
+/// directory is restored from a backup, its copy of the label has a lower counter than the folder. The
+/// difference reveals that the data directory is outdated, unless the backup is younger than this interval.
 const GENERATION_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The delay before packs that failed to load are tried again. It doubles up to `MAX_RELOAD_INTERVAL`,
@@ -51,7 +51,7 @@ pub enum FolderError {
 pub struct Known {
     pub directory: Arc<Directory>,
     pub members: Arc<Members>,
-    /// Whether a linearizable read since the member's start has confirmed that these are current.
+    /// Whether a linearizable read since the member's start has confirmed that both fields are current.
     pub is_confirmed: bool,
 }
 
@@ -86,8 +86,9 @@ struct State {
     label: Option<Label>,
     /// When the label was last written to both the folder and the data directory, or was found in both.
     recorded: Option<Instant>,
-    /// True if the member has started without knowing whether the folder is its own, and needs the other
-    /// members to decide that. If the folder is then refused, the member stops, as it would have at startup.
+    /// True if the member has started without knowing whether the folder is its own, and can decide that only
+    /// after hearing from the other members. If the folder is then refused, the member stops, as it would
+    /// have at startup.
     is_waiting: bool,
     /// When packs last failed to load, and the delay before the next attempt.
     left_out: Option<(Instant, Duration)>,
@@ -95,8 +96,8 @@ struct State {
 }
 
 impl Folder {
-    /// Creates a `Folder` without touching the disk. `nonce` is a random number, in case the folder needs an
-    /// id.
+    /// Creates a `Folder` without touching the disk. `nonce` is a random number, from which the folder's id
+    /// is made if it has no label yet.
     pub fn new(config: &Config, identity: Identity, origin: Origin, nonce: u64) -> Folder {
         let path = config.files_directory();
         Folder {
@@ -155,7 +156,7 @@ impl Folder {
         let mut state = self.state.lock();
         let (had_failed, had_left_out) = (self.has_failed(), state.left_out.is_some());
         match self.maintain(&mut state, known) {
-            // A full disk is reported separately.
+            // A full disk does not count as a failure of the folder; it is reported separately.
             Ok(()) | Err(FolderError::Blocks(BlockError::Full)) if had_failed => self.set_failure(None),
             Ok(()) | Err(FolderError::Blocks(BlockError::Full)) => {}
             Err(error @ FolderError::Refused { .. }) if state.is_waiting || state.label.is_some() => {
@@ -360,7 +361,7 @@ impl Folder {
         }
     }
 
-    /// Sets or clears the failure. Only its beginning and its end are logged.
+    /// Sets or clears the failure. Logs only when the folder begins to fail and when it recovers.
     fn set_failure(&self, failure: Option<String>) {
         let before = std::mem::replace(&mut *self.failure.lock(), failure.clone());
         match (before, failure) {
