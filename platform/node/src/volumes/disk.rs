@@ -58,8 +58,8 @@ impl Disk {
     }
 
     pub async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
-        // An error is logged only if the block counted as stored before the read, which an unreadable block
-        // then no longer does. So it is logged once, and not at all if the whole folder is gone.
+        // Log an error only if the block still counts as stored, which it stops doing after a failed read. So
+        // each unreadable block is logged once, and nothing is logged if the whole folder is gone.
         let is_news = self.has_block(block);
         let read = self.run(move |folder| folder.blocks.read(block.to_key(), offset, length)).await?;
         let read = read.inspect_err(|error| {
