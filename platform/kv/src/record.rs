@@ -7,7 +7,7 @@ pub type LeaseId = i64;
 
 /// A revision: `main` counts write transactions of the whole store, `sub` the changes within one.
 ///
-/// The empty store is at main revision 1, the first write makes 2.
+/// An empty store is at main revision 1, so the first write gets main revision 2.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision {
     pub main: i64,

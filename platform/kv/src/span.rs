@@ -1,5 +1,5 @@
-//! A *span* is a range of keys whose end is an enum, instead of the special values that etcd uses for it
-//! (`docs/etcd/reference.md`, Key ranges).
+//! A *span* is a range of keys whose end is an enum. etcd instead marks a single key and an unbounded range
+//! by special values of the end (`docs/etcd/reference.md`, Key ranges).
 
 use crate::command::KeyRange;
 

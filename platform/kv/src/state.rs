@@ -1,17 +1,18 @@
-//! The state machine: etcd's multi-version store as a value over a [`Storage`].
+//! The state machine: etcd's multi-version store, without I/O of its own. It keeps its records in a
+//! [`Storage`].
 //!
 //! [`State::apply`] executes one command of the replicated log and is the only way to change the contents.
 //! Its result depends on the state and the command alone, so members that apply the same log agree. Reads
 //! take `&self`. Source: `docs/etcd/reference.md`.
 //!
-//! Terms: a *main revision* is one write transaction of the whole store, *sub* one change within it. A key's
-//! *version* is a field of its record (the number of puts since its creation); its *versions* are its records
-//! over time.
+//! Terms: a *main revision* numbers the write transactions of the whole store, and *sub* numbers the changes
+//! within one transaction. A key's *version* is a field of its record (the number of puts since its
+//! creation). The plural *versions* means the key's history: all its records over time.
 //!
 //! Invariants, see [`State::check`]:
-//! 1. The index contains exactly the key and revision of every record in the storage; for each key, its
-//!    copies of `create_revision`, `version` and `lease` equal those in the key's newest record.
-//! 2. A live key with a lease is in the key set of that lease only; the lease exists.
+//! 1. The index contains exactly the key and revision of every record in the storage; for each key, the
+//!    index's copies of `create_revision`, `version` and `lease` equal those in the key's newest record.
+//! 2. If a live key has a lease, that lease exists, and the key is in the key set of that lease only.
 //! 3. `meta.revision` is the main revision of the newest change ever (1 if none); no record is newer.
 //! 4. A refused command changes only the applied index and ballot: all checks come before the first change,
 //!    permissions first.
@@ -97,9 +98,9 @@ impl<S: Storage> State<S> {
         State { storage, index, leases, meta, compaction, loading }
     }
 
-    /// Creates the initial state of a cluster in an empty storage: [`Meta::founding`]. All initial members
-    /// that are given the same values have identical states. So a member that crashes before the state is
-    /// durable can simply create it again.
+    /// Creates the initial state of a cluster in an empty storage, with the metadata of [`Meta::founding`].
+    /// All initial members that are given the same values have identical states. So a member that crashes
+    /// before the state is durable can simply create it again.
     ///
     /// # Panics
     /// The storage contains a state already.
@@ -169,7 +170,7 @@ impl<S: Storage> State<S> {
     /// # Panics
     /// As [`State::apply`].
     pub fn apply_config(&mut self, index: u64, ballot: (u64, u64), membership: &[u8]) {
-        // Copied: a slice would keep its whole buffer alive.
+        // Copy the bytes, because a slice would keep the whole buffer of the log entry alive.
         self.meta.membership = Bytes::copy_from_slice(membership);
         self.finish(index, ballot);
     }
@@ -259,7 +260,8 @@ impl<S: Storage> State<S> {
     }
 
     /// From cluster level 5 on, every directory entry counts the moves of its replicas in its `generation`. A
-    /// `generation` of 0 means that moves are not counted, so this sets each such counter to 1.
+    /// `generation` of 0 means that moves are not counted, so once the cluster is at that level, this raises
+    /// every `generation` of 0 to 1.
     fn begin_generations(&mut self) {
         if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level >= 5) {
             Arc::make_mut(directory)
@@ -276,7 +278,7 @@ impl<S: Storage> State<S> {
         result
     }
 
-    /// Returns the record at a revision that was taken from the index.
+    /// Reads a put from the storage. `revision` must come from the index, so the record must exist.
     fn record(&self, revision: Revision) -> KeyValue {
         match self.storage.get(revision) {
             Some(Record::Put(kv)) => kv,

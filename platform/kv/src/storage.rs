@@ -1,12 +1,13 @@
 //! The state machine's storage for data that need not be in memory.
 //!
 //! Records are immutable and identified by their revision, so this interface is small: they are inserted in
-//! ascending order, read by revision, scanned in order, and removed by compaction only. The index from keys
-//! to revisions belongs to the state machine, which keeps it in memory and rebuilds it from a scan.
+//! ascending order, read by revision, scanned in order, and removed only by compaction or when an unfinished
+//! load is discarded. The index from keys to revisions belongs to the state machine, which keeps it in memory
+//! and rebuilds it from a scan.
 //!
 //! The state machine is the only writer. An implementation makes everything durable *together*, in an atomic
 //! checkpoint at a time of its own choice: records, leases and [`Meta`] as they stood after one applied
-//! command. The log replays later commands.
+//! command. After a restart, later commands are replayed from the log.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -30,8 +31,8 @@ pub struct Meta {
     pub revision: i64,
     /// The revision of the last compaction; -1 before the first, as in etcd.
     pub compact_revision: i64,
-    /// The last compaction whose records have been removed; less than `compact_revision` while one is in
-    /// progress.
+    /// The revision of the last compaction whose records have all been removed. It is less than
+    /// `compact_revision` while a compaction is in progress.
     pub finished_compaction: i64,
     /// The members table. It is in an `Arc` because it rarely changes and the metadata is copied for every
     /// command.
@@ -43,13 +44,13 @@ pub struct Meta {
     pub auth: Arc<Auth>,
     /// The alarms and a downgrade in progress; `None` if there are none, which is almost always.
     pub maintenance: Option<Arc<Maintenance>>,
-    /// The directory of keyspaces; `None` if there has never been a keyspace.
+    /// The directory of groups and volumes; `None` until the directory is first changed.
     pub directory: Option<Arc<Directory>>,
     /// The encoded state of the cross-keyspace transactions in which this store takes part, as of the last
     /// checkpoint; empty if there never were any. This crate does not interpret it.
     pub transactions: Bytes,
-    /// The cluster's level, once it was raised; otherwise 0. The host interprets it; this crate only uses it
-    /// to start counting the moves of directory entries, from level 5 on.
+    /// The cluster's level; 0 if it has never been raised. The host interprets it; this crate only uses it to
+    /// start counting the moves of directory entries, from level 5 on.
     pub level: u32,
 }
 
@@ -57,7 +58,8 @@ impl Meta {
     /// Returns the metadata of an initial state with these members and this configuration.
     ///
     /// Its applied index is 1, with ballot 0, although no leader wrote an entry 1 and no log contains one. A
-    /// member that joins later starts at index 0. As nobody can send it entry 1, it gets a snapshot first.
+    /// member that joins later starts at index 0. As nobody can send it entry 1, it gets a snapshot first,
+    /// and learns the initial members from that snapshot.
     pub fn founding(members: impl IntoIterator<Item = Member>, membership: Bytes) -> Meta {
         let members = Arc::new(Members::founding(members));
         Meta { applied_index: 1, members, membership, ..Meta::default() }
@@ -89,7 +91,7 @@ pub trait Storage {
     /// Returns the record at a revision, if it is there.
     fn get(&self, revision: Revision) -> Option<Record>;
 
-    /// Adds a record; `revision` is greater than every one before.
+    /// Adds a record; `revision` is greater than that of every stored record.
     fn insert(&mut self, revision: Revision, record: Record);
 
     /// Removes records (compaction); missing ones are ignored.

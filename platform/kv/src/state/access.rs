@@ -112,8 +112,8 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// Checks that a put may attach its key to a lease. A principal that may not write the keys already
-    /// attached could not revoke the lease, and so must not add to it.
+    /// Checks that a put may attach its key to a lease: the principal must be allowed to write all keys that
+    /// are already attached. That is the same right that it needs to revoke the lease.
     fn check_lease_keys(&self, access: Access<'_>, id: LeaseId) -> Result<(), Error> {
         self.leases.get(&id).map_or(Ok(()), |lease| access.write_all(lease.keys()))
     }

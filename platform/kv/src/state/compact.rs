@@ -2,13 +2,14 @@
 //!
 //! A compaction has two parts. The *logical* one happens when its command is applied: from then on no older
 //! revision can be read. The *physical* one removes superseded records from the index and the storage. The
-//! host drives it in small steps, so members are at different points of it. No read, watch or hash may show
-//! the difference: they skip records that have yet to be removed ([`State::survives`]).
+//! host runs this removal in small steps, so its progress differs between members. No read, watch or hash may
+//! show that difference, so they all skip records that have yet to be removed ([`State::survives`]).
 //!
-//! A pass visits the keys with records to remove, in key order, with a cursor. A new compaction does not
-//! restart a running pass, or frequent compactions would starve the last keys. The pass applies the new
-//! revision to the remaining keys, and another pass follows. After a restart a new pass begins: a key's
-//! records are removed oldest first, so any partial removal leaves a valid state.
+//! The removal runs in *passes*. A pass visits, in key order, the keys that have records to remove. A new
+//! compaction does not restart a running pass, or frequent compactions would starve the last keys. The pass
+//! applies the new revision to the remaining keys, and another pass follows. After the member restarts, a new
+//! pass begins at the first key. That is safe because a key's records are removed oldest first, so any
+//! partial removal leaves a valid state.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -114,7 +115,7 @@ impl<S: Storage> State<S> {
         garbage
     }
 
-    /// Returns true if no compaction so far removes the record of `key` at `revision`.
+    /// Returns true if the record of `key` at `revision` survives all compactions that have been applied.
     ///
     /// At or below the compaction's revision, only the key's newest record survives, unless it is a
     /// tombstone. A tombstone exactly at the compaction's revision is kept for watchers that start there.

@@ -34,15 +34,16 @@ pub struct HashingKv {
 }
 
 impl<S: Storage> State<S> {
-    /// Returns the checksum of all records up to a revision. It is equal on members with equal contents, and
-    /// in an etcd with the same history (`docs/etcd/reference.md`, Maintenance).
+    /// Returns the checksum of all records up to a revision. Members with equal contents return the same
+    /// checksum, and so does an etcd with the same history (`docs/etcd/reference.md`, Maintenance).
     ///
     /// The checksum includes all records after the compact revision. A record up to the compact revision is
     /// included only if it was its key's live record at the *hashed* revision. As in etcd, there is an
     /// exception: if no key was live at the hashed revision, all records that the compaction kept are
     /// included. Tombstones up to the compact revision are never included.
     ///
-    /// Revision 0 is the newest. As in etcd, a negative one returns the checksum of no records.
+    /// A `revision` of 0 means the newest. As in etcd, a negative one yields the checksum of an empty
+    /// sequence of records.
     ///
     /// # Errors
     /// [`Error::FutureRevision`] and [`Error::Compacted`].
@@ -178,7 +179,8 @@ impl Fnv {
         self.raw(&number.to_le_bytes());
     }
 
-    /// Hashes bytes with their length, so that `ab`, `c` and `a`, `bc` give different hashes.
+    /// Hashes bytes with their length, so that `ab` followed by `c` hashes differently from `a` followed by
+    /// `bc`.
     fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as i64);
         self.raw(bytes);

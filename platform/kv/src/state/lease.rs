@@ -1,7 +1,7 @@
 //! Leases and their attached keys (`docs/etcd/reference.md`, Leases).
 //!
-//! The replicated state has a lease's granted time to live and no clock. The leader's host decides *when* a
-//! lease has expired, and then proposes to revoke it.
+//! The replicated state has no clock: it stores a lease's granted time to live, but not the remaining time.
+//! The leader's host decides *when* a lease has expired, and then proposes to revoke it.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

@@ -13,7 +13,7 @@ use crate::tree::Only;
 /// A range with at most this many keys is read through the index instead of scanning history.
 const NARROW: usize = 64;
 
-/// The changes of a range of revisions, as [`State::history`] returns them.
+/// The changes within a range of revisions, as [`State::history`] returns them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The changes, in order.
@@ -29,11 +29,12 @@ pub type Reader<'r> = dyn FnMut(Revision, Record) -> bool + 'r;
 /// The bounds of a scan.
 #[derive(Clone, Copy, Debug)]
 pub struct RevisionRange {
-    /// The first revision; not below the compact revision.
+    /// The first revision to read. It must not be below the compact revision.
     pub from: i64,
-    /// The last revision; not beyond the newest.
+    /// The last revision to read. It must not be above the store's newest revision.
     pub to: i64,
-    /// The maximum number of revisions with changes to read; at least one.
+    /// The maximum number of revisions to read, counting only those in which the scan finds a change. It must
+    /// be at least 1.
     pub max_revisions: usize,
 }
 
@@ -113,7 +114,8 @@ impl<S: Storage> State<S> {
     }
 
     /// Returns the revisions at which the keys of `span` changed, ascending, or `None` if it has too many
-    /// keys. Each key contributes at most `max_revisions + 1` main revisions.
+    /// keys. Each key contributes at most `max_revisions + 1` main revisions. The extra one shows where the
+    /// next scan continues.
     fn places(&self, span: Span<'_>, stretch: RevisionRange) -> Option<Vec<Revision>> {
         let mut places = Vec::new();
         let mut keys = 0;

@@ -8,7 +8,8 @@
 //! At an older revision, the count is either derived from the present count and the changes since that
 //! revision, or found by visiting the keys of the range.
 //!
-//! Records that are equal in the sorted field are returned in ascending key order; etcd leaves this open.
+//! Records that are equal in the sorted field are returned in ascending key order; etcd does not specify
+//! their order.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -143,15 +144,15 @@ impl<S: Storage> State<S> {
         live - are + were
     }
 
-    /// Collects the records that match a query, in key order. The order is descending only if the query sorts
-    /// by descending key. If the limit applies before sorting, this stops at one record more than the limit,
-    /// so that the caller can tell that there are more.
+    /// Collects the records that match a query, in key order. That order is descending only if the query
+    /// sorts by descending key. If the limit applies before sorting, this stops at one record more than the
+    /// limit, so that the caller can tell that there are more.
     fn find<'a>(&'a self, query: &Range, span: Span<'_>, at: i64) -> Vec<RangeHit<'a>> {
         let by_key = query.sort_target == SortTarget::Key;
         let filters = Filters::of(query);
         // With a sort target other than the key but no sort order, etcd applies the limit before it sorts.
-        // The page then has the first keys, not those with the smallest values of the target. Clients may
-        // notice, so this behaviour is kept.
+        // The page then has the first keys, not those with the smallest values of the target. Clients can
+        // observe this behaviour, so it is reproduced here.
         let early = by_key || (query.sort_order == SortOrder::None && !filters.any());
         let most = match usize::try_from(query.limit) {
             Ok(limit) if limit > 0 && early => limit.saturating_add(1),

@@ -7,9 +7,10 @@
 //!    puts (the lease must exist, and so must a key whose value is to be kept), then the revisions of ranges.
 //! 3. *run*: execute the operations in order; each sees the changes before it.
 //!
-//! There is one more check than in etcd: a put that keeps the value of a key which the same transaction has
-//! deleted. Validation refuses that as a duplicate key, except if the deletion's range is open (its end is
-//! `\0`), and then etcd panics. Here it is refused like any put that keeps the value of a missing key.
+//! One check goes beyond etcd's. It concerns a put that keeps the value of a key which the same transaction
+//! has deleted. Validation normally refuses such a put as a duplicate key, but misses it if the deleted range
+//! is unbounded (its end is `\0`). In that case etcd panics. Here the put is refused like any put that keeps
+//! the value of a missing key.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -99,7 +100,7 @@ impl<S: Storage> State<S> {
                     OpResult::DeleteRange { deleted, prev_kvs }
                 }
                 Op::Txn(nested) => OpResult::Txn(self.execute(nested, path, change)),
-                // `check_puts` has refused such a transaction already.
+                // Never reached: `check_puts` refuses a branch with an empty operation.
                 Op::Empty => continue,
             };
             responses.push(OpOutcome { revision: change.seen(), outcome });
@@ -114,8 +115,9 @@ impl<S: Storage> State<S> {
     }
 
     /// Checks the revision of a read in a transaction. Outside a transaction, any negative revision means the
-    /// newest. Here it is compared with the compact revision, which is initially -1. So -1 reads the newest
-    /// revision until the first compaction, and anything below -1 always fails as compacted.
+    /// newest. Inside one, a negative revision is compared with the compact revision, which is initially -1.
+    /// So -1 reads the newest revision until the first compaction, and anything below -1 always fails as
+    /// compacted.
     fn check_range(&self, range: &Range) -> Result<(), Error> {
         match range.revision {
             0 => Ok(()),

@@ -12,7 +12,7 @@ use crate::span::Span;
 use crate::storage::Storage;
 use crate::versions::Head;
 
-/// The changes of one command during its execution; they share a main revision.
+/// Collects the changes that one command makes while it is executed. They share a main revision.
 pub struct Change {
     /// The main revision of the changes, if there are any.
     pub main: i64,
