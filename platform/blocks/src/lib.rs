@@ -20,8 +20,8 @@
 //! | 16..40 | its key |
 //! | 40..104 | a checksum for each piece of 64 KiB, over key, piece number and data |
 //!
-//! Slots and space are never reused. One pack takes new blocks; after a restart, or a failed
-//! sync, a new one begins.
+//! Slots and space are never reused. Only one pack, the *open* one, takes new blocks. A new pack is begun
+//! when that one is full, after a restart, and after a failed sync.
 //!
 //! # Invariants
 //!
@@ -30,27 +30,27 @@
 //!   header records up to which slot all blocks are known to be durable. That mark is advanced every 16 MiB;
 //!   opening checks the blocks after it.
 //! - *No hole is punched where a listed block is.* A block's slot is marked as removed and synced first. It
-//!   is marked as free when the hole is durable, so opening finishes what a crash has interrupted. These
-//!   steps only overwrite existing bytes, so they work on a full disk.
-//! - *A failed sync is not retried*, because the kernel then considers the pages clean. Everything that was
-//!   not durable in that pack fails. For the same reason, opening writes the blocks that it has checked once
-//!   more before it syncs them.
+//!   is marked as free only when the hole is durable, so opening can finish a removal that a crash has
+//!   interrupted. These steps only overwrite existing bytes, so they work on a full disk.
+//! - *A failed sync is not retried*, because the kernel then considers the pages clean. All writes to that
+//!   pack that were not durable yet fail. For the same reason, opening rewrites the blocks that it has
+//!   checked before it syncs them.
 //! - *The index is never locked during I/O.*
 //!
 //! # Nothing is freed on a guess
 //!
 //! Bytes are freed if the caller removes their block, if another copy of it is sound and durable, or if no
-//! writer was ever told that they are stored. An I/O error proves none of these, and neither does a checksum:
-//! cables, controllers and memory fail and recover. A block whose read fails is *in doubt*. It stays listed
-//! and can be read again, but [`Blocks::contains`] returns false until it has been read whole or written
-//! again. A pack with a slot that cannot be read or decoded is never deleted.
+//! writer was ever told that they are stored. An I/O error proves none of these, and neither does a wrong
+//! checksum: cables, controllers and memory fail and recover. A block whose read fails is *in doubt*. It
+//! stays listed and can be read again, but [`Blocks::contains`] returns false until it has been read whole or
+//! written again. A pack with a slot that cannot be read or decoded is never deleted.
 //!
 //! # Caveats
 //!
-//! Slots share sectors, so a write that is torn must leave the bytes intact that it does not change; an
-//! unreadable sector of the table hides all its blocks. Where the file system cannot punch holes, space comes
-//! back only with a whole pack. That a block is in doubt is recorded in memory only, so after a restart it
-//! takes another read to find a damaged block.
+//! Several slots share a sector. So the format assumes that a torn write does not damage the bytes that it
+//! was not meant to change, and an unreadable sector hides the blocks of all slots in it. Where the file
+//! system cannot punch holes, space is freed only when a whole pack is deleted. Doubts are kept in memory
+//! only, so after a restart a damaged block is not noticed until it is read again.
 //!
 //! ```
 //! use quorate_blocks::{Blocks, MemoryDisk, Options};

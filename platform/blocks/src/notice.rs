@@ -19,7 +19,7 @@ pub enum Finding {
     Unknown { slots: usize },
     /// Blocks that cannot be read, fail their check, or cannot be synced.
     InDoubt { blocks: usize },
-    /// An operation has failed, so loading has freed nothing in the pack.
+    /// A disk operation on the pack has failed, so loading has stopped short of freeing its unused space.
     Failed { cause: String },
     /// Copies that were freed because another copy of the block is sound and durable.
     Freed { blocks: usize },
@@ -28,8 +28,8 @@ pub enum Finding {
 }
 
 impl Notice {
-    /// Returns true if the notice deserves a warning, and false for conditions that any crash can leave
-    /// behind.
+    /// Returns true if the notice deserves a warning, and false for a successful retry and for the cleanup
+    /// that any crash can make necessary.
     pub fn is_warning(&self) -> bool {
         !matches!(self.finding, Finding::Loaded { .. } | Finding::Freed { .. } | Finding::Deleted)
     }

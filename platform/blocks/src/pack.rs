@@ -29,8 +29,8 @@ impl<D: Disk> Pack<D> {
         Ok(Pack { name, file: disk.open_read_only(&name.file())? })
     }
 
-    /// Creates a pack. The header is durable before any data, so a pack with data and a table of zeros is
-    /// known to be damaged, and is never taken for an empty one.
+    /// Creates a pack. The header is synced before any data is written. So a pack that has data, but only
+    /// zeros in its table, is known to be damaged, and is never taken for an empty one.
     pub fn create(disk: &D, name: PackName) -> io::Result<Self> {
         let pack = Pack::<D> { name, file: disk.create(&name.file())? };
         pack.write_slot(0, Slot::Header { durable: 1, closed: false })

@@ -1,4 +1,4 @@
-//! Loading: the index is rebuilt from the packs' tables, and what a crash has interrupted is finished.
+//! Loading: rebuilds the index from the packs' tables, and finishes the work that a crash has interrupted.
 //!
 //! What must be known before anything is freed:
 //!
@@ -29,8 +29,8 @@ use crate::pack::Pack;
 use crate::table::Table;
 
 /// Recovery checks this many blocks, and then rewrites and syncs them as one batch. A smaller batch would
-/// need more syncs, and a larger one more memory. That matters most for a pack without a header, in which all
-/// blocks must be checked.
+/// need more syncs, and a larger one more memory. The limit matters most for a pack without a valid header,
+/// in which all blocks must be checked.
 const REWRITE_BLOCKS: usize = 64;
 
 /// A copy of a block found in a pack: its key, its location, and the reason to doubt it, if any.
@@ -141,8 +141,8 @@ impl<D: Disk> Blocks<D> {
         found
     }
 
-    /// Adds a copy of a block to the index, unless the index has an equally good copy already. Returns true
-    /// if the copy was added.
+    /// Adds a copy of a block to the index. If the index already has a copy, that one is replaced only if it
+    /// is not sound and the new one is. Returns true if the new copy was added.
     fn list(&self, pack: &Pack<D>, (key, location, doubt): Found) -> bool {
         let mut index = self.index();
         if index.get(&key).is_none() {
@@ -169,8 +169,8 @@ impl<D: Disk> Blocks<D> {
         Pack::open_read_only(&self.disk, name).and_then(|pack| pack.read(key, location, 0, u32::MAX)).is_ok()
     }
 
-    /// Frees the space that is known to be unused, and marks the pack as closed if all its blocks are known
-    /// to be intact and durable (`is_confirmed`).
+    /// Frees the space that is known to be unused, and marks the pack as closed if all its slots could be
+    /// decoded and all its blocks are known to be intact and durable (`is_confirmed`).
     fn finish(
         &self,
         name: PackName,

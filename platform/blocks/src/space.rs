@@ -1,4 +1,4 @@
-//! The space that packs take on a file system, and the reserve that they leave.
+//! Tracks the disk space that packs use, and keeps a reserve of free space on their file system.
 //!
 //! The folder usually shares its disk with the store's log, which must never find it full.
 
@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 use crate::blocks::lock;
 
-/// The disk space that each pack used when it was listed or last synced.
+/// The disk space that each pack used when the folder was listed or the pack was last synced.
 #[derive(Debug, Default)]
 pub(crate) struct Space(Mutex<BTreeMap<PathBuf, u64>>);
 

@@ -20,7 +20,7 @@ pub enum Standing {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// A transfer is aborted when it lags by this much time behind the minimum rate,
+    /// A transfer is aborted when it is this far behind a transfer at the minimum rate,
     /// `least_bytes_per_second`. So a transfer that moves no bytes is aborted after exactly this time.
     pub stall: Duration,
     pub least_bytes_per_second: u32,
@@ -68,7 +68,8 @@ struct Activity {
     requests: usize,
     /// When the last request ended.
     idle_since: Instant,
-    /// The time since which the client's transfer has been behind the minimum rate, indexed by [`Direction`].
+    /// For each [`Direction`] in which the member is waiting for the client: the start of the wait, moved
+    /// back by the lag that the transfer already had. The time elapsed since then is the current lag.
     behind_since: [Option<Instant>; 2],
 }
 

@@ -23,7 +23,7 @@ use crate::client::{Client, Timeouts};
 const EVICTION_INTERVAL: Duration = Duration::from_millis(50);
 
 /// An authenticated client's connection may be evicted only while there are fewer unauthenticated connections
-/// than the port's limit divided by this number.
+/// than the port's limit divided by this number (and fewer than `max_strangers`).
 const NEWCOMERS_DIVISOR: usize = 8;
 
 /// The open connections of a port, and their limit. See the [module](self).

@@ -1,10 +1,10 @@
 //! Limits the bytes that requests may hold in memory.
 //!
-//! Before it allocates, a request reserves the most bytes that it will ever hold, as one [`Lease`]. If
-//! requests took bytes piece by piece, many half-done requests could deadlock. Waiting requests are served in
-//! order. Unauthenticated clients (*strangers*) queue twice: first for a small share of the budget, and then
-//! in the common queue. So the strangers' requests that are ahead of an authenticated client in the common
-//! queue never add up to more than that share.
+//! Before it allocates, a request reserves the maximum number of bytes that it will hold, as one [`Lease`].
+//! If requests took bytes piece by piece, many half-done requests could deadlock. Waiting requests are served
+//! in order. Unauthenticated clients (*strangers*) queue twice: first for a small share of the budget, and
+//! then in the common queue. So the strangers' requests that are ahead of an authenticated client in the
+//! common queue never add up to more than that share.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -22,7 +22,7 @@ use crate::client::{Client, Standing};
 /// How often a request that waits for memory looks for stalled lease holders to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Unauthenticated clients together get a budget's size divided by this number.
+/// Unauthenticated clients together may hold at most the budget's size divided by this number.
 const STRANGERS_DIVISOR: usize = 8;
 
 /// The budgets of a member, which all its ports share.

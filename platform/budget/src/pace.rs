@@ -2,9 +2,9 @@
 //!
 //! The time that the member spends waiting for a client accumulates as that client's *debt*. Each byte
 //! transferred reduces the debt by the time that it would take at the minimum rate, but never below zero. A
-//! transfer ends when the debt reaches the stall timeout. So a client can make up for a pause by transferring
-//! faster afterwards. Sending a byte now and then does not keep a transfer alive. The member's own delays
-//! never add to the debt.
+//! transfer is aborted when the debt reaches the stall timeout. So a client can make up for a pause by
+//! transferring faster afterwards, but cannot keep a transfer alive by sending a byte now and then. The
+//! member's own delays never add to the debt.
 
 use std::io;
 use std::pin::Pin;

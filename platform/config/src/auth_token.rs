@@ -23,8 +23,8 @@ pub enum AuthToken {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JwtOptions {
     pub method: SignMethod,
-    /// The public key's file. Both key files are in PEM format. With the public key alone, tokens are only
-    /// verified.
+    /// The public key's file. Both key files are in PEM format. A member that has only the public key can
+    /// verify tokens, but cannot issue them.
     pub public_key: Option<PathBuf>,
     /// The private key's file. For [`SignMethod::Hs256`] and the other HMAC methods, it holds the secret
     /// itself.

@@ -1,4 +1,4 @@
-//! The reasons for refusing a configuration. It is refused before anything is changed on disk.
+//! The reasons for refusing a configuration. A configuration is validated before anything is changed on disk.
 
 use super::Protocol;
 use super::{MAX_DRIFT_PERCENT, MAX_ELECTION_MS, Url, UrlError};
@@ -127,7 +127,7 @@ pub enum ConfigError {
     SegmentTooSmall { segment_bytes: u64, needed: u64 },
 }
 
-/// Returns the protocols with flexible quorums.
+/// Returns the names of the protocols that support flexible quorums, for an error message.
 fn flexible() -> String {
     let names = Protocol::ALL.iter().filter(|protocol| protocol.has_flexible_quorums());
     names.map(|protocol| protocol.name()).collect::<Vec<_>>().join(" or ")

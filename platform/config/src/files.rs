@@ -14,7 +14,7 @@ pub struct FileSettings {
     /// `--replace-lost-files`: the folder of the blocks is lost, and the member begins with an empty one.
     pub replace_lost: bool,
     /// `--adopt-files-dir`: treat the blocks in the folder as this member's, even if the folder's label file
-    /// names another owner.
+    /// names another member.
     pub adopt: bool,
     /// The URLs that serve S3. With `https`, they use the same certificate as the client ports.
     pub listen_s3_urls: Vec<Url>,
@@ -30,7 +30,7 @@ pub struct FileSettings {
 /// Limits on the time and the memory that requests may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestLimits {
-    /// How long transfers at the S3 ports may go on when the member is stopped.
+    /// How long running transfers on the S3 ports may continue once the member has been told to stop.
     pub s3_stop_timeout: Duration,
     /// How long a transfer may stall; 0 selects the default.
     pub s3_stall_timeout: Duration,

@@ -2,8 +2,8 @@
 //!
 //! A [`Config`] is a plain value, filled from flags or by a test. [`Config::validate`] checks it without
 //! reading a file or a clock. It resolves host names only if this member's advertised peer URLs and its URLs
-//! in `initial_cluster` have different hosts. Only [`Config::has_run`] reads the disk. The flags and the
-//! refusals are etcd's (`docs/etcd/reference.md`, Flags).
+//! in `initial_cluster` have different hosts. Only [`Config::has_run`] reads the disk. The flags, and the
+//! reasons for refusing their values, follow etcd (`docs/etcd/reference.md`, Flags).
 //!
 //! Invariants of a valid configuration:
 //!
@@ -140,8 +140,8 @@ pub struct Config {
     pub protocol: Protocol,
     /// The number of voters that must accept a write, for a new cluster. `None` for a majority.
     pub write_quorum: Option<u32>,
-    /// The number of voters that elect a leader. It is derived from `write_quorum`; a value given here is
-    /// only checked against that.
+    /// The number of voters that are needed to elect a leader. It is derived from `write_quorum`; a value
+    /// given here is only checked against the derived one.
     pub election_quorum: Option<u32>,
     /// A token that is hashed into all ids, so that two clusters with equal URLs do not mix.
     pub initial_cluster_token: String,
@@ -149,7 +149,8 @@ pub struct Config {
     /// A follower campaigns when it has not heard from the leader for a random time between this timeout and
     /// twice this timeout.
     pub election_timeout_ms: u64,
-    /// The maximum number of applied entries kept for followers that fall behind; never more than 16 MiB.
+    /// The maximum number of applied entries that are kept for followers that fall behind. Their total size
+    /// is also limited, to 16 MiB.
     pub snapshot_count: u64,
     /// The storage quota in bytes. 0 means [`DEFAULT_QUOTA_BYTES`] and a negative value means none; see
     /// [`Config::quota_bytes`].
@@ -192,7 +193,7 @@ pub struct Config {
     pub replace_lost_disk: bool,
     /// Keep the data, and become the only member of the cluster.
     pub force_new_cluster: bool,
-    /// With `force_new_cluster`: the names or ids of the members that are not lost, and stay members.
+    /// With `force_new_cluster`: the names or ids of the members that are not lost. They stay in the cluster.
     pub surviving_members: Vec<String>,
     /// New peer URLs, by member id, that replace the stored ones. They are for a cluster whose addresses
     /// change while all its members are stopped.
@@ -203,7 +204,8 @@ pub struct Config {
     pub tls_policy: TlsPolicy,
     /// The validity of self-signed certificates, in years.
     pub self_signed_cert_validity: u32,
-    /// The host `NAME.DOMAIN` addresses the keyspace NAME, where DOMAIN is this value. Empty disables that.
+    /// The domain under which keyspaces have host names: a request to the host `NAME.DOMAIN` addresses the
+    /// keyspace NAME. An empty string disables this.
     pub keyspace_domain: String,
     /// Lets several members on one host serve the same keyspace without a port conflict. A member serves each
     /// keyspace on the keyspace's configured port plus an offset. The offset is the member's own client port

@@ -1,5 +1,5 @@
-//! A table of refusals. Each row breaks one setting of a valid configuration, and lists the words that an
-//! operator must see.
+//! A table of refusals. Each row breaks one setting of a valid configuration, and lists the phrases that the
+//! error message must contain.
 
 use super::*;
 

@@ -74,7 +74,8 @@ impl Tls {
         ];
         match needs_authority.into_iter().find(|(_, is_set)| *is_set) {
             Some((flag, _)) => {
-                // The client flags are named differently from the peer flags.
+                // For clients, these flags begin with `client-`, which `client-cert-auth` does already. For
+                // peers, `prefix` adds `peer-` instead.
                 let flag = if prefix.0.is_empty() && flag != "client-cert-auth" {
                     format!("client-{flag}")
                 } else {
@@ -110,8 +111,9 @@ impl Tls {
         })
     }
 
-    /// Returns the settings for dialling. Self-signed certificates cannot be verified, so `--peer-auto-tls`
-    /// protects only against eavesdropping.
+    /// Returns the settings for dialling. `made` is the self-signed certificate of `--peer-auto-tls`. If it
+    /// is set and no authority is trusted, the other side's certificate is not verified, so TLS protects only
+    /// against eavesdropping.
     pub fn client(&self, made: Option<KeyPair>, policy: &Policy) -> ClientSettings {
         let own = pair(self.client_cert_file.as_deref(), self.client_key_file.as_deref())
             .or_else(|| pair(self.cert_file.as_deref(), self.key_file.as_deref()));

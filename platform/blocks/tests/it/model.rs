@@ -62,8 +62,8 @@ impl Model {
         Ok(())
     }
 
-    /// Compares the store with the model. Every stored block counts as acknowledged from then on. A torn
-    /// block is listed, but in doubt.
+    /// Compares the store with the model. Every block that the store contains counts as acknowledged from
+    /// then on. That excludes a torn block, which `keys` lists but which is in doubt.
     fn check(&mut self, blocks: &Blocks<MemoryDisk>, case: &str) {
         let listed: BTreeSet<u8> = blocks.keys(key(0), 100).iter().map(|key| key[0]).collect();
         let held: BTreeSet<u8> =
@@ -100,8 +100,8 @@ fn inject(disk: &MemoryDisk, nth: u64, count: u64, injection: Injection) -> Arc<
     seen
 }
 
-/// Runs the random steps of one seed, with faults from the `nth` operation that changes the disk. Returns
-/// false if the steps ended before that operation.
+/// Runs the random steps of one seed, and injects `count` faults, beginning with the `nth` operation that
+/// changes the disk. Returns false if the steps ended before that operation.
 fn run(seed: u64, nth: u64, count: u64, injection: Injection) -> bool {
     let case = format!("seed {seed}, {count} of {injection:?} at {nth}");
     let (disk, mut random, mut model) = (MemoryDisk::new(), Random(seed), Model::default());
