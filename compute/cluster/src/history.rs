@@ -101,7 +101,8 @@ fn describe_tasks(tasks: &[TaskInfo], text: &mut String) {
             }
             Status::Running(_) => {}
             Status::Failed(status) => {
-                // Use Ballista's message for a lost executor, without its prefix.
+                // Keep the first line of the error. Ballista's message for a lost executor has a prefix to
+                // drop.
                 let cause = status.error.lines().next().unwrap_or_default();
                 let cause = cause.strip_prefix("Task failure due to ").unwrap_or(cause);
                 lost.entry(without_lease(cause)).or_default().extend(partitions);

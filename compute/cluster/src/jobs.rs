@@ -1,4 +1,4 @@
-//! Jobs by name: what a program can run on a cluster.
+//! The registry of the jobs that a program can run on a cluster, by name.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,13 +22,14 @@ pub struct Built {
 
 type Build = dyn Fn(&Context, &Value) -> Result<Built, Error> + Send + Sync;
 
-/// The jobs of a program. Client, scheduler and executors must have the same ones: they are the same program.
+/// The jobs of a program, by name. Client, scheduler and executors all know the same jobs, because they run
+/// the same program.
 #[derive(Default)]
 pub struct Jobs(BTreeMap<&'static str, Box<Build>>);
 
 impl Jobs {
-    /// Adds a function that makes a dataset. It must make the same one for the same parameters each time,
-    /// since executors call it, too. So it runs no action, and reads nothing that may change.
+    /// Adds a job. Executors call the function `job` too, so it must build the same dataset whenever it gets
+    /// the same parameters. It must not run an action (such as `collect`), or read anything that may change.
     #[track_caller]
     pub fn with<P: DeserializeOwned, T: Line + 'static>(
         self,
@@ -62,7 +63,7 @@ impl Jobs {
         self.0.keys().copied()
     }
 
-    /// Makes the stages of a job.
+    /// Calls the job's function, which builds the job's stages in `cx` without running them.
     pub fn build(&self, cx: &Context, job: &Job) -> Result<Built, Error> {
         let build = self.0.get(&*job.name);
         let build = build.ok_or_else(|| Error::Context(format!("there is no job {:?}", job.name)))?;

@@ -14,13 +14,14 @@ use tokio::runtime::Builder;
 use crate::error::Error;
 use crate::store::Access;
 
-/// The maximum number of keys in one range. A task reads a range page by page.
+/// The maximum number of keys in each of the ranges into which a prefix is split for parallel reading. A task
+/// reads a range page by page.
 const RANGE_KEYS: i64 = 10_000;
 
 /// The number of keys in one response.
 const PAGE_KEYS: i64 = 500;
 
-/// Limits for one transaction: the store refuses more than 128 operations, and more than 1.5 MiB.
+/// Limits for one transaction. They stay below the store's own limits of 128 operations and 1.5 MiB.
 const TRANSACTION_KEYS: usize = 100;
 const TRANSACTION_BYTES: usize = 1 << 20;
 
@@ -32,7 +33,7 @@ pub fn connect(cx: &Context, access: &Access) {
 /// Returns the keys that begin with `prefix`, and their values, as they were at `revision`. Keys
 /// and values must be UTF-8.
 ///
-/// The job fails if the store has compacted the revision before all is read.
+/// The job fails if the store compacts the revision before all keys have been read.
 #[track_caller]
 pub fn keys(cx: &Context, prefix: &str, revision: i64) -> Dataset<(Text, Text)> {
     let config = cx.session().copied_config();
@@ -111,7 +112,8 @@ fn wait(work: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
     Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
-/// Returns the first key after all keys with a prefix. `\0` stands for the end of all keys.
+/// Returns the exclusive end of the range of keys that begin with `prefix`. For an empty prefix this is `\0`,
+/// which in etcd's API means that the range has no end.
 fn end_of(prefix: &str) -> Vec<u8> {
     let mut end = prefix.as_bytes().to_vec();
     // This cannot overflow: UTF-8 has no byte 0xFF.
@@ -122,8 +124,9 @@ fn end_of(prefix: &str) -> Vec<u8> {
     end
 }
 
-/// Writes each line of `files` to the store. A line is a key without `prefix`, a tab, and the value; with
-/// `is_escaped`, both are unescaped first. Every transaction is conditional on `guard`.
+/// Writes each line of `files` to the store. A line is a key, a tab and a value, and `prefix` is put before
+/// the key. With `is_escaped`, key and value are unescaped first. Every transaction is conditional on
+/// `guard`.
 pub async fn put_lines(
     store: &Client,
     files: &[PathBuf],

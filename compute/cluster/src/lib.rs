@@ -1,8 +1,8 @@
 //! Runs datasets on many machines.
 //!
 //! [Ballista](https://github.com/apache/datafusion-ballista) divides a plan into stages and tasks, and moves
-//! data between them. The store coordinates: it knows the scheduler, the executors and the jobs, so that each
-//! of them may die.
+//! data between them. The store holds the list of schedulers, executors and jobs, so that the cluster
+//! survives the death of any of its processes.
 //!
 //! | process | module | does |
 //! |---|---|---|

@@ -1,4 +1,4 @@
-//! Which task runs where, and what is computed again when an executor dies.
+//! The scheduling policy: decides which task runs where, and what is computed again when an executor dies.
 //!
 //! A shuffle's data is stored on the executors that wrote it. When one of them dies, Ballista restarts each
 //! stage whose output was on it. But the stage that reads this output still lists the files on the surviving
@@ -49,9 +49,9 @@ impl Lineage {
         Lineage { cluster, stages: Mutex::default() }
     }
 
-    /// Returns the tasks of a restarted stage whose output still exists, each with the executor that has it.
-    /// Usually these are the tasks that the next stage still lists as its inputs. For the last stage, they
-    /// are the tasks that wrote the latest output of each partition, if their executors are alive.
+    /// Returns those tasks of a restarted stage whose output still exists, each with the executor that has
+    /// it. Usually these are the tasks that the next stage still lists as its inputs. For the last stage,
+    /// they are the tasks that wrote the latest output of each partition, if their executors are alive.
     fn finished(
         &self,
         graph: &ExecutionGraphBox,
@@ -78,7 +78,7 @@ impl Lineage {
         outputs.map(|output| (output.map_partition_id, output.executor_meta.id.clone())).collect()
     }
 
-    /// Assigns tasks of one job while there are free processors.
+    /// Assigns the pending tasks of one job to executors, for as long as any executor has a free processor.
     fn bind(
         &self,
         job: &JobId,
@@ -188,7 +188,8 @@ fn lost(status: &Status) -> String {
     }
 }
 
-/// Returns the next task: for one partition, or for all of them if the plan merges them.
+/// Takes the stage's next pending task, and assigns it to `executor`. A task covers one partition, or all of
+/// them if the plan merges its partitions.
 fn next_task(
     stage: &mut RunningStage,
     job: &JobId,

@@ -1,5 +1,5 @@
-//! A cluster on one machine, to try things out: the processes of a real one, started and watched by one
-//! command.
+//! A cluster on one machine, for trying things out. One command starts and supervises the same processes that
+//! a real cluster has.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -30,9 +30,9 @@ pub struct Options {
     pub memory: Option<usize>,
 }
 
-/// Runs a scheduler and executors until Ctrl-C. One that dies is started again.
+/// Runs a scheduler and executors as child processes until Ctrl-C, and restarts any child that dies.
 pub async fn serve(options: &Options) -> Result<(), Error> {
-    // Fail at once if there is no store.
+    // Fail at once if the secret cannot be read or the store cannot be reached.
     options.store.secret()?;
     options.store.connect().await?;
     let (ending, _) = watch::channel(());
@@ -60,13 +60,13 @@ async fn keep_running(
     loop {
         let begun = Instant::now();
         let mut child = start(&options, is_executor)?;
-        // Closing this input tells the child to exit.
+        // Closing the child's standard input tells it to exit (see `--with-parent`).
         let input = child.stdin.take();
         let status = tokio::select! {
             status = child.wait() => status?,
             _ = ending.changed() => {
                 drop(input);
-                // The child is killed if it does not exit by itself.
+                // After the timeout, dropping `child` kills the process.
                 let _ = timeout(Duration::from_secs(5), child.wait()).await;
                 return Ok(());
             }

@@ -13,8 +13,8 @@ use quorate_dataset::datafusion::physical_plan::replace_children_if_necessary;
 use quorate_dataset::datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use quorate_dataset::datafusion::physical_plan::union::UnionExec;
 
-/// Returns the plan for a task, with each stage set to the `partitions` that the task runs. `None` means all
-/// partitions. The inputs of an operator that merges partitions get `None`.
+/// Returns a copy of a task's plan in which each stage knows the `partitions` that the task runs. `None`
+/// means all partitions, which is what the inputs of an operator that merges partitions get.
 pub fn with_partitions(plan: &Plan, partitions: Option<&[usize]>) -> Plan {
     let inputs = plan.children().into_iter().enumerate();
     let inputs: Vec<Plan> =

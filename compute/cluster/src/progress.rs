@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 const DELAY: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// A line on standard error that is rewritten until this is dropped.
+/// A progress line on standard error, which is updated in place until this value is dropped.
 pub struct Progress(Option<(Sender<()>, JoinHandle<()>)>);
 
 impl Progress {

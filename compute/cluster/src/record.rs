@@ -32,7 +32,7 @@ pub const EXECUTORS: &str = "/compute/executors/";
 pub struct Address {
     pub host: String,
     pub port: u16,
-    /// The number of processors; 0 for a scheduler.
+    /// The number of tasks that an executor runs at a time; 0 for a scheduler.
     pub cores: usize,
     /// The identity of the process's build: see [`build`].
     pub build: String,
@@ -47,9 +47,9 @@ pub struct Record {
     pub parameters: Value,
     /// The folder that the job creates.
     pub output: PathBuf,
-    /// The key prefix, if the output's lines become keys. No folder remains in that case.
+    /// If set, the output's lines are written to the store as keys with this prefix, and no folder is kept.
     pub keys: Option<String>,
-    /// The number of partitions. `None` means twice the number of processors.
+    /// The number of partitions. `None` means twice the number of processors of all executors.
     pub partitions: Option<usize>,
     /// The client's [`build`].
     pub build: String,
@@ -63,7 +63,7 @@ pub struct Record {
 pub enum State {
     Queued,
     Running,
-    /// The files are complete. The leading scheduler gives them their final names.
+    /// All output files are written but still hidden. The leading scheduler is publishing them.
     Committing(Files),
     Done {
         records: u64,
@@ -99,7 +99,7 @@ pub struct Files {
 }
 
 impl Record {
-    /// Returns the signed value that is to replace `entry`.
+    /// Returns this record as JSON, signed for the version of the key that follows `entry`.
     pub fn after(&self, id: &str, entry: &Entry, secret: &Secret) -> Result<Vec<u8>, Error> {
         secret.sign(&place(id, entry.created, entry.version + 1), self)
     }
@@ -157,8 +157,8 @@ impl Add for Progress {
     }
 }
 
-/// Returns the identity of this program's build. All processes of a cluster must have the same one, because
-/// only the same program makes the same stages.
+/// Returns the identity of this program's build: a hash of its executable. All processes of a cluster must
+/// have the same hash, because different builds might make different stages for a job.
 pub fn build() -> std::io::Result<String> {
     use std::io::Read;
     let mut program = std::fs::File::open(std::env::current_exe()?)?;

@@ -1,4 +1,4 @@
-//! Counts records, so that none is lost or read twice without notice.
+//! Counts records, to detect any that are lost or read twice.
 //!
 //! Each task leaves a file that says how many records its stages have read and written. When all tasks have
 //! ended, the driver checks that each stage has read as many records as the stages before it have written. A
@@ -42,7 +42,7 @@ impl Counts {
     }
 }
 
-/// A line of a task's file: the stage's number in the plan, the partition, and their counts.
+/// An entry of a task's file: the stage's number in the plan, a partition, and that partition's counts.
 type Line = (usize, usize, Counts);
 
 /// Writes a task's counts to a file. If the task runs again, it overwrites that file.
@@ -100,8 +100,8 @@ pub fn check(plan: &Plan, stages: &Stages) -> Result<(), String> {
     plan.children().into_iter().try_for_each(|input| check(input, stages))
 }
 
-/// Returns the number of records that a plan outputs, or `None` if a DataFusion operator after its last
-/// stages may change that number.
+/// Returns the number of records that a plan outputs, from the counts of its last stages. Returns `None` if
+/// those stages are followed by a DataFusion operator that may change the number.
 fn written(plan: &Plan, stages: &Stages) -> Option<u64> {
     if let Some(exec) = plan.downcast_ref::<StageExec>() {
         return stages.get(&exec.setting().node).map(|stage| stage.written);

@@ -31,7 +31,8 @@ use crate::reports;
 use crate::secret::Secret;
 use crate::task::{message, reports_folder};
 
-/// The largest message between processes. Plans are small; data is sent in pieces.
+/// The size limit for gRPC messages between processes. It is ample, because plans are small and data is sent
+/// in pieces.
 pub const MESSAGE_BYTES: usize = 64 << 20;
 
 /// The maximum number of runs of a plan. A plan runs again if its result was lost or found to be wrong.
@@ -46,7 +47,7 @@ pub struct Scheduler {
     pub secret: Secret,
 }
 
-/// One job's connection to the cluster.
+/// Runs the plans of one job on the cluster. Each run of a plan is a separate job for Ballista.
 #[derive(Clone)]
 pub struct Run {
     pub scheduler: Scheduler,
@@ -68,7 +69,7 @@ pub struct History {
 
 /// Why a plan has no result.
 enum Failure {
-    /// Another attempt may succeed.
+    /// The result was lost, or its record counts do not add up. Another attempt may succeed.
     Lost(String),
     Final(DataFusionError),
 }
@@ -207,7 +208,7 @@ impl Run {
         }
     }
 
-    /// Records what one of Ballista's jobs has done, once it has ended.
+    /// Adds the progress and the lineage of a Ballista job that has ended to `history`.
     async fn remember(&self, id: &JobId) {
         for _ in 0..100 {
             if let Ok(Some(graph)) = self.scheduler.ended.get_execution_graph(id).await {

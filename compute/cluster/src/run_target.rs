@@ -49,8 +49,8 @@ pub struct RunTarget {
 }
 
 impl RunTarget {
-    /// Returns a local context whose actions are cancelled by Ctrl-C or SIGTERM. With `is_prompt`, only
-    /// Ctrl-C cancels them, and SIGTERM ends the process.
+    /// Returns a local context whose actions are cancelled by Ctrl-C or SIGTERM. For the interactive SQL
+    /// prompt (`is_prompt`), only Ctrl-C cancels them, and SIGTERM ends the process.
     pub fn context(&self, is_prompt: bool) -> Result<Context, Error> {
         if is_in_bucket(&self.scratch()) {
             return Err(Error::new(
@@ -77,7 +77,8 @@ impl RunTarget {
         Ok(cx)
     }
 
-    /// Runs a job. Its lines go into a new folder, or else to the standard output.
+    /// Runs a job. Its lines go to `--output`, into the store with `--output-keys`, or else to the standard
+    /// output.
     pub fn run(&self, jobs: &Jobs, name: &str, parameters: Value) -> Result<(), Error> {
         if self.cluster {
             return self.run_on_cluster(name, parameters);
@@ -179,7 +180,7 @@ fn print(lines: &[impl AsRef<str>]) -> io::Result<()> {
     let mut out = io::BufWriter::new(io::stdout().lock());
     let printed = lines.iter().try_for_each(|line| writeln!(out, "{}", line.as_ref()));
     match printed.and_then(|()| out.flush()) {
-        // The reader has closed the pipe.
+        // The reader of the standard output, such as `head`, has closed the pipe.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         printed => printed,
     }

@@ -140,7 +140,7 @@ async fn lead(
             let (driver, places) = (driver.clone(), places.clone());
             let (name, record, entry) = (id.clone(), record.clone(), entry.clone());
             let task = running.spawn(async move {
-                // The semaphore is never closed.
+                // `acquire` cannot fail, because the semaphore is never closed.
                 let _place = places.acquire().await;
                 driver.drive(name, record, entry).await;
             });
@@ -152,7 +152,7 @@ async fn lead(
     }
 }
 
-/// Filters the executors down to those that have the secret.
+/// Returns a view of `all` with only those executors whose entries are signed with the secret.
 fn signed(mut all: watch::Receiver<Keys>, secret: Secret) -> watch::Receiver<Keys> {
     let current = move |all: &mut watch::Receiver<Keys>| {
         let mut executors = all.borrow_and_update().clone();
@@ -199,7 +199,7 @@ fn decoded(keys: &Keys) -> BTreeMap<String, (Record, Entry)> {
     keys.iter().filter_map(decode).collect()
 }
 
-/// Removes the records of jobs that ended long ago.
+/// Removes the records of ended jobs, except for the `KEPT_JOBS` that ended last.
 async fn forget_oldest(store: &Client, records: &BTreeMap<String, (Record, Entry)>) {
     let mut ended: Vec<_> = records.iter().filter(|(_, (record, _))| record.state.has_ended()).collect();
     ended.sort_by_key(|(_, (_, entry))| entry.modified);
@@ -232,7 +232,7 @@ async fn start(
         expire_dead_executor_interval_seconds: 2,
         executor_termination_grace_period: 0,
         no_executors_grace_period_seconds: 30,
-        // Generous, because every executor that dies counts as a failure of the stage.
+        // The limit is high, because each executor that dies counts as a failure of the stage.
         stage_max_failures: 100,
         grpc_server_max_decoding_message_size: MESSAGE_BYTES as u32,
         grpc_server_max_encoding_message_size: MESSAGE_BYTES as u32,

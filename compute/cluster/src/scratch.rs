@@ -11,8 +11,8 @@ const PREFIX: &str = "quorate-executor-";
 /// The file that is locked while the executor runs.
 const LOCK: &str = "lock";
 
-/// The scratch folder. It is removed when this value is dropped. If the executor is killed, the next executor
-/// removes it.
+/// The scratch folder. It is removed when this value is dropped. If the executor is killed, the folder is
+/// removed by the next executor that starts with the same parent folder.
 pub struct Scratch {
     folder: TempDir,
     _lock: File,

@@ -92,7 +92,8 @@ impl Secret {
         self.0.as_ref().map(|keys| keys.fingerprint.clone())
     }
 
-    /// Returns an object as JSON, signed for the place in the store where it will be written.
+    /// Returns an object as JSON, signed if a secret is set. The signature also covers `place`, which
+    /// identifies where in the store the value will be written, so a copy elsewhere is not valid.
     pub fn sign(&self, place: &str, object: &impl Serialize) -> Result<Vec<u8>, Error> {
         let json = serde_json::to_vec(object)?;
         let Some(keys) = &self.0 else { return Ok(json) };
@@ -101,7 +102,7 @@ impl Secret {
         Ok([SIGNATURE, signature.as_bytes(), b"\",", members].concat())
     }
 
-    /// Returns true if a value has any signature.
+    /// Returns true if `value` contains a signature. The signature is not verified.
     pub fn is_in(value: &[u8]) -> bool {
         value.starts_with(SIGNATURE)
     }
@@ -119,7 +120,7 @@ impl Secret {
         })
     }
 
-    /// Returns a server that accepts connections only from holders of the secret.
+    /// Returns a gRPC server. If a secret is set, it accepts connections only from holders of that secret.
     pub fn server(&self) -> Result<Server, Error> {
         let server = create_grpc_server(&GrpcServerConfig::default());
         let Some(keys) = &self.0 else { return Ok(server) };
@@ -135,7 +136,8 @@ impl Secret {
         let keys = self.0.clone();
         Arc::new(move |mut endpoint: Endpoint| {
             let Some(keys) = &keys else { return Ok(endpoint) };
-            // Ballista's scheduler always builds `http` URLs, for which TLS would be skipped.
+            // Ballista's scheduler always builds `http` URLs. Change them to `https`, or TLS would not be
+            // used.
             if let Some(address) = endpoint.uri().to_string().strip_prefix("http://") {
                 endpoint = create_grpc_client_endpoint(
                     format!("https://{address}"),
@@ -169,8 +171,8 @@ mod tests {
 
     use super::*;
 
-    /// The last two clients trust the server's certificate, but have no certificate or one made from another
-    /// secret. So it is the server that must refuse them.
+    /// The last two clients trust the server's certificate, so only the server can refuse the connection. One
+    /// of them has no certificate, and the other has a certificate made from another secret.
     #[tokio::test]
     async fn a_server_wants_a_certificate_of_its_own_secret() {
         let [ours, same, other] = [b"ours", b"ours", b"else"].map(|secret| Secret::new(secret).unwrap());

@@ -33,7 +33,8 @@ pub struct Parent {
 }
 
 impl Parent {
-    /// Waits for a signal, or for the end of the process that has started this one.
+    /// Waits for Ctrl-C or SIGTERM. With `--with-parent`, it also returns when the standard input is closed,
+    /// which happens when the parent process exits or tells this one to.
     pub async fn ended(&self) {
         tokio::select! {
             () = ended() => {}
@@ -44,7 +45,7 @@ impl Parent {
 
 async fn input_ended() {
     let (sender, ended) = oneshot::channel::<()>();
-    // Use a plain thread: the runtime would wait for one of its own threads at shutdown.
+    // Use a plain thread. On one of Tokio's threads, this blocking read would hold up the runtime's shutdown.
     std::thread::spawn(move || {
         let _sender = sender;
         std::io::copy(&mut std::io::stdin(), &mut std::io::sink())

@@ -1,8 +1,8 @@
 //! Simulates Ballista's graph of stages under our scheduling policy and under Ballista's own, with executors
 //! that die, freeze and resume. A seed determines each run.
 //!
-//! No data flows. Each task looks at the files that it is told to read: every partition of its input must be
-//! there, once.
+//! The simulation computes no data. Each task only checks the list of files that it is told to read: they
+//! must cover every partition of its input exactly once.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -87,13 +87,13 @@ impl Random {
 
 struct Executor {
     metadata: ExecutorMetadata,
-    /// False once the executor is killed. A frozen executor is still up, but not awake.
+    /// False once the executor is killed. Freezing clears `is_awake` instead.
     is_up: bool,
     is_awake: bool,
     /// Whether the scheduler considers the executor alive.
     is_known: bool,
-    /// The running tasks. A task that has read its input at its start already has its outcome; for the
-    /// others, the outcome is decided when they end.
+    /// The running tasks. Some tasks read their input when they start, so their outcome is already stored
+    /// here. The others have `None`, and read their input when they end.
     running: Vec<(TaskDescription, Option<Status>)>,
     statuses: Vec<TaskStatus>,
 }
@@ -104,7 +104,7 @@ impl Executor {
     }
 }
 
-/// What a task has written.
+/// A task's output file. `read` lists the input partitions from which it was made.
 struct File {
     read: Vec<usize>,
     /// `Some` if the task has repartitioned its output for a shuffle. The value is the number of partitions
