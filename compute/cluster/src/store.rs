@@ -1,5 +1,5 @@
-//! Access to the store for a cluster's processes: local copies of keys that a watch keeps
-//! current, and leases.
+//! Access to the store for a cluster's processes: the connection, leases, and local copies of key ranges that
+//! a watch keeps up to date.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::error::Error;
 use crate::secret::Secret;
 
-/// Seconds after which a silent process counts as dead.
+/// The TTL of a process's lease. A process that does not renew its lease for this long counts as dead.
 pub const LEASE_SECONDS: i64 = 5;
 
 /// The interval of keep-alive pings. Etcd closes a connection that pings more often than every 5 s, or that
@@ -80,7 +80,7 @@ impl Access {
             options = options.with_tls(tls);
         }
         let mut client = Client::connect(&self.endpoints, Some(options)).await?;
-        // The connection is made by the first call.
+        // The client connects lazily, so make one call to find out whether the store answers.
         match timeout(Duration::from_secs(5), client.get("/compute", None)).await {
             Ok(Err(etcd_client::Error::GRpcStatus(status))) if status.code() != tonic::Code::Unavailable => {
                 return Err(etcd_client::Error::GRpcStatus(status).into());
@@ -111,7 +111,7 @@ impl From<&KeyValue> for Entry {
     }
 }
 
-/// Entries by their key without the prefix.
+/// The entries under a prefix, by key. The prefix is stripped from the keys.
 pub type Keys = BTreeMap<String, Entry>;
 
 /// Keeps a copy of the keys with a prefix up to date for as long as the receiver exists. A slow reader misses
@@ -126,7 +126,8 @@ pub async fn follow(client: &Client, prefix: &'static str) -> Result<watch::Rece
             tokio::select! {
                 () = sender.closed() => return,
                 ended = watch_from(&mut client, prefix, revision, &sender) => {
-                    // Do not warn if the receiver is gone: an exiting client closes its connection.
+                    // Do not warn if the receiver is gone: the process is then exiting, and has closed the
+                    // connection itself.
                     if sender.is_closed() {
                         return;
                     }
@@ -136,7 +137,7 @@ pub async fn follow(client: &Client, prefix: &'static str) -> Result<watch::Rece
                 }
             }
             sleep(RETRY).await;
-            // Events may be missing, so the state is read again.
+            // The watch has ended, so changes may have been missed. Read all keys again.
             if let Ok((keys, at)) = read(&mut client, prefix).await {
                 revision = at;
                 sender.send_replace(keys);
@@ -186,7 +187,7 @@ async fn watch_from(
     Ok(())
 }
 
-/// A lease that is renewed until this is dropped.
+/// A lease that is renewed in the background until this value is dropped.
 pub struct Lease {
     pub id: i64,
     lost: watch::Receiver<bool>,
@@ -214,7 +215,7 @@ impl Lease {
         let _ = self.lost.clone().wait_for(|is_lost| *is_lost).await;
     }
 
-    /// Ends the lease, so that others need not wait.
+    /// Revokes the lease, so that other processes need not wait for it to expire.
     pub async fn revoke(mut self) {
         let revoked = timeout(Duration::from_secs(1), self.client.lease_revoke(self.id)).await;
         if !matches!(revoked, Ok(Ok(_))) {
@@ -238,7 +239,7 @@ async fn first_to_answer(access: &Access) -> Option<Client> {
     }
 }
 
-/// Renews a lease, and returns when it may have expired.
+/// Keeps renewing a lease. Returns only when the lease may have expired.
 async fn renew(mut client: Client, access: &Access, id: i64) {
     let limit = Duration::from_secs(LEASE_SECONDS as u64);
     let mut renewed = Instant::now();

@@ -1,4 +1,5 @@
-//! Runs a task on an executor: wraps Ballista's own execution, and adds what it lacks.
+//! Runs a task on an executor. It wraps Ballista's execution engine, and adds cancellation, reports of record
+//! counts, and error messages for the user.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -130,12 +131,13 @@ fn with_config(context: &TaskContext, config: SessionConfig) -> Arc<TaskContext>
     ))
 }
 
-/// Converts a task's error for the driver. Ballista decides by an error's type whether to retry a task, and
-/// shows the driver its `Debug` text.
+/// Converts a task's error for the driver. The error's type matters, because Ballista decides by it whether
+/// to retry the task. The driver gets only the error's `Debug` text, so `for_user` embeds the message in it.
 fn for_driver(error: DataFusionError) -> DataFusionError {
     let root = root(&error);
     if is_broken_transfer(root) {
-        // Ballista retries only I/O errors. The retry finds out whether the sending executor is gone.
+        // Return an I/O error, the only kind that Ballista retries. If the sending executor is dead, the
+        // retry fails to connect, and Ballista then knows that this executor's data is lost.
         log::warn!("a transfer broke off, the task will be tried again: {error}");
         return DataFusionError::IoError(std::io::Error::other(for_user(&error)));
     }
@@ -167,7 +169,7 @@ fn root(error: &DataFusionError) -> &DataFusionError {
     }
 }
 
-/// Returns true if the data from another executor ended early.
+/// Returns true if the error means that the transfer of shuffle data from another executor broke off.
 fn is_broken_transfer(root: &DataFusionError) -> bool {
     match root {
         DataFusionError::External(cause) => match cause.downcast_ref::<BallistaError>() {

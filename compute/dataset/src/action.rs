@@ -32,7 +32,7 @@ impl<T: Row> Dataset<T> {
         Ok(records)
     }
 
-    /// Returns DataFusion's plan, the last operator first.
+    /// Returns DataFusion's physical plan as text. The operator that runs last is at the top.
     pub fn explain(&self) -> Result<String, Error> {
         self.engine.explain(self.node())
     }
@@ -62,8 +62,8 @@ impl<T: Row> Dataset<T> {
 impl<T: 'static> Dataset<T> {
     /// Describes how the dataset is made: the steps of each stage, with their locations in the program.
     pub fn lineage(&self) -> String {
-        // This stage is never run; it only carries the steps. It is not added to the job, because printing
-        // the lineage must not change the stage numbers.
+        // This stage is never run; it only carries the steps. It belongs to a throwaway `Job`, because
+        // printing the lineage must not change the numbers of the real job's stages.
         let stage = Job::default().stage(self.steps.clone(), <()>::schema(), Arc::new(|_, _, _| Ok(())));
         Arc::new(Node::Stage { stage, inputs: self.inputs.clone(), side: None }).lineage()
     }
@@ -82,7 +82,8 @@ impl<T: 'static> Dataset<T> {
         Ok(records::<u64>(self.engine.collect(counted)?.into_iter().flatten())?.iter().sum())
     }
 
-    /// Folds each partition, beginning with `zero`, and merges the results in order.
+    /// Folds each partition with `add`, beginning with `zero`. Then combines the partitions' results with
+    /// `merge`, in order.
     #[track_caller]
     pub fn fold<A: Row + Clone + Sync>(
         &self,
@@ -102,7 +103,8 @@ impl<T: 'static> Dataset<T> {
         Ok(records(self.engine.collect(folded)?.into_iter().flatten())?.into_iter().fold(zero, merge))
     }
 
-    /// Calls `f` with each record, in the tasks. A task that is repeated calls it again.
+    /// Calls `f` with each record, inside the tasks, so on a cluster `f` runs on the executors. If a task is
+    /// retried, `f` sees its records again.
     #[track_caller]
     pub fn foreach(&self, f: impl Fn(T) + Send + Sync + 'static) -> Result<(), Error> {
         let (step, produce) = (Step::here("foreach"), self.produce.clone());

@@ -9,7 +9,8 @@ use tokio::sync::watch;
 
 use crate::error::Error;
 
-/// An extension of a task's configuration. The task has ended when the sender is dropped.
+/// Tells the stages of a task when the task has ended, which is when the channel's sender is dropped. It is
+/// stored as an extension in the task's `SessionConfig`.
 pub struct Attempt(pub watch::Receiver<()>);
 
 impl Attempt {

@@ -1,4 +1,5 @@
-//! `persist`: a dataset's record batches, kept in memory as far as the limit allows, and on disk beyond it.
+//! The cache behind `persist`. It keeps a dataset's record batches in memory, and spills to disk those that
+//! exceed the memory limit.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,7 +31,7 @@ pub struct Cache {
 #[derive(Clone)]
 enum Kept {
     Here(Vec<Arc<Partition>>),
-    /// The paths of one file per partition, on a cluster.
+    /// On a cluster, the batches are kept in one file for each partition. These are the files' paths.
     Files(Vec<String>),
 }
 

@@ -1,8 +1,9 @@
 //! Integer operators that fail on overflow, and casts that keep a number's digits. DataFusion's own integer
 //! operators wrap around instead.
 //!
-//! The checked forms replace DataFusion's before a plan is optimized, because the optimizer folds constants.
-//! As functions they also survive serialization to an executor.
+//! The checked forms replace DataFusion's before a plan is optimized, because the optimizer would otherwise
+//! fold constants with the wrapping operators. They are scalar functions, so they are preserved when a plan
+//! is serialized for an executor.
 
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ pub enum Checked {
     Cast,
     /// Like `Cast`, but a value that does not fit becomes null.
     TryCast,
-    /// Converts an integer or a decimal to a double, and fails if it is zero.
+    /// Converts an integer or a decimal to a double. Fails if the value is zero.
     Divisor,
     /// Converts a value to its [`median_type`].
     MedianOperand,
@@ -115,7 +116,8 @@ impl AnalyzerRule for Arithmetic {
     }
 }
 
-/// Replaces an operator by its checked form. The operands have the same type by now.
+/// Replaces an operator by its checked form. DataFusion's type coercion has already run, so both operands
+/// have the same type.
 fn checked(expression: Expr, schema: &DFSchema) -> Transformed<Expr> {
     let is_integer = |operand: &Expr| operand.get_type(schema).is_ok_and(|data_type| data_type.is_integer());
     match expression {
@@ -262,7 +264,7 @@ fn divisor(values: &ArrayRef) -> Result<ArrayRef, ArrowError> {
 }
 
 fn check_finite(values: &ArrayRef) -> Result<()> {
-    // Check list by list: the child array of a sliced list array still has items outside the slice.
+    // Check each list separately: the child array of a sliced list array also has items outside the slice.
     if let Some(lists) = values.as_list_opt::<i32>() {
         return lists.iter().flatten().try_for_each(|list| check_finite(&list));
     }

@@ -25,7 +25,7 @@ use crate::source::text::{self, TextFiles};
 use crate::stage::{Input, Stage, Task};
 use crate::step::{Flow, Step};
 
-/// The place where datasets are computed: threads of this process, or a cluster.
+/// The entry point for creating datasets. It computes them on threads of this process, or on a cluster.
 ///
 /// Patterns of files are those of a shell (`*`, `?`, `[a-z]`, `**`); a folder means the files in it, to any
 /// depth. Paths that begin with `s3://` are in a bucket of the server that the `AWS_*` variables name.
@@ -85,7 +85,8 @@ impl Context {
         self.columns(Step::here("csv"), Format::Csv, pattern, columns, &Options::default())
     }
 
-    /// Like [`csv`](Context::csv), with options for what cannot be inferred: `options.set("separator", ";")`.
+    /// Like [`csv`](Context::csv), with options that override inference, as in `options.set("separator",
+    /// ";")`.
     #[track_caller]
     pub fn csv_with<T: Row>(&self, pattern: &str, columns: &[&str], options: &Options) -> Dataset<T> {
         self.columns(Step::here("csv_with"), Format::Csv, pattern, columns, options)
@@ -156,7 +157,7 @@ impl Context {
         Dataset::new(&self.0, vec![node], step, Arc::new(read))
     }
 
-    /// Returns a dataset of the program's own records, in order.
+    /// Returns a dataset of records that the program has in memory. Their order is kept.
     #[track_caller]
     pub fn parallelize<T: Row>(&self, records: impl IntoIterator<Item = T>) -> Dataset<T> {
         let batches = Batches::new(records.into_iter()).collect();
@@ -170,7 +171,7 @@ impl Context {
         self.register_files_with(name, pattern, &Options::default())
     }
 
-    /// Like [`register_files`](Context::register_files), with options for what cannot be inferred.
+    /// Like [`register_files`](Context::register_files), with options that override inference.
     pub fn register_files_with(&self, name: &str, pattern: &str, options: &Options) -> Result<(), Error> {
         if self.0.job.is_replay() {
             // An executor receives finished plans, so it needs no tables to rebuild a job's stages.
@@ -185,7 +186,7 @@ impl Context {
         self.wait(async move { FileTable::new(&inputs, &pattern, options).await })
     }
 
-    /// Describes how files would be read as a table, and what would be left out.
+    /// Describes how the files of a pattern would be read as a table, and which of them would be skipped.
     pub fn describe(&self, pattern: &str, options: &Options) -> Result<Layout, Error> {
         let table = self.file_table(pattern, options)?;
         let mut layout = Arc::unwrap_or_clone(table.layout());
@@ -231,7 +232,8 @@ impl Context {
         &self.0.session
     }
 
-    /// Returns the counters of the last action's tasks. Failed tasks are not counted.
+    /// Returns the totals of the counters that the last action's tasks have set. Failed tasks are not
+    /// counted.
     pub fn counters(&self) -> BTreeMap<String, u64> {
         self.0.counters()
     }

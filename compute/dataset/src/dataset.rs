@@ -1,7 +1,7 @@
 //! [`Dataset`], and its narrow steps: those that look at one record at a time.
 //!
-//! Narrow steps are fused. A record is pushed through all closures of a stage in one loop, with one indirect
-//! call for each step, and becomes columns only where a shuffle or an action needs them.
+//! Narrow steps are fused: a record is pushed through all closures of a stage in one loop, with one indirect
+//! call for each step. Records are encoded as Arrow columns only where a shuffle or an action needs that.
 
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -28,7 +28,8 @@ pub struct Dataset<T> {
     /// The steps of the current stage: those applied to `inputs` so far.
     pub(crate) steps: Vec<Step>,
     pub(crate) produce: Produce<T>,
-    /// True if the records are those of the only input, unchanged.
+    /// True if the records are exactly the output of the only input node. `node` can then return that node,
+    /// instead of adding a stage that decodes and encodes them.
     is_stored: bool,
 }
 
@@ -56,7 +57,7 @@ impl<T: 'static> Dataset<T> {
         Dataset { engine: self.engine.clone(), inputs: self.inputs.clone(), steps, produce, is_stored: false }
     }
 
-    /// Ends the stage: `write` pushes the records that the next stage reads.
+    /// Ends the current stage, and returns its node. `write` produces the stage's output records.
     pub(crate) fn stage<U: Row>(
         &self,
         step: Option<Step>,
@@ -206,7 +207,8 @@ impl<T: Row> Dataset<T> {
 
     pub(crate) fn from_source(engine: &Arc<Engine>, step: Step, source: impl Source + 'static) -> Self {
         let node = Arc::new(Node::Source { step, source: Box::new(source) });
-        // A source has its own column names, so its batches cannot be passed on as they are.
+        // A source's columns are not named `c0`, `c1` and so on, so its batches cannot be passed on
+        // unchanged.
         Dataset { is_stored: false, ..Dataset::read(engine, node, 0, step) }
     }
 
@@ -226,7 +228,8 @@ impl<T: Row> Dataset<T> {
         Dataset::read(&self.engine, union, 0, Step::here("union"))
     }
 
-    /// Divides the records into `partitions`, at least one, by their hash.
+    /// Redistributes the records over `partitions` partitions (at least one), by the hash of the whole
+    /// record.
     #[track_caller]
     pub fn repartition(&self, partitions: usize) -> Dataset<T> {
         let node =
@@ -234,8 +237,8 @@ impl<T: Row> Dataset<T> {
         Dataset::read(&self.engine, Arc::new(node), 0, Step::here("repartition"))
     }
 
-    /// Keeps the records once the first action has computed them, in memory as far as the limit allows, and
-    /// on disk beyond it.
+    /// Caches the records when an action first computes them. They are kept in memory, and those that exceed
+    /// the memory limit spill to disk.
     #[track_caller]
     pub fn persist(&self) -> Dataset<T> {
         let (step, input) = (Step::here("persist"), self.node());
@@ -243,7 +246,7 @@ impl<T: Row> Dataset<T> {
         Dataset::read(&self.engine, Arc::new(Node::Cache(cache, input)), 0, step)
     }
 
-    /// Frees what [`persist`](Dataset::persist) keeps. The next action computes it again.
+    /// Frees the records that [`persist`](Dataset::persist) has cached. The next action computes them again.
     pub fn unpersist(&self) {
         for input in &self.inputs {
             if let Node::Cache(cache, _) = &**input {

@@ -1,5 +1,5 @@
-//! Arithmetic and casts that mix decimals and floating-point numbers. A query's answer must not depend on
-//! which of the two types a column of prices has.
+//! Arithmetic and casts that mix decimals and floating-point numbers. A query must give the same answer
+//! whether a column, of prices for example, is stored as decimals or as doubles.
 //!
 //! DataFusion converts between them by multiplying with a power of ten, which rounds: the double 8.2 then
 //! differs from the decimal 8.20. It also truncates quotients of decimals.
@@ -20,8 +20,8 @@ use datafusion::sql::sqlparser::ast::BinaryOperator::{Divide, Eq, Gt, GtEq, Lt, 
 
 use crate::checked::Checked;
 
-/// Converts decimals to doubles in divisions, and in comparisons with doubles. The opposite conversion would
-/// fail for a double that is NaN.
+/// A planner that converts decimals to doubles in divisions, and in comparisons with doubles. Converting the
+/// double to a decimal instead would fail for NaN.
 #[derive(Debug)]
 pub struct Decimals;
 
@@ -43,7 +43,7 @@ impl ExprPlanner for Decimals {
         if !is_mixed || !types.iter().all(DataType::is_numeric) || !types.iter().any(DataType::is_decimal) {
             return Ok(PlannerResult::Original(binary));
         }
-        // Dividing exact numbers by zero must stay an error, although doubles would give infinity.
+        // Dividing integers or decimals by zero must stay an error, although doubles would give infinity.
         let right = match binary.op == Divide && !types.iter().any(DataType::is_floating) {
             true => Checked::Divisor.function().call(vec![binary.right]),
             false => as_double(binary.right),
@@ -72,7 +72,8 @@ fn median_operand(operand: Expr) -> Expr {
     Checked::MedianOperand.function().call(vec![operand])
 }
 
-/// Returns the type in which a median is computed. The mean of the two middle values can need another digit.
+/// Returns the type in which a median is computed. It may differ from the operand's type, because the mean of
+/// the two middle values can need one more decimal place.
 pub fn median_type(operand: &DataType) -> DataType {
     match operand {
         DataType::Decimal128(_, 0) => DataType::Decimal128(38, 1),
@@ -81,7 +82,7 @@ pub fn median_type(operand: &DataType) -> DataType {
     }
 }
 
-/// Returns true if [`exact_cast`] is needed.
+/// Returns true if Arrow's own cast between these types may round wrongly, so that [`exact_cast`] is needed.
 pub fn is_inexact(from: &DataType, to: &DataType) -> bool {
     matches!(
         (from, to),

@@ -1,4 +1,4 @@
-//! From records to record batches and back.
+//! Converts records to Arrow record batches and back.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use crate::row::{Reader, Row, Writer};
 use crate::stage::{Input, Run, Task};
 use crate::step::{Flow, Halt, beginning, with_record};
 
-/// A batch is emitted at this many rows or at `BATCH_BYTES`, so that long records do not pile up.
+/// A batch is emitted when it has this many rows, or earlier if it reaches `BATCH_BYTES`. The limit in bytes
+/// keeps batches of long records small.
 pub const BATCH_ROWS: usize = 8192;
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -132,7 +133,7 @@ pub fn first<T: Row>(batch: Option<&RecordBatch>) -> Flow<T> {
     Ok(first.unwrap_or_default())
 }
 
-/// Returns the beginning of a record, for messages.
+/// Formats a row of a batch for an error message, truncated if it is long.
 pub fn show(batch: &RecordBatch, row: usize) -> String {
     let options = FormatOptions::default();
     let column = |column: &ArrayRef| match ArrayFormatter::try_new(column, &options) {

@@ -41,9 +41,9 @@ use crate::warnings::Warnings;
 pub struct Settings {
     /// The number of partitions. At least one; by default, one for each processor.
     pub partitions: usize,
-    /// Memory for tables, sorts and persisted datasets, by default half of what the machine has. What does
-    /// not fit goes to the disk. Single records, and the values of one key where they are needed together,
-    /// are not counted.
+    /// The memory limit for hash tables, sorts and persisted datasets; by default, half of the machine's
+    /// memory. Data beyond it spills to disk. The limit does not cover the record that is being processed, or
+    /// the values of one key in steps that need them all at once, such as `group_by_key`.
     pub memory_bytes: usize,
     /// An existing folder for what does not fit into memory. By default the system's temporary folder.
     pub scratch: Option<PathBuf>,
@@ -70,7 +70,8 @@ fn machine_memory_bytes() -> usize {
 /// Returns the configuration of DataFusion's sessions.
 pub fn configuration(settings: &Settings) -> SessionConfig {
     let partitions = settings.partitions.max(1);
-    // Each sorting partition reserves this much for its final merge. The default could exceed a low limit.
+    // The memory that each partition's sort reserves for its final merge. DataFusion's default of 10 MiB
+    // could exceed a low memory limit.
     let for_merging = (settings.memory_bytes / partitions / 8).min(10 << 20);
     // DataFusion sizes batches by rows, not by bytes, and a sort holds several batches at once. So a lower
     // memory limit needs fewer rows per batch. With records of 1 KiB, this makes a batch an eighth of a
@@ -165,8 +166,8 @@ impl Engine {
         }
     }
 
-    /// Runs a job on the engine's runtime, and returns when all threads of that job have ended. Can be called
-    /// from anywhere, also from asynchronous code, which then blocks.
+    /// Runs the future that `job` returns on the engine's runtime, and blocks until all threads that it
+    /// started have ended. It may also be called from asynchronous code, but it blocks there too.
     pub fn wait<R, F>(&self, job: impl FnOnce(Arc<TaskContext>) -> F) -> Result<R, Error>
     where
         R: Send + 'static,
@@ -192,7 +193,7 @@ impl Engine {
                 }
             };
             threads.ended().await;
-            // The receiver is waiting for this result.
+            // Sending cannot fail: the calling thread is blocked in `recv` below.
             let _ = send.send(result);
         });
         receive.recv().unwrap_or_else(|_| Err(Error::Context("the job panicked".into())))
@@ -212,7 +213,7 @@ impl Engine {
         Ok(output.partitions)
     }
 
-    /// Collects the first partitions that together have `rows` records.
+    /// Collects batches in partition order until they contain at least `rows` records, or the data ends.
     pub fn take(&self, node: &Arc<Node>, rows: usize) -> Result<Vec<RecordBatch>, Error> {
         self.run(|| self.take_once(node.clone(), rows))
     }
@@ -259,7 +260,7 @@ impl Engine {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        // Dropping a runtime blocks, which asynchronous code must not do.
+        // A plain drop of a runtime blocks, which is not allowed if asynchronous code drops the engine.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }

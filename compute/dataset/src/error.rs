@@ -10,7 +10,7 @@ use datafusion::error::DataFusionError;
 
 use crate::step::Step;
 
-/// Why an action failed. Nothing has been written to the output then.
+/// Why an action failed. A failed action leaves no partial output.
 #[derive(Clone, Debug)]
 pub enum Error {
     /// A step failed: its closure panicked, its command failed, or its input is missing or damaged.
@@ -33,8 +33,8 @@ impl Error {
     }
 }
 
-/// A value that contradicts what a sample of its file has shown. The plan can run again after the types are
-/// inferred from the whole file.
+/// The error that a value does not fit the schema that was inferred from a sample of its file. The plan can
+/// run again after the types have been inferred from the whole file.
 #[derive(Clone, Debug)]
 pub struct SchemaMismatch {
     pub path: PathBuf,
@@ -69,7 +69,7 @@ impl SchemaMismatch {
     }
 }
 
-/// Converts the error of an input to DataFusion's error type.
+/// Wraps an error from reading an input in DataFusion's error type.
 pub fn unreadable(cause: impl fmt::Display) -> DataFusionError {
     Error::Engine(cause.to_string()).into()
 }

@@ -56,13 +56,13 @@ fn counted(stream: SendableRecordBatchStream, read: Arc<Read>) -> SendableRecord
 /// The settings of a stage in one plan, apart from its inputs.
 #[derive(Clone, Debug, Default)]
 pub struct Setting {
-    /// The stage's number in the plan, if that plan runs on a cluster.
+    /// The stage's number in the plan. It is set only if the plan runs on a cluster.
     pub node: usize,
     /// If a task runs only some of the stage's partitions, it renumbers them from 0. This list then maps each
     /// of the task's numbers to the partition's number in the whole plan.
     pub partitions: Vec<usize>,
-    /// Side data, which the driver computed before the stage started. It is not captured in a closure, so
-    /// that it can be sent to executors.
+    /// Side data: a value that the driver computed for the stage, such as the key ranges of a sort. It is
+    /// stored here rather than captured in a closure, so that it can be sent to executors.
     pub side: Option<RecordBatch>,
     /// Whether the stage reads only data from outside the plan, such as files. Errors of its inputs are then
     /// reported as errors of its first step.

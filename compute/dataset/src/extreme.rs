@@ -1,7 +1,8 @@
-//! `min` and `max` of floating-point numbers in groups.
+//! `min` and `max` of floating-point numbers, for queries with `GROUP BY`.
 //!
-//! DataFusion's versions start from the largest finite number, which is wrong for infinities. With NaN, their
-//! result depends on the order of the rows. The versions here order values as `ORDER BY` does.
+//! DataFusion's accumulators start from the largest or smallest finite number, so a group with only
+//! infinities gets a wrong result. With NaN, their result depends on the order of the rows. The versions here
+//! order values as `ORDER BY` does.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -33,8 +34,8 @@ pub fn is_extreme(function: &AggregateUDF) -> bool {
     function.inner().is::<Extreme>()
 }
 
-/// Wraps DataFusion's `min` or `max`. A new value replaces the current one if their comparison
-/// gives this `Ordering`.
+/// Wraps DataFusion's `min` or `max`. The `Ordering` is `Less` for `min` and `Greater` for `max`: a new value
+/// replaces the current extreme if it compares to it that way.
 #[derive(Debug, Eq, Hash, PartialEq)]
 struct Extreme(Arc<AggregateUDF>, Ordering);
 

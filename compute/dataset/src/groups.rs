@@ -16,7 +16,7 @@ use crate::row::{Key, Reader, Row};
 use crate::stage::{Input, Task};
 use crate::step::Flow;
 
-/// Reads groups of `(K, V)` whose columns begin at `from`.
+/// Reads sorted `(K, V)` records, one key at a time. Their columns begin at the index `from` of each batch.
 pub struct Groups<'a, K: Row, V: Row> {
     input: &'a mut Input,
     from: usize,
@@ -79,8 +79,8 @@ impl<'a, K: Key, V: Row> Groups<'a, K, V> {
         Ok(values)
     }
 
-    /// Returns the beginning of the record that was read last, for messages. Empty if the current batch does
-    /// not contain that record.
+    /// Formats the record that was read last, for an error message. Returns an empty string if the current
+    /// batch does not contain that record.
     pub fn last_record(&self) -> String {
         match &self.batch {
             Some((batch, ..)) if self.row > 0 => show(batch, self.row - 1),
@@ -89,7 +89,7 @@ impl<'a, K: Key, V: Row> Groups<'a, K, V> {
     }
 }
 
-/// Sorts a stream within the task, by its leading columns. DataFusion spills what does not fit into memory.
+/// Sorts a stream within the task, by its first `keys` columns. DataFusion spills to disk if necessary.
 pub fn sorted(
     task: &Task,
     schema: SchemaRef,
@@ -104,7 +104,7 @@ pub fn sorted(
     Ok(Input::new(plan.execute(0, task.context.clone())?, task))
 }
 
-/// A stream as a leaf of a plan that runs once.
+/// Adapts an existing stream to be the leaf of a plan. The plan can be executed only once.
 struct Once {
     schema: SchemaRef,
     stream: Mutex<Option<SendableRecordBatchStream>>,

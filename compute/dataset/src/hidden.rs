@@ -12,8 +12,8 @@ use datafusion::physical_plan::{
 
 use crate::plan::Plan;
 
-/// A dataset's plan, hidden from the optimizer, which would remove shuffles and sorts whose purpose it cannot
-/// know.
+/// Wraps a dataset's plan so that the query optimizer cannot see into it. The optimizer would remove shuffles
+/// and sorts, because it cannot know that the dataset's closures depend on them.
 #[derive(Debug)]
 pub struct DatasetExec(pub Plan);
 

@@ -15,11 +15,11 @@ use crate::step::Step;
 /// Numbers the stages that a program makes, and can keep them for lookup.
 #[derive(Default)]
 pub struct Job {
-    /// The name that other processes need to build the stages again. Empty for a program that runs in one
-    /// process.
+    /// The job's description, from which other processes build the stages again. Empty for a program that
+    /// runs in one process.
     name: Arc<str>,
     next: AtomicUsize,
-    /// The stages in order, if they will be looked up later.
+    /// The stages, by number. They are kept only on an executor, which looks them up to decode plans.
     kept: Option<Mutex<Vec<Arc<Stage>>>>,
 }
 
