@@ -67,7 +67,7 @@ impl ExitReasons {
             // An error means that the member was stopped gracefully.
             let end = match fatal.recv() {
                 Ok(StopReason::Failed(why)) => End::Fatal(format!("member {name} cannot go on: {why}")),
-                // etcd's text, which scripts search for.
+                // The message includes etcd's wording, because scripts search for it.
                 Ok(StopReason::Removed) => {
                     let why = format!(
                         "member {name}: the member has been permanently removed from the cluster; the data-dir used by \

@@ -1,10 +1,10 @@
 //! The flags of `quorate serve`: etcd's names and syntax, in one table.
 //!
-//! Source: etcd's command line (`docs/etcd/reference.md`, "Flags"), which follows Go's `flag` package. One or
-//! two dashes; `--flag=value` or `--flag value`; a boolean is `--flag` or `--flag=false`, never
-//! `--flag false`; the last of several wins. Every flag has an environment variable: `ETCD_` and its name in
-//! capitals with `_` for `-`. A flag on the command line takes precedence over it, and an empty variable
-//! counts as unset.
+//! Source: etcd's command line (`docs/etcd/reference.md`, "Flags"), which follows Go's `flag` package. A flag
+//! has one or two dashes, and is written `--flag=value` or `--flag value`. A boolean is `--flag` or
+//! `--flag=false`, never `--flag false`. If a flag is repeated, the last value wins. Every flag has an
+//! environment variable: `ETCD_` and its name in capitals with `_` for `-`. A flag on the command line takes
+//! precedence over its variable, and an empty variable counts as unset.
 //!
 //! [`Effect`] separates flags that are harmless to ignore from those that are not. Manifests written for etcd
 //! carry many flags that tune something that does not exist here; they are accepted with a warning. Other
@@ -12,8 +12,8 @@
 //! discovery of a cluster. Starting without that effect is worse than not starting. A flag set to its default
 //! is always accepted.
 //!
-//! A command line that cannot be parsed ends with exit code 2 and the usage, as in etcd; a refused one with
-//! exit code 1.
+//! If the command line cannot be parsed, the process prints the usage and exits with code 2, as etcd does. If
+//! the command line is parsed but refused, the exit code is 1.
 
 use std::collections::BTreeMap;
 

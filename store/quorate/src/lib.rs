@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `serve` | [`serve`], with etcd's flags in [`flags`] |
 //! | `dev` | [`dev`]: a whole cluster in one process |
-//! | `get`, `put`, `lock`, `member` and all others of a client | [`quorate_ctl`] |
+//! | `get`, `put`, `lock`, `member` and the other client commands | [`quorate_ctl`] |
 //! | `snapshot restore` | [`restore`] |
 //! | `bench` | [`quorate_bench`] |
 //! | `manual`, hidden | [`manual`]: man pages and `docs/operate/flags.md` |

@@ -43,7 +43,7 @@ pub(crate) fn start(level: LogLevel, format: LogFormat, targets: &[LogTarget]) -
     };
     // The target `quorate` is a prefix, so it matches all crates of this workspace.
     let filter = Targets::new().with_default(level.min(LevelFilter::WARN)).with_target("quorate", level);
-    // `s3s` reports every refused request as an error, with parts of its body.
+    // Silence `s3s`, because it logs every refused request as an error, with parts of the request's body.
     let filter = filter.with_target("s3s", LevelFilter::OFF);
     let outputs: Vec<Queue> = targets.iter().map(open).collect::<Result<_, _>>()?;
     let writers = outputs.iter().map(|output| BoxMakeWriter::new(output.clone()));

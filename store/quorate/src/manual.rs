@@ -2,8 +2,8 @@
 //! the command line.
 //!
 //! The command is hidden: `cargo xtask package` and `cargo xtask flags` call it. It is part of the binary
-//! because nothing else knows all commands, and so a package always describes the binary that it contains.
-//! That makes the binary less than 1 % larger.
+//! because only the binary knows all commands, and so that the man pages in a package always match its
+//! binary. The command makes the binary less than 1 % larger.
 
 use std::fs;
 use std::io::{self, Write};

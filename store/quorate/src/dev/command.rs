@@ -1,7 +1,7 @@
 //! `quorate dev -- COMMAND`: a cluster for as long as a command runs, such as a test suite.
 //!
-//! The command finds the cluster through etcdctl's variables, and `quorate` on its path. Its exit code
-//! becomes that of `quorate dev`.
+//! The command finds the cluster through etcdctl's environment variables, and this binary's folder is added
+//! to its `PATH`. The command's exit code becomes that of `quorate dev`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -3,9 +3,9 @@
 //! The access key is a setting of the members and is stored nowhere, so a cluster whose S3 is not used has
 //! the same data as one without S3.
 //!
-//! A command gets AWS's variables only with `--aws-env`. The command may have AWS credentials of its own that
-//! cannot be detected here, such as its machine's role. The variables would override those credentials and
-//! redirect the command's requests.
+//! The command of `quorate dev -- COMMAND` gets AWS's environment variables only with `--aws-env`. The
+//! command may have AWS credentials of its own that cannot be detected here, such as its machine's role. The
+//! variables would override those credentials and redirect the command's requests.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -36,8 +36,8 @@ pub(super) fn avoid_taken_ports(configs: &mut [Config]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the environment variables for AWS's clients. `authority` is the certificate authority of the
-/// members.
+/// Returns the environment variables for AWS's clients. `authority` is the certificate file of the CA that
+/// signed the members' certificate.
 pub(super) fn variables(endpoint: &Url, authority: Option<&Path>) -> Variables {
     let endpoint = endpoint.to_string();
     let values = [

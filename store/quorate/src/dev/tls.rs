@@ -1,6 +1,7 @@
 //! Certificates for `quorate dev --tls`: an authority, one certificate for all members, and one for clients.
 //!
-//! They are created only if the file of the authority's certificate is known not to exist.
+//! They are created only if the authority's certificate, `ca.pem`, does not exist. If the check for that file
+//! fails, nothing is overwritten.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@
 //! Keys are the flags' names; only the TLS files and the socket's options have sections of their own.
 //! Durations are numbers of nanoseconds, and lists may be written as YAML lists.
 //!
-//! Source: `server/embed/config.go`, the tags of `Config`, `configYAML` and `securityConfig`.
+//! Source: etcd's `server/embed/config.go`, the struct tags of `Config`, `configYAML` and `securityConfig`.
 
 use std::path::Path;
 
@@ -46,7 +46,7 @@ const SECTIONS: [(&str, &[(&str, &str)]); 3] = [
     ("socket-options", &[("reuse-port", "socket-reuse-port"), ("reuse-address", "socket-reuse-address")]),
 ];
 
-/// Reads a file. It replaces all other settings.
+/// Reads the configuration file at `path`. The caller uses the result in place of all other settings.
 pub(super) fn read(path: &str) -> Result<Values, FlagError> {
     let refuse = |why: String| FlagError::File { path: path.into(), why };
     let text = std::fs::read_to_string(Path::new(path)).map_err(|error| refuse(error.to_string()))?;

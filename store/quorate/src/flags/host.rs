@@ -17,8 +17,8 @@ pub(super) fn default_address() -> Option<IpAddr> {
     v4.or_else(|| address(default_interface_v6(&routes_v6)?, IpAddr::is_ipv6))
 }
 
-/// Returns the interface with the route to 0.0.0.0/0. Lines are `interface destination gateway flags …`, with
-/// a heading.
+/// Returns the interface with the route to 0.0.0.0/0. After a header line, each line of `routes` has the form
+/// `interface destination gateway flags …`.
 fn default_interface(routes: &str) -> Option<&str> {
     routes.lines().skip(1).find_map(|route| {
         let mut fields = route.split_ascii_whitespace();

@@ -167,8 +167,8 @@ pub(crate) fn help() -> String {
     out
 }
 
-/// Returns `quorate serve` as clap describes commands, for its man page. The flags themselves are parsed by
-/// [`super::parse`].
+/// Describes `quorate serve` as a clap command, from which its man page is generated. The flags themselves
+/// are parsed by [`super::parse`].
 pub(crate) fn command() -> clap::Command {
     let described = |title: &'static str, flag: &'static Flag| {
         let arg = clap::Arg::new(flag.name).long(flag.name).help(flag.help).help_heading(title);
@@ -268,8 +268,8 @@ fn rows<'a>(names: impl Iterator<Item = &'a str>) -> String {
     rows.join(",\n") + "\n"
 }
 
-/// Formats a text as Markdown that is also safe in a table: flags become code, and nothing ends a cell or
-/// begins a tag.
+/// Formats a text as Markdown that is also safe in a table: flag names are put in backticks, and `|` and `<`
+/// are escaped, because they would end the cell or begin an HTML tag.
 fn cell(text: &str) -> String {
     let flag = |word: &str| {
         let end = word.find(|c: char| !c.is_ascii_alphanumeric() && c != '-').unwrap_or(word.len());

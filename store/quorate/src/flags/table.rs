@@ -76,7 +76,7 @@ pub(super) enum Effect {
     Honoured,
     /// No effect, which is harmless: a warning is logged.
     None,
-    /// The member refuses to start, for this reason.
+    /// The member refuses to start. The string is the reason that it gives.
     Refused(&'static str),
 }
 
@@ -348,7 +348,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "",
         "Name=true,...; etcd's names are known, only InitialCorruptCheck has an effect",
     ),
-    // Tuning of something that does not exist here, and optional features.
+    // Flags that are safe to ignore: they tune parts of etcd that Quorate lacks, or enable optional features.
     none("snapshot-catchup-entries", Number, "5000"),
     none("initial-election-tick-advance", Bool, "true"),
     none("max-snapshots", Number, "5"),
@@ -381,7 +381,7 @@ pub(super) const FLAGS: &[Flag] = &[
     none("distributed-tracing-service-name", Text, "etcd"),
     none("distributed-tracing-instance-id", Text, ""),
     none("distributed-tracing-sampling-rate", Number, "0"),
-    // Flags of older releases: features that are always on now, or that no longer exist.
+    // Flags of older etcd releases, for features that are always on now, or that no longer exist.
     none("experimental-compact-hash-check-enabled", Bool, "false"),
     none("experimental-stop-grpc-service-on-defrag", Bool, "false"),
     none("experimental-txn-mode-write-with-shared-buffer", Bool, "true"),
@@ -420,7 +420,7 @@ pub(super) const FLAGS: &[Flag] = &[
     refused("discovery-password", Text, "", DISCOVERY),
 ];
 
-/// Flags that older releases had with the prefix `experimental-`.
+/// Flags that older etcd releases had with the prefix `experimental-`.
 pub(super) const ALIASES: &[&str] = &[
     "compact-hash-check-time",
     "corrupt-check-time",

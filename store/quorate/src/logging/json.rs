@@ -1,4 +1,4 @@
-//! Lines as etcd writes them with `--log-format=json`, for which log shippers have rules:
+//! Formats log lines as etcd does with `--log-format=json`, because log shippers have rules for that format:
 //! `{"level":"info","ts":"2026-01-31T12:00:00.000Z","caller":"start/publish.rs:41","msg":"…"}`, and then the
 //! event's fields.
 

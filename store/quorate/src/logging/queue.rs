@@ -76,7 +76,7 @@ impl Counts {
 fn write(mut output: impl Write, waiting: &Receiver<Vec<u8>>, counts: &Counts) {
     let mut reported = 0;
     for line in waiting {
-        // There is nowhere to report an error to.
+        // A write error is ignored, because the log is the only place where it could be reported.
         let _ = output.write_all(&line).and_then(|()| output.flush());
         counts.written.fetch_add(1, Ordering::SeqCst);
         let dropped = counts.dropped.load(Ordering::SeqCst);

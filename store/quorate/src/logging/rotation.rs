@@ -3,7 +3,8 @@
 //! Names, settings and defaults are etcd's, which takes them from the package `lumberjack`: `etcd.log`
 //! becomes `etcd-2026-01-31T12-00-00.000.log`.
 //!
-//! Only files with such a name are deleted, and only those that exceed the configured number or age.
+//! Rotated files are deleted when they exceed the configured number or age. Files with other names are never
+//! deleted.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
