@@ -33,14 +33,14 @@ pub struct Node {
     pub timeout: u32,
     /// The connection to the leader was lost, and nothing has been heard from the leader since.
     pub unreachable: bool,
-    /// This voter's promise to a leader that reads by lease.
+    /// This voter's promise not to elect another node while its leader serves reads under a lease.
     pub lease: VoterLease,
     /// The number of the last write requested.
     pub seq: Seq,
     /// The last write of [`WriteOp::Meta`]; messages that depend on a vote or promise wait for it.
     pub meta_seq: Seq,
     pub durable: Seq,
-    /// Changes that recovery requires, written at the first step.
+    /// The changes that must be made on disk after a restart. They are requested at the first step.
     recovery: Vec<WriteOp>,
     pub reads: FollowerReads,
     forwards: Forwards,
@@ -128,7 +128,7 @@ impl Node {
         self.meta_seq = self.write(vec![WriteOp::Meta { promised, joined }], out);
     }
 
-    /// Requests the writes that recovery requires. Must be called before the first step.
+    /// Requests the writes that recovery requires. Must be called before the core handles its first event.
     pub fn write_recovery<M>(&mut self, out: &mut Effects<M>) {
         if !self.recovery.is_empty() {
             let ops = core::mem::take(&mut self.recovery);
@@ -167,8 +167,9 @@ impl Node {
         self.restart_timer(draw);
     }
 
-    /// Returns true if a follower must campaign: its timeout has expired, and no lease promise forbids it. A
-    /// candidate votes for itself, and a promise to a leader forbids that vote like any other.
+    /// Returns true if a follower must campaign: its timeout has expired, and no lease promise forbids it.
+    /// The promise matters because a candidate votes for itself, which breaks the promise just as a vote for
+    /// another candidate would.
     pub fn is_election_due(&self) -> bool {
         self.elapsed >= self.timeout && !self.lease.forbids(self.id())
     }
@@ -185,9 +186,9 @@ impl Node {
             || self.lease.forbids(candidate)
     }
 
-    /// Brings the next campaign forward when the connection to `peer` is lost or established.
+    /// Schedules an earlier campaign when the connection to `peer` is lost or established.
     ///
-    /// If `peer` was the leader, its process may have ended. A lost connection reveals that at once, whereas
+    /// If `peer` was the leader, its process may have ended. A lost connection reveals this at once, whereas
     /// missing heartbeats reveal it only after a timeout. So the node campaigns unless it hears the leader
     /// within two heartbeats. If only this connection is broken, PreVote makes the campaign harmless: voters
     /// that hear the leader refuse.
@@ -203,7 +204,7 @@ impl Node {
         }
     }
 
-    /// Brings the next campaign forward once the leader has been silent for the shortest election timeout. By
+    /// Schedules an earlier campaign once the leader has been silent for the shortest election timeout. By
     /// then the other voters no longer refuse candidates, so there is no reason to wait out the random part
     /// of the timeout. A follower calls this on every tick.
     pub fn on_silence(&mut self, membership: &Membership) {

@@ -1,9 +1,9 @@
 //! Messages that wait for a write.
 //!
-//! The one place where "durable before sent" is enforced: a host puts every
-//! [`Effect::Send`](crate::Effect::Send) in here and sends only what comes out. Messages to one receiver
-//! leave in the order they were put in, except that a message which waits for nothing may overtake others
-//! that wait.
+//! This is the only place that keeps a message from being sent before the write it depends on is durable: a
+//! host puts every [`Effect::Send`](crate::Effect::Send) in here and sends only what comes out. Messages to
+//! one receiver leave in the order they were put in, except that a message which waits for nothing may
+//! overtake others that wait.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

@@ -7,15 +7,16 @@
 //! # Batching on completion
 //!
 //! While a message is in flight to a replicating peer, new proposals wait and go out as one message when the
-//! answer arrives; a second message is only put in flight when it is full. In measurements this is faster
-//! than pipelining every proposal, wherever a round trip costs no more than an fsync (docs/learn/raft.md). On
-//! a link with high latency the messages fill up, so that several are in flight anyway.
+//! answer arrives; a second message is sent before that answer only if the waiting proposals fill it. In
+//! measurements this is faster than pipelining every proposal, wherever a round trip costs no more than an
+//! fsync (docs/learn/raft.md). On a link with high latency the messages fill up, so that several are in
+//! flight anyway.
 //!
 //! # Invariants
 //!
 //! 1. `matched < next`.
 //! 2. `matched` never goes back within one leadership, except for a peer that reports that its disk has lost
-//!    what it had acknowledged.
+//!    acknowledged entries.
 
 use alloc::collections::VecDeque;
 
@@ -329,7 +330,8 @@ mod tests {
         assert_eq!((peer.state, peer.next), (ProgressState::Probe { paused: true }, Index(1)));
     }
 
-    /// A peer whose disk was lost rejects what it once acknowledged: this must not cause a storm of probes.
+    /// A peer whose disk was lost rejects entries that it once acknowledged. These rejections must not cause
+    /// a storm of probes.
     #[test]
     fn what_was_acknowledged_is_not_probed_for_again() {
         let mut peer = Peer::<()>::new(Index(1));

@@ -1,5 +1,5 @@
-//! Quorums of one configuration. A core uses [`Membership`](crate::Membership), which has two configurations
-//! while it changes.
+//! Quorums of one set of voters. A core uses them through [`Membership`](crate::Membership), which holds two
+//! such sets, the old and the new, during a membership change.
 
 use alloc::vec::Vec;
 
@@ -47,9 +47,9 @@ impl Voters {
         }
     }
 
-    /// Returns how many voters elect a leader, so that they intersect every write quorum (Howard, Malkhi and
-    /// Spiegelman, "Flexible Paxos", 2016: two election quorums need not intersect). A majority if `write`
-    /// is 0.
+    /// Returns how many votes a leader needs: enough that its voters intersect every write quorum (Howard,
+    /// Malkhi and Spiegelman, "Flexible Paxos", 2016: two election quorums need not intersect). If `write` is
+    /// 0, that is a majority.
     pub fn election_quorum(&self, write: u32) -> usize {
         match write {
             0 => self.quorum(),

@@ -5,8 +5,9 @@
 //! began. The leader numbers the rounds, and one is in flight at a time: reads that arrive meanwhile share
 //! the next. A follower asks its leader for the index and serves the read itself.
 //!
-//! A follower identifies its requests by a token, counted from a random start in each incarnation: a reply to
-//! a request of an earlier incarnation must not answer a later one (etcd issue 20418 is about such a mix-up).
+//! A follower identifies each request by a token. After every restart it counts the tokens from a new random
+//! number, so that a late reply to a request from before the restart is not taken for the reply to a new
+//! request (etcd issue 20418 is about such a mix-up).
 //!
 //! The protocols decide when a round may begin.
 
@@ -78,12 +79,13 @@ impl LeaderReads {
         self.in_flight.as_ref().map(|round| round.number)
     }
 
-    /// Takes the index and the reads of the round in flight, once it is confirmed.
+    /// Takes the index and the reads of the round in flight. Call this once a quorum has confirmed the round.
     pub fn take_in_flight(&mut self) -> Option<(Index, Vec<PendingRead>)> {
         self.in_flight.take().map(|round| (round.index, round.reads))
     }
 
-    /// Drops all reads. The reads of node `own` fail at once; those of other nodes time out there.
+    /// Drops all reads. The reads of node `own` fail at once; the other reads time out on the nodes that
+    /// requested them.
     pub fn fail_all<M>(&mut self, own: NodeId, out: &mut Effects<M>) {
         let in_flight = self.in_flight.take().map(|round| round.reads).unwrap_or_default();
         let all = in_flight.into_iter().chain(core::mem::take(&mut self.waiting));

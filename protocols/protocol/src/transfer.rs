@@ -1,13 +1,14 @@
 //! Leadership transfer (Ongaro's dissertation §3.10, which works for the leader of any protocol).
 //!
-//! The leader takes no more proposals, brings the target up to its last entry, and then asks it, once, to
-//! campaign (TimeoutNow). If no other node leads within an election timeout, the leader goes on as before.
+//! The leader takes no more proposals, brings the target up to its last entry, and then sends the target a
+//! single request to campaign (TimeoutNow). If no other node leads within an election timeout, the leader
+//! goes on as before.
 //!
 //! During a transfer the leader reports to its host that no leader is known: proposals and reads wait as
 //! they do between leaderships, and go on when a leader is known again.
 //!
-//! A leader transfers its leadership by itself to a voter of higher priority that has caught up, at most once
-//! in an election timeout.
+//! A leader also begins a transfer without being asked, if a voter of higher priority has caught up. It does
+//! so at most once per election timeout.
 
 use crate::ids::NodeId;
 
@@ -33,7 +34,7 @@ impl Transfer {
     }
 
     /// Begins a transfer to `to`, which replaces any transfer to another target. Returns false if a transfer
-    /// to `to` is already active. After true, the caller must bring the target up to date.
+    /// to `to` is already active. If it returns true, the caller must bring the target up to date.
     #[must_use]
     pub fn begin(&mut self, to: NodeId) -> bool {
         let is_new = !self.is_to(to);
@@ -47,8 +48,8 @@ impl Transfer {
         self.0 = None;
     }
 
-    /// Returns the target once it is up to date, and only the first time. The caller must then ask
-    /// it to campaign.
+    /// Returns the target if it is up to date and has not been returned before. The caller must then ask the
+    /// target to campaign.
     #[must_use]
     pub fn take_ready_target(&mut self, is_up_to_date: impl FnOnce(NodeId) -> bool) -> Option<NodeId> {
         let transfer = self.0.as_mut().filter(|transfer| !transfer.sent && is_up_to_date(transfer.to))?;

@@ -206,8 +206,9 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Enters the later term of a message. A PreVote and its grant leave the term unchanged, and so does a
-    /// vote request while this node hears a leader. Returns false if the message is to be ignored.
+    /// Handles a message whose term is higher than this node's, normally by adopting that term. The term
+    /// stays unchanged for a PreVote and its grant, and for a vote request that this node refuses because it
+    /// still has a leader. Returns false if the message is to be ignored.
     fn enter_later_term(&mut self, term: Term, from: NodeId, body: &Body, out: Out) -> bool {
         match body {
             // These messages are about a term that has not begun.

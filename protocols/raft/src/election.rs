@@ -2,7 +2,8 @@
 //!
 //! A follower that has not heard a leader for its timeout first asks whether it *could* win, without touching
 //! its term; only when a quorum grants that does it begin a term and ask for votes. A voter that heard its
-//! leader within the shortest timeout ignores both requests, unless they come from that leader.
+//! leader within the shortest timeout ignores both the PreVote and the vote request, unless they come from
+//! that leader.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

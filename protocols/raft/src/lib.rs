@@ -47,7 +47,8 @@
 //! * **Joint membership**, learners, leadership transfer, priority, reads by lease: modules `membership`,
 //!   `transfer`, `reads`.
 //! * **Damaged logs**: a node whose disk has lost entries votes as if it still had them.
-//! * **Forwarding**: a follower forwards its clients' proposals, each of which is proposed at most once.
+//! * **Forwarding**: a follower forwards its clients' proposals to the leader, and each enters the log at
+//!   most once.
 //!
 //! A leader's bookkeeping is shared with the other protocols: [`quorate_protocol::leadership`].
 //!

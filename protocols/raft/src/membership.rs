@@ -3,12 +3,13 @@
 //! A change of voters takes two entries: one that makes the membership joint, and, once that is committed,
 //! one that leaves the joint membership. Each is in force from the moment it is appended, on every node that
 //! appends it. A change of learners alone takes one entry, because no quorum changes. A leader that inherits
-//! a joint membership leaves it as soon as it is committed (etcd issue 12136). A leader that the new
-//! membership excludes leads until that membership is committed, without counting itself in quorums, and then
-//! steps down (§6, etcd issue 11038).
+//! a joint membership appends the second entry as soon as the first is committed (etcd issue 12136). A leader
+//! that the new membership excludes leads until that membership is committed, without counting itself in
+//! quorums, and then steps down (§6, etcd issue 11038).
 //!
-//! A node that is asked for a vote answers, member or not: it may have been made a voter by an entry that it
-//! does not have yet (§6: "servers ... accept ... messages from servers not in the current configuration").
+//! A node that is asked for a vote answers even if it is not a member according to its own log: it may have
+//! been made a voter by an entry that it does not have yet (§6: "servers ... accept ... messages from servers
+//! not in the current configuration").
 
 use quorate_protocol::{EntryKind, Membership};
 

@@ -4,9 +4,11 @@
 //!
 //! * [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not tick at the same instant,
 //!   and by the configured bound on clock drift. If clocks drift more, reads can be stale: the simulator
-//!   shows that with the bound left out (`lease-without-drift-bound`). So leases are off unless configured.
-//! * A voter keeps its promise even after a message of a later term has deposed the leader. It accepts only a
-//!   campaign that the leader itself requested, and that leader has revoked its lease.
+//!   shows such reads with the plant `lease-without-drift-bound`, which leaves out the bound. So leases are
+//!   off unless configured.
+//! * A voter keeps its promise not to elect another node even after a message of a later term has deposed the
+//!   leader. The only exception is a campaign that the leader itself requested, because in that case the
+//!   leader has revoked its lease.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 
@@ -30,7 +32,8 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Handles a read on the leader. `read` names the requesting node, possibly the leader, and its token.
+    /// Handles a read on the leader. `read` is the requesting node (possibly the leader) and the read's
+    /// token.
     fn read_for(&mut self, read: (NodeId, u64), out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leader(leader) = &mut self.state else { return };
