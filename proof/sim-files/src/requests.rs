@@ -2,8 +2,8 @@
 //! command may stay unknown.
 //!
 //! A request runs in one task, so the task that is being polled identifies the request that sends a command
-//! or a block. An undecided command of another client or of a background task does not excuse a request's
-//! failure.
+//! or a block. This matters because a request may end with an unknown outcome only if its own command is
+//! undecided, and not because of a command of another client or of a background task.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ impl World {
         self.requests.get_mut(&self.runtime.current_task())
     }
 
-    /// Records how a command has ended for the task that sent it.
+    /// Records, for the request that sent a command, whether the command has ended with an unknown outcome.
     pub fn end_command<T>(&mut self, sent: Sent, result: &Result<T, Error>) {
         if let Some(progress) = self.progress() {
             progress.undecided = matches!(result, Err(Error::OutcomeUnknown)).then_some(sent);

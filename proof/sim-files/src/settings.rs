@@ -1,4 +1,4 @@
-//! The settings of a run, in the units of the object store.
+//! Derives the settings of the object store and of its faults from the swarm of a run.
 
 use quorate_sim_base::settings::files::Store;
 use quorate_sim_base::settings::swarm::Swarm;
@@ -10,7 +10,7 @@ pub struct Settings {
     pub founders: u64,
     pub store: Store,
     pub files: quorate_files::Options,
-    /// The only member that faults hit, in some runs.
+    /// If set, the object store's faults hit only this member.
     pub victim: Option<u64>,
     /// The duration of the phase with clients and faults.
     pub faults_ms: u64,

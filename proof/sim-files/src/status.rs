@@ -1,8 +1,8 @@
 //! Compares the status that members report with what is on their disks.
 //!
 //! A member reports itself healthy if it has counted its missing blocks and found none. But if an upload
-//! skips a member, at first only the uploading member knows that. So a healthy member is required to have a
-//! block of its volumes only in these two cases:
+//! skips a member, at first only the uploading member knows of the gap. So a member that reports itself
+//! healthy must have a block of its volumes only if one of these two conditions holds:
 //!
 //! * A record referred to the block before the member started.
 //! * A record has referred to the block for some seconds, and the member must by now know whether it was

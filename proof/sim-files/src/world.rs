@@ -38,7 +38,8 @@ macro_rules! note {
 }
 pub(super) use note;
 
-/// What a task asks of the nodes. The driver carries it out before it polls the next task.
+/// An action that a task asks the simulated nodes to take. The driver (the main loop of this world) carries
+/// it out before polling the next task.
 pub enum Order {
     Note(String),
     /// A request to a member's replica of the first group.
@@ -124,8 +125,8 @@ pub struct History {
     /// The logical timestamp at which a bucket applied each request, by request number.
     pub applied: BTreeMap<u64, u64>,
     pub contents: BTreeMap<u64, Bytes>,
-    /// Multipart uploads that their clients have aborted, and those that have expired: by the name of the
-    /// bucket and their id.
+    /// The multipart uploads that their clients have aborted, each as a bucket name and an upload id.
+    /// `expired` holds the expired uploads in the same form.
     pub aborted: BTreeSet<(String, u64)>,
     pub expired: BTreeSet<(String, u64)>,
 }
@@ -143,11 +144,11 @@ pub struct World {
     pub last_member: u64,
     /// True while a member is added, replaced or removed.
     pub is_changing: bool,
-    /// The cut links that both ends know of, the lower id first.
+    /// The cut links whose failure both ends have noticed. Each is a pair of member ids, the lower id first.
     pub noticed_cuts: BTreeSet<(u64, u64)>,
     pub orders: Vec<Order>,
     pub waiting: Waiting,
-    /// The true time at which each command was proposed.
+    /// The true time at which each command was proposed, by request number.
     pub proposed_ms: BTreeMap<u64, u64>,
     /// The clients' requests in progress, by the number of their task.
     pub requests: BTreeMap<usize, Progress>,
@@ -266,7 +267,7 @@ impl World {
         self.members.keys().copied().filter(|id| self.is_up(*id)).collect()
     }
 
-    /// Returns the committed state of the first group.
+    /// Returns the latest committed state of the first group.
     pub fn view(&self) -> &View {
         self.views.last().expect("the founding is a view")
     }
@@ -362,7 +363,7 @@ impl Sim {
         self.runtime.sleep(self.world().delay(usual_ms))
     }
 
-    /// Waits for up to `most_ms`.
+    /// Waits for a random time of up to `most_ms`.
     pub fn idle(&self, most_ms: u64) -> impl Future<Output = ()> + use<> {
         self.runtime.sleep(self.world().random.below(most_ms + 1))
     }

@@ -1,16 +1,16 @@
-//! The world of Chord: nodes without disks that join, leave and fail, keys that move with them, lookups.
+//! The world of Chord: nodes without disks join, leave and fail, keys move between them, and lookups run.
 //!
 //! The process of a node consists of a [`quorate_chord::Chord`] and the keys that it holds. A node that
-//! crashes loses everything and joins again with another identifier. The host does what Chord leaves to it:
-//! it transfers keys when another node becomes responsible for them, passes on keys for which it is not
-//! responsible, and joins again when joining fails.
+//! crashes loses everything and joins again with another identifier. The host does the work that Chord leaves
+//! to the application: the host transfers keys when another node becomes responsible for them, passes on keys
+//! for which it is not responsible, and joins again when joining fails.
 //!
 //! There are two kinds of runs. *Gentle* runs keep to the assumptions of Zave's theorem: no live node is
 //! considered dead (timeouts are longer than anything that can delay a reply, and no message is lost), and no
 //! node fails or leaves if this would leave a member without a live successor or the ring with too few
-//! principals (members that no successor list skips). Her invariant is checked after every step that changes
-//! a pointer. *Rough* runs lose messages, cut links and let clocks jump, so live nodes are considered dead;
-//! the only guarantee is that the ring is repaired after the faults have ended.
+//! principals (members that no successor list skips). Zave's invariant is checked after every step that
+//! changes a pointer. *Rough* runs lose messages, cut links and let clocks jump, so live nodes are considered
+//! dead; the only guarantee is that the ring is repaired after the faults have ended.
 //!
 //! Chord alone does not rejoin rings that a partition has separated. So in rough runs each host regularly
 //! asks a well-known node to look up the host's own identifier. If the lookups keep returning another node,
@@ -48,7 +48,7 @@ use crate::story::trace::{Trace, log};
 use member::Member;
 use recovery::Recovery;
 
-/// The node that all others know. In rough runs it does not fail.
+/// The node whose address all other nodes know. In rough runs it does not fail.
 const WELL_KNOWN: usize = 0;
 
 /// See the [module](self).

@@ -1,4 +1,4 @@
-//! Names messages, requests and replies for traces.
+//! Gives messages, requests and replies the labels that traces display.
 //!
 //! Worlds carry bytes and do not depend on the protocol; only here are the bytes decoded for display. The
 //! names are those of the papers and of etcd's API. Nothing here is called unless the run is recorded.
@@ -81,8 +81,8 @@ fn of_notice(body: Bytes) -> Option<Label> {
     Some(in_group(group, label))
 }
 
-/// Labels a message that members exchange on behalf of clients, which is the same in every protocol. `stamp`
-/// is its term, ballot or epoch.
+/// Labels a message that members exchange on behalf of clients. These messages are the same in every
+/// protocol. `stamp` is the message's term, ballot or epoch.
 fn of_client(message: &ClientMessage, stamp: (&'static str, Value)) -> Label {
     match message {
         ClientMessage::Forward { id, proposals } => {

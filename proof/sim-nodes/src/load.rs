@@ -32,8 +32,8 @@ pub trait Load {
     /// Returns the members or sites whose probe has not been served yet.
     fn unserved(&self) -> Vec<usize>;
 
-    /// Makes every watcher that has not received the whole history request a progress notification. Returns
-    /// the number of these watchers.
+    /// Returns the number of watchers that have not received the whole history yet, and requests a progress
+    /// notification for each of them that is connected.
     fn lagging_watchers(&mut self, _env: &mut Env) -> usize {
         0
     }

@@ -93,7 +93,8 @@ impl Keys {
         }
     }
 
-    /// Deletes all offered keys without waiting for an acknowledgement. Only a planted bug does this.
+    /// Deletes the keys of every offer that has been sent, without waiting for an acknowledgement. Only a
+    /// planted bug does this.
     pub fn delete_offered(&mut self) {
         for offer in self.offers.values().filter(|offer| offer.attempts > 0) {
             for key in &offer.keys {

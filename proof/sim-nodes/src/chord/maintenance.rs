@@ -1,5 +1,5 @@
-//! The periodic work of a host: joining, sweeping its keys, checking that it can be found, lookups, and
-//! leaving.
+//! The periodic work of a host: joining the ring, searching its keys for misplaced ones (a sweep), checking
+//! that lookups find the node, starting the lookups of the simulated load, and leaving the ring.
 
 use quorate_chord::{Chord, Event as Input, Id, Manner, Peer, Phase, Rules};
 

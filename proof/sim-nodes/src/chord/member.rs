@@ -1,4 +1,4 @@
-//! A node: a process that starts and ends, its clock, and its messages.
+//! A node of the Chord world: how its process starts and ends, its clock, and its messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,13 +23,13 @@ use crate::settings::chord::request_timeout;
 use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
 
-/// The group number in the frames.
+/// The group number in the frames of all messages. Frames require one, although Chord has no groups.
 const GROUP: u32 = 0;
 /// The first id of the lookups by which a node finds the owners of its misplaced keys.
 pub(super) const SWEEPS: u64 = 1 << 32;
 /// The first id of the lookups that a node performs on behalf of other nodes.
 const FINDS: u64 = 2 << 32;
-/// The number of its own most recent replies that a node remembers, for the invariant check.
+/// A node remembers this many of the replies that it has sent most recently, for the invariant check.
 const MAX_REPLIES: usize = 64;
 
 #[derive(Clone, Copy, Debug)]

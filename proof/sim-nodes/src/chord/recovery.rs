@@ -16,7 +16,8 @@ use crate::story::trace::record;
 /// The number of ticks between two checks of how far the ring has recovered.
 const CHECK_TICKS: u64 = 4;
 
-/// The next goal of the recovery. The discriminants of the variants are part of the trace hash.
+/// The next goal of the recovery. The discriminants go into the hash of the run's trace, so reordering the
+/// variants changes that hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     /// An ideal ring: all nodes are members, and all their pointers are correct.

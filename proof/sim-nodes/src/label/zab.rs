@@ -82,7 +82,7 @@ fn at(id: LogId) -> Value {
     Value::Text(id.to_string())
 }
 
-/// Labels the messages of phases 0 and 1.
+/// Labels the messages of Zab's phases 0 (election) and 1 (discovery).
 fn election(epoch: u64, body: &Body) -> Label {
     match body {
         Body::Notification { round, vote, state, transfer } => {
@@ -126,7 +126,7 @@ fn election(epoch: u64, body: &Body) -> Label {
     }
 }
 
-/// Labels the messages of phase 2.
+/// Labels the messages of Zab's phase 2 (synchronization).
 fn synchronization(epoch: u64, body: &Body) -> Label {
     let of = |session: &u64| vec![("session", Value::Text(session.to_string()))];
     match body {

@@ -1,7 +1,7 @@
 //! Transactions across keyspaces, on the keys that all clients use.
 //!
-//! Each transaction is a compare-and-swap in its client's keyspace and a put in others. The history of each
-//! keyspace records the part that applies to it.
+//! Each transaction is a compare-and-swap in its client's keyspace and a put in each of some other keyspaces.
+//! The history of each keyspace records only the operation in that keyspace.
 
 use bytes::Bytes;
 use quorate_checker::history::{Call, Completion, Return};

@@ -1,8 +1,8 @@
-//! Clients that read and write the store, one request at a time each, and record their history.
+//! Clients that read and write the store and record their history. Each sends one request at a time.
 //!
-//! A request ends in one of three ways that the checks must distinguish: with a reply; refused, so that it
-//! certainly was not and will not be executed; or with an unknown outcome, when the reply does not arrive or
-//! the connection is lost. Every value is written once, so a read identifies the write it saw.
+//! A request ends in one of three ways that the checks must distinguish: it is answered; it is refused, so it
+//! certainly was not and will not be executed; or its outcome is unknown, because the reply does not arrive
+//! or the connection is lost. Every value is written once, so a read identifies the write it saw.
 
 use std::collections::BTreeMap;
 
@@ -38,8 +38,8 @@ enum Kind {
     Delete,
     Cas,
     Across(Across),
-    /// A request that involves a lease. For a put of a leased key, this holds its position in the separate
-    /// history of such keys.
+    /// A request that involves a lease. For a put of a leased key, this holds the put's position in the
+    /// separate history of leased keys.
     Leased(Option<usize>),
     Other,
 }

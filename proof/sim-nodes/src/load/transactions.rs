@@ -1,10 +1,10 @@
-//! Clients that run transactions over several sites, one at a time each, and record their history.
+//! Clients that run transactions over several sites and record their history. Each runs one at a time.
 //!
 //! A client draws a transaction ([`super::workload`]) and sends it to a node of the coordinating site.
 //! Without a reply it retries under the same transaction id, there or at another node, until it knows the
-//! outcome or the id has expired. An aborted transaction is tried again under a new id. It keeps its age,
-//! which is its priority in lock conflicts (wait-die). It gets new values: every value is written only once,
-//! so that a read identifies the write it saw.
+//! outcome or the id has expired. An aborted transaction is tried again under a new id. The new attempt keeps
+//! the transaction's age, which is its priority in lock conflicts (wait-die), but writes new values: every
+//! value is written only once, so that a read identifies the write it saw.
 
 use std::collections::BTreeMap;
 
@@ -190,8 +190,8 @@ impl TransactionClients {
         let retry_us = env.random.clients.between(500, 2 * env.swarm.tick_us);
         let delay = match progress {
             Progress::Retry => {
-                // Other sites may refuse the same request. Resetting the number ignores their replies, so
-                // that the request is retried only once.
+                // Other sites may refuse the same request. With the number reset, their replies are ignored,
+                // so that only one retry is scheduled.
                 client.pending = Some(Pending { number: 0, ..pending });
                 retry_us
             }
@@ -226,7 +226,7 @@ fn receive_balance(at: Timestamp, found: &mut BTreeMap<usize, i64>, reply: Reply
             env.commit_checks.balances.push((reader, balances));
             Progress::Done
         }
-        // A snapshot read is abandoned after a short time.
+        // A snapshot read is not retried once its timestamp is older than twice the client's timeout.
         _ if env.now > at.0 + 2 * env.swarm.load.patience_us => Progress::Done,
         _ => Progress::Retry,
     }
