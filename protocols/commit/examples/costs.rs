@@ -1,5 +1,5 @@
-//! The cost of each mistake: how many random fault runs (storms) end with a wrong decision, a wrong read, or
-//! no decision at all. Prints the table in `docs/learn/commit.md`:
+//! Measures what each planted mistake in the commit protocol costs: how many random fault runs (storms) end
+//! with a wrong decision, a wrong read, or no decision at all. Prints the table in `docs/learn/commit.md`:
 //! `cargo run --release -p quorate-commit --example costs`.
 
 #[allow(dead_code)]

@@ -11,7 +11,7 @@
 //! [`Event::Applied`]: on every replica, in the order of the log, and again after a restart. Applying a
 //! record is deterministic and always possible: a record that comes too late changes nothing. So two replicas
 //! that both drive do no harm. A message is emitted only after the state that it reports has been applied, so
-//! the host may send it at once.
+//! the host may send the message at once.
 //!
 //! The driver's other state (timers, votes, transactions waiting for locks) is volatile. A host sends
 //! [`Event::Drive`] once a leader has applied everything its predecessors committed. Sending it earlier is
@@ -19,8 +19,9 @@
 //!
 //! # Time
 //!
-//! The host defines the length of a tick. Each tick carries a reading of the host's hybrid logical clock. If
-//! the clock jumps, in either direction, nothing breaks: recorded timestamps always exceed earlier ones.
+//! The host defines the length of a tick. Each tick carries a reading of the host's hybrid logical clock. The
+//! clock may jump in either direction without harm, because a site always assigns a timestamp greater than
+//! those it has assigned before.
 //!
 //! # Messages
 //!
@@ -96,8 +97,8 @@ pub enum Event {
         from: SiteId,
         message: Message,
     },
-    /// This replica becomes the site's driver (`true`), or stops being it (`false`). A repeated `true`
-    /// discards the driver's volatile state.
+    /// This replica becomes the site's driver (`true`), or stops being it (`false`). If it is the driver
+    /// already, `true` discards its volatile state, as if it had just taken over.
     Drive(bool),
     /// A client starts a transaction, or repeats the request.
     Begin {
@@ -121,8 +122,8 @@ pub enum Event {
     Applied(Record),
     /// This replica proposed the record, but the log has refused it, for example because of overload.
     Lost(Record),
-    /// Raise the floor, which is the oldest epoch that the site accepts. Transactions of earlier epochs are
-    /// refused from then on, and may be forgotten.
+    /// Raise the floor, which is the oldest epoch that the site accepts. Transactions of earlier epochs (see
+    /// `TxnId::epoch`) are refused from then on, and may be forgotten.
     Floor(u64),
 }
 
@@ -213,7 +214,8 @@ pub struct InDoubt {
     pub ts: Timestamp,
     /// The decision that this site has pre-committed or pre-aborted, in three-phase commit.
     pub accepted: Option<Decision>,
-    /// The number of enquiries sent. Only the driver counts them.
+    /// How often this site has asked for the decision, or has tried to reach one without the coordinator.
+    /// Always 0 on a replica that is not the driver.
     pub asked: u64,
 }
 

@@ -1,9 +1,10 @@
 //! The coordinator: collects votes, decides, and notifies the participants until all have acknowledged.
 //!
-//! `Init → Preparing → Deciding → Committed | Aborted → Notifying → Forgotten`. Nothing is durable before the
-//! decision, so a new driver does not know the transaction. When a participant enquires about it, that driver
-//! records an abort and then answers Abort. Three-phase commit has one more step, `Ready`. That step is
-//! durable, since from then on the participants may commit without the coordinator.
+//! `Init → Preparing → Deciding → Committed | Aborted → Notifying → Forgotten`. The coordinator records
+//! nothing before the decision, so a new driver does not know of an undecided transaction. When a participant
+//! enquires about such a transaction, the new driver records an abort and then answers Abort. Three-phase
+//! commit has one more step, `Ready`. That step is durable, since from then on the participants may commit
+//! without the coordinator.
 //!
 //! An abort needs no acknowledgement (presumed abort): a participant that has not received it will enquire.
 

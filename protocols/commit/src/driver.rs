@@ -1,8 +1,9 @@
 //! The driver: the part of a site that is not replicated.
 //!
-//! Only a record changes the durable [`State`]; ticks, messages and requests read it. If a host shares that
-//! state with readers, it keeps the driver and the state apart, and takes the write lock only for
-//! [`Driver::apply`]. Other hosts use a [`Site`](crate::Site), which holds both.
+//! Only applying a record changes the durable [`State`]; handling a tick, a message or a request only reads
+//! it. A host that shares the state with concurrent readers therefore keeps the driver and the state apart,
+//! and takes the write lock only for [`Driver::apply`]. Other hosts use a [`Site`](crate::Site), which holds
+//! both.
 
 use core::marker::PhantomData;
 

@@ -1,4 +1,4 @@
-//! Atomic commit as a pure value: all sites of a transaction carry it out, or none does.
+//! Atomic commit as a pure value: either all sites of a transaction carry out the transaction, or none does.
 //!
 //! A *site* is a replicated group, or one process with a disk. Its *driver* is the replica that sends its
 //! messages and proposes its records: the group's leader.
@@ -9,8 +9,8 @@
 //! Distributed Database Management System" (1986), presumed abort; Bernstein, Hadzilacos and Goodman,
 //! "Concurrency Control and Recovery in Database Systems" (1987), chapter 7, cited as BHG; Keidar and Dolev,
 //! "Increasing the Resilience of Distributed and Replicated Database Systems" (1998), E3PC; Gray and Lamport,
-//! "Consensus on Transaction Commit" (2006), who survive the failure of a coordinator by replication, which
-//! is done here by replicating the whole site.
+//! "Consensus on Transaction Commit" (2006), which uses replication to survive the failure of a coordinator.
+//! Here the whole site is replicated for that purpose.
 //!
 //! # How their terms map to types
 //!
@@ -48,7 +48,8 @@
 //!
 //! # Caveats
 //!
-//! * A parallel commit cannot be aborted while the site of a participant that may have voted is down.
+//! * A parallel commit cannot be aborted on a timeout while a participant whose vote is missing is down,
+//!   because that participant may have voted Yes.
 //! * Two-phase commit blocks while the coordinator's site is down and no participant knows the decision. A
 //!   site that is a group is down while a majority of its replicas is.
 

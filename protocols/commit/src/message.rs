@@ -63,8 +63,8 @@ pub enum Body {
     PreAck {
         ballot: Ballot,
     },
-    /// Leader of an attempt to participants: join this ballot, and report your state. In a parallel commit,
-    /// the coordinator's request for a missing vote.
+    /// Sent by the leader of an attempt to the participants: join this ballot, and report your state. In a
+    /// parallel commit, the coordinator sends it to request a missing vote.
     Query {
         ballot: Ballot,
     },

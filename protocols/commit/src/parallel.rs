@@ -10,8 +10,8 @@
 //!
 //! The price: the coordinator can no longer abort on its own. After the timeout, or when it takes over from
 //! an earlier driver, it queries all participants for their votes. A participant that has not voted yet then
-//! records a No; only a No aborts the transaction. The coordinator waits while the site of a participant that
-//! may have voted is down.
+//! records a No; only a No aborts the transaction. If a participant whose vote is missing is down, the
+//! coordinator must wait for it, because it may have voted Yes.
 
 use crate::contract::{Effects, send};
 use crate::ids::{Ballot, Timestamp, TxnId};

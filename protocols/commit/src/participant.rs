@@ -1,9 +1,9 @@
 //! The participant: locks, votes, and transactions in doubt.
 //!
 //! `Idle → VotedNo | Prepared → Committed | Aborted`. Each vote is a record, even a No, so a vote once sent
-//! never changes. If no decision follows its Yes, the participant enquires at the coordinator, then also at
-//! the other participants. A participant that is asked before it has voted records a No, and then answers
-//! that the transaction is aborted.
+//! never changes. If a participant has voted Yes and no decision arrives, it asks the coordinator, and later
+//! also the other participants. A participant that is asked before it has voted records a No, and then
+//! answers that the transaction is aborted.
 
 use alloc::vec::Vec;
 
@@ -60,7 +60,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.send_vote(txn, effects);
     }
 
-    /// Reacts after the record of the decision was applied. If `refused`, the record was this site's No vote.
+    /// Acts on an applied record that ends the transaction at this participant: the decision or, if `refused`
+    /// is true, this site's No vote.
     pub(crate) fn on_resolution_applied(&mut self, txn: TxnId, refused: bool, effects: &mut Effects) {
         if !self.driving {
             return;
@@ -112,7 +113,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
     }
 
     /// Handles `Wait`, the coordinator's reply that it is still deciding. The coordinator is alive, so this
-    /// site does not enquire at the other participants yet.
+    /// site does not ask the other participants yet. The reply is ignored in three-phase commit.
     pub(crate) fn on_wait(&mut self, from: SiteId, txn: TxnId) {
         let two = self.state.prepared.get(&txn).is_some_and(|prepared| !prepared.protocol.has_three());
         if let Some(doubt) = self.driver.doubts.get_mut(&txn)
@@ -141,7 +142,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Enquires at the coordinator; from the second time on, also at the other participants.
+    /// Asks the coordinator for the decision. From the second enquiry on, also asks the other participants.
     pub(crate) fn ask(&mut self, txn: TxnId, peers: &[SiteId], effects: &mut Effects) {
         let Some(doubt) = self.driver.doubts.get_mut(&txn) else { return };
         doubt.asked += 1;

@@ -26,7 +26,7 @@ use crate::step::Step;
 use crate::volatile::Volatile;
 use crate::work::{Resource, Work};
 
-/// Returns the transaction and the work of a record that needs locks.
+/// If the record needs locks, returns the seniority of its transaction and the work to lock.
 fn needs(record: &Record) -> Option<(Seniority, &Work)> {
     match record {
         Record::Prepare { txn, age, work, .. } | Record::Local { txn, age, work, .. } => {
@@ -76,8 +76,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(refusal, effects);
     }
 
-    /// Checks the waiting transactions after a change of locks, the oldest first. Proposes the record of each
-    /// whose locks are free, and aborts each that is blocked by an older transaction.
+    /// Checks the waiting transactions after a change of locks, the oldest first. If a transaction's locks
+    /// are free, its record is proposed. If an older transaction blocks it, it is aborted.
     pub(crate) fn retry_waiting(&mut self, effects: &mut Effects) {
         let waiting: Vec<Seniority> = self.driver.waiting.keys().copied().collect();
         for seniority in waiting {
@@ -128,8 +128,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
 }
 
 impl Volatile {
-    /// Returns the transactions that block `work`. A transaction blocks it if their locks conflict and it is
-    /// prepared, has a proposed record, or is older and waiting.
+    /// Returns the transactions that block `work`. These are the transactions whose locks conflict with
+    /// `work` and that are prepared, have a proposed record, or are older and waiting.
     fn blockers<S, R: Rules>(
         &self,
         state: &State<S>,

@@ -1,9 +1,9 @@
 //! Reads as of a timestamp, and closed timestamps.
 //!
-//! A timestamp is closed at a site when no further transaction commits there at or before it: prepared
-//! transactions have later timestamps, and so will transactions that prepare later. So a read at a closed
-//! timestamp needs no lock, sees no undecided data, and always returns the same result; reads at several
-//! sites with one timestamp see a consistent snapshot. Any replica can serve such a read.
+//! A timestamp is closed at a site when no further transaction commits there at or before it: all
+//! transactions that are prepared now, or will prepare in the future, have later timestamps. So a read at a
+//! closed timestamp needs no lock, sees no undecided data, and always returns the same result; reads at
+//! several sites with one timestamp see a consistent snapshot. Any replica can serve such a read.
 
 use alloc::vec::Vec;
 

@@ -73,8 +73,8 @@ fn within_the_assumptions_the_invariant_always_holds() {
     }
 }
 
-/// Returns the first seed, and its violation, that fails under the rules `R` but passes under the correct
-/// ones.
+/// Finds the first seed whose storm fails under the rules `R` but passes under the correct rules. Returns
+/// that seed and the violation.
 fn first_wrong<R: Rules, const SUCCESSORS: usize>() -> (u64, String) {
     let sound = |seed| storm::<Corrected, SUCCESSORS>(seed, 40).wrong.is_none();
     let found =
@@ -145,8 +145,9 @@ fn a_ring_that_grew_by_joins_has_correct_fingers() {
     }
 }
 
-/// Moves keys according to the nodes' effects, and checks that each is at the responsible node. Returns the
-/// number of moves.
+/// Lets nodes join (`true` in `changes`) and leave, and moves keys as the nodes' `Given` effects demand.
+/// After each change, checks that every key is at the node responsible for it. Returns the number of keys
+/// moved.
 fn keys_follow(seed: u64, changes: &[(bool, u64)]) -> usize {
     let mut world: World<Corrected> = World::new(seed);
     // Delays reorder messages, so a `Notify` may arrive after its sender has left.
