@@ -1,4 +1,4 @@
-//! The binary prints a trace hash for each seed, the same every time.
+//! Checks that the binary prints a trace hash for each seed, and that the hash is the same on every run.
 
 use std::process::Command;
 

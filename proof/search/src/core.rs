@@ -1,8 +1,8 @@
 //! The cores that are searched, and their rules.
 //!
-//! In this crate, only this module and its submodules name protocols. As in the simulator, a bug of a
-//! protocol breaks one of its rules, and exists only here; a bug of the host is implemented by the minimal
-//! host of this crate.
+//! In this crate, only this module and its submodules name protocols. As in the simulator, a planted bug of a
+//! protocol replaces one method of the core's `Rules`, so the product does not contain the bug. Planted bugs
+//! of the host are implemented by the minimal host in `node`.
 
 /// Defines `SearchedRules`: the published rules, but with fixed timeouts. Each entry of the macro names a
 /// `Bug`, and gives the broken rule that applies while that bug is planted.
@@ -67,11 +67,11 @@ enum Bug {
     VotesTwice,
     /// A node votes without comparing logs.
     BlindVote,
-    /// An entry of an earlier term is committed by counting its replicas.
+    /// An entry of an earlier term is committed as soon as a majority stores it.
     CountsOldTerms,
-    /// A follower appends after any entry with the right index, whatever its term.
+    /// A follower checks only the index of the entry that precedes an append, and not its term.
     AppendsByPlace,
-    /// A new membership takes effect without a joint one.
+    /// A new membership takes effect directly, without the step of a joint membership.
     SkipsJoint,
     /// An acceptor accepts under any ballot, whatever it has promised.
     AcceptsAnything,
@@ -92,8 +92,8 @@ pub struct Searched {
     pub name: &'static str,
     /// The scenarios whose search takes only seconds. They are searched by default.
     pub small: &'static [&'static str],
-    /// The default limit of states. It covers all states of a small scenario, or as many as can be visited in
-    /// reasonable time.
+    /// The default limit on the number of states to visit. It is enough for all states of a small scenario,
+    /// unless visiting them would take too long.
     pub states: usize,
     run: Run,
     pub plants: &'static [Plant],
@@ -102,7 +102,7 @@ pub struct Searched {
 /// A planted bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Plant {
-    /// The name in `--plant`, the same as in the simulator if it has the same bug.
+    /// The bug's name in `--plant`. If the simulator has the same bug, it uses the same name.
     pub name: &'static str,
     /// The smallest scenario in which the bug causes a violation.
     pub scenario: &'static str,

@@ -1,8 +1,8 @@
 //! The properties, and the history that they need: which nodes have led, and what was committed.
 //!
 //! These are history variables as in the TLA+ specification of Ongaro's dissertation: they are part of the
-//! state of the world, but no node sees them. Two worlds with equal nodes and different histories are two
-//! states.
+//! state of the world, but no node sees them. Two worlds with equal nodes but different histories count as
+//! different states.
 //!
 //! | property | checked |
 //! |---|---|
@@ -13,9 +13,10 @@
 //! | LogMatching | in every state: logs that share an entry are equal up to it |
 //! | OneValuePerBallot | for sparse logs instead of LogMatching: nodes that accepted a slot under the same ballot accepted the same value |
 //!
-//! In a sparse log the ballot of an entry can be replaced. There, entries are numbered by index and content
-//! without their ballots, and a "round" is the [rank](crate::node::rank) of a ballot: several nodes may lead
-//! a round, each with its own ballot, and ElectionSafety does not apply.
+//! In a sparse log (Paxos), an entry can be accepted again under a later ballot. So entries of such logs are
+//! identified by index and content alone. Also, several nodes may lead in the same round, each with its own
+//! ballot. For these logs, "round" in this file therefore means the [rank](crate::node::rank) of a ballot. A
+//! rank includes the node's id, so ElectionSafety holds trivially.
 
 use std::collections::BTreeSet;
 
@@ -52,13 +53,13 @@ pub(crate) struct View {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct History {
     leaders: Vec<(u64, u64)>,
-    /// The committed log. Each entry has the round of the node that committed it first.
+    /// The committed log. Each entry is paired with the round in which a node first committed it.
     committed: Vec<(EntryNumber, u64)>,
     pub violation: Option<String>,
 }
 
 impl History {
-    /// Creates a history in which these rounds were led by these nodes.
+    /// Creates a history with the given past leaders, each a pair of a round and a node id.
     pub fn after(leaders: impl Iterator<Item = (u64, u64)>) -> Self {
         let leaders: BTreeSet<(u64, u64)> = leaders.collect();
         History { leaders: leaders.into_iter().collect(), ..History::default() }
@@ -90,7 +91,7 @@ impl History {
         }
     }
 
-    /// Records that node `by` commits the entry at `index`.
+    /// Records that `nodes[by]` commits `entry` at `index`, and checks the properties of a commit.
     pub fn commits(
         &mut self,
         by: usize,

@@ -1,8 +1,8 @@
 //! Interning: values are represented by small numbers.
 //!
-//! The state of a world is composed of parts (nodes, messages, sets of messages) of which there are few,
-//! compared with their combinations. Each distinct part is stored once and gets a number. So a state is a
-//! handful of numbers, and equal states have equal numbers.
+//! The state of a world is composed of parts (nodes, messages, sets of messages), and there are far fewer
+//! distinct parts than combinations of them. Each distinct part is stored once and gets a number. So a state
+//! is a handful of numbers, and equal states have equal numbers.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash};
@@ -10,7 +10,7 @@ use std::hash::{BuildHasherDefault, Hash};
 use crate::search::Mixer;
 
 /// Gives each distinct key a number, and stores one value under that number. The map is never iterated, so
-/// its order has no influence.
+/// its order cannot affect the search.
 #[derive(Debug)]
 pub(crate) struct Interner<K, V> {
     numbers: HashMap<K, u32, BuildHasherDefault<Mixer>>,

@@ -2,8 +2,8 @@
 //!
 //! Simulation (`proof/sim`) visits large worlds at random. This crate visits small ones completely: three
 //! nodes, a few rounds, a command or two, and every order in which messages arrive, are lost or are repeated,
-//! timeouts expire, disks sync and nodes crash. If it finds no violation within its limits, there is none
-//! within them. It reports a violation by a shortest path. The core is the production code, not a model of
+//! timeouts expire, disks sync and nodes crash. So if the search finds no violation, none exists within its
+//! limits. If it finds one, it reports a shortest path to it. The core is the production code, not a model of
 //! it. A *round* is Raft's term, Zab's epoch, or the number of a Paxos ballot.
 //!
 //! | module | subject |
@@ -27,8 +27,8 @@
 //! # Caveats
 //!
 //! * Nodes are compared by a 128-bit digest of their state. A collision is possible, but extremely unlikely.
-//! * Some scenarios drop a message if its receiver has moved on to a later round. The sender then learns of
-//!   that round only from its candidates, not from a reply.
+//! * Some scenarios drop a message if its receiver has moved on to a later round. The sender then gets no
+//!   reply, and learns of the later round only from the nodes that campaign in it.
 //! * Reads, leases, snapshots, learners and forwarded proposals do not occur. Scripts and simulation cover
 //!   them.
 

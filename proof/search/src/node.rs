@@ -1,14 +1,14 @@
 //! A node: a core and a minimal host, as a value.
 //!
 //! The host keeps what must survive a crash (promise and log), the writes that are not durable yet, and the
-//! messages that wait for them. An event turns a node into another node and produces messages and other
-//! outputs. Nothing else has an influence, so the same node and event have the same result in every world,
-//! and each pair is tried only once (see `world`).
+//! messages that wait for them. An event takes a node to its next state and produces messages and other
+//! outputs. The result depends only on the node's state and the event, so it is computed only once for each
+//! such pair (see `world`).
 //!
-//! Two nodes are equal if their cores (as far as their `Hash` covers them, which is everything that their
-//! future depends on), disks, pending writes and waiting messages are equal. They are compared by a 128-bit
-//! digest. A field that is missing from a core's `Hash` hides states from the search. A hashed field that
-//! only counts past events, such as the number of a write, makes equivalent states look different.
+//! Two nodes are equal if their cores, disks, pending writes and waiting messages are equal. Nodes are
+//! compared by a 128-bit digest, so a core's `Hash` must cover everything that its behaviour depends on. A
+//! field that is missing from a core's `Hash` hides states from the search. A hashed field that only counts
+//! past events, such as the number of a write, makes equivalent states look different.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -49,7 +49,8 @@ pub(crate) fn describe_entry(entry: &Entry) -> String {
     }
 }
 
-/// Orders leaderships: by their round or, where a round may have several leaders, by the whole ballot.
+/// Returns a number by which ballots are ordered. For a dense log it is the round. For a sparse log, where a
+/// round may have several leaders, it combines the round and the node id.
 pub(crate) fn rank<C: Consensus>(ballot: Ballot) -> u64 {
     if C::CAPS.sparse_log { ballot.round << 4 | ballot.node.0 } else { ballot.round }
 }
@@ -108,8 +109,8 @@ impl Disk {
             promised: self.promised,
             joined: self.joined,
             entries: self.entries.clone(),
-            // For a dense log, `held` is always its last entry. A sparse log sets it only after damage, which
-            // the search does not model.
+            // `held` is the last entry that the log is known to have held. In a sparse log it is set only
+            // after damage, which the search does not model.
             held: if sparse { LogId::default() } else { last },
             ..Recovered::default()
         }
@@ -155,7 +156,7 @@ pub(crate) struct Node<C: Consensus> {
 
 impl<C: Core> Node<C> {
     pub fn start(config: Config, disk: Disk) -> Self {
-        // All incarnations use the same random numbers, since nothing depends on them here.
+        // Every start uses the same seed, because the searched rules use no randomness.
         let core = C::recover(config.clone(), disk.holds(C::CAPS.sparse_log), Random::new(1));
         Node {
             config,

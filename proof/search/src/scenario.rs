@@ -1,8 +1,8 @@
 //! The worlds that can be searched, by name.
 //!
-//! Each scenario covers a part of a protocol, with limits that allow visiting all of its states. Which of
-//! them take only seconds differs between the protocols ([`Searched::small`](crate::Searched)). The larger
-//! ones have these sizes with Raft, in millions:
+//! Each scenario covers a part of a protocol, with limits that keep its number of states finite. For each
+//! protocol, [`Searched::small`](crate::Searched) lists the scenarios that take only seconds. The larger
+//! scenarios have these sizes with Raft, in millions:
 //!
 //! | scenario | states | steps | all visited |
 //! |---|---|---|---|
@@ -37,8 +37,8 @@ const BASE: Limits = Limits {
     past: None,
 };
 
-/// Raft's figure 8 (b) with three nodes: node 1 has written an entry in round 1, and node 3 one in round 2.
-/// Neither entry is on any other node, and the log of node 2 is empty.
+/// Figure 8 (b) of the Raft paper, with three nodes: node 1 has written an entry in round 1, and node 3 one
+/// in round 2. Neither entry is on any other node, and the log of node 2 is empty.
 const FIGURE_8: [Past; NODES] = [
     Past { round: 2, vote: 0, log: &[(1, 1)] },
     Past { round: 2, vote: 3, log: &[] },

@@ -11,7 +11,7 @@
 //! `world`) this takes about 45 bytes per state, so a hundred million states fit into 5 GB. Actions are not
 //! stored: to print a path, the successors of each state on it are computed again.
 //!
-//! States are compared themselves, not only their hashes, so collisions do no harm.
+//! The table compares whole states, not only their hashes, so hash collisions do no harm.
 
 use std::fmt::Display;
 use std::hash::{Hash, Hasher};
@@ -69,8 +69,8 @@ pub struct SearchReport {
     pub counterexample: Option<Counterexample>,
 }
 
-/// Visits all states within the bounds, or until one violates a property. `progress` receives each depth and
-/// the number of states so far.
+/// Visits all states within the bounds, but stops at the first that violates a property. `progress` receives
+/// each depth and the number of states so far.
 pub fn search<S: System>(
     system: &mut S,
     bounds: Bounds,

@@ -2,9 +2,9 @@
 //!
 //! # State
 //!
-//! A state consists of six numbers: for the three nodes, for the set of messages sent, for the
-//! [history](crate::history) that the properties need, and for how much of the limits is used. The parts
-//! themselves are interned.
+//! A state consists of six numbers: one for each of the three nodes, one for the set of messages sent, one
+//! for the [history](crate::history) that the properties need, and one for how much of the limits is used.
+//! The parts themselves are interned.
 //!
 //! # Network
 //!
@@ -14,11 +14,11 @@
 //!
 //! # Steps
 //!
-//! Any node ticks; any message is delivered; pending writes become durable; a leader receives a proposal or a
-//! new target membership; a node crashes with any prefix of its pending writes on disk, and restarts.
-//! Timeouts are short and not random: a tick is one minimum election timeout, in which a leader does
-//! CheckQuorum and sends heartbeats, and after two ticks without a message from a leader a follower
-//! campaigns. So timeouts expire in every order.
+//! A step is one of these: any node ticks; any message is delivered; pending writes become durable; a leader
+//! receives a proposal or a new target membership; a node crashes with any prefix of its pending writes on
+//! disk, and restarts. Timeouts are short and not random: a tick lasts one minimum election timeout. At each
+//! tick a leader does CheckQuorum and sends heartbeats. A follower campaigns after two ticks without a
+//! message from a leader. Since any node can tick at any time, timeouts expire in every possible order.
 //!
 //! The reaction of a node depends only on its state and the event, so it is computed once and cached: tens of
 //! thousands of reactions make up tens of millions of steps.
@@ -58,7 +58,7 @@ pub(crate) struct Limits {
     pub leader_ticks: u32,
     /// The maximum number of membership changes.
     pub changes: u32,
-    /// The maximum number of ticks of followers and candidates that make them request votes.
+    /// The maximum number of campaigns, that is, of ticks at which a follower or candidate requests votes.
     pub campaigns: u32,
     /// Whether a message can still arrive after its receiver has moved on to a later round.
     pub stale: bool,
@@ -76,7 +76,7 @@ pub(crate) struct Limits {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Past {
     pub round: u64,
-    /// The node that received the vote in this round; 0 for none.
+    /// The node for which this node has voted in `round`; 0 for none.
     pub vote: u64,
     /// Round and leader of each entry. The entries are empty.
     pub log: &'static [(u64, u64)],
@@ -165,7 +165,7 @@ struct Packet<M> {
     message: M,
 }
 
-/// The interned reaction of a node.
+/// The result of an action at a node: its next state and the messages that it sends, as interned numbers.
 #[derive(Debug)]
 struct Reaction {
     node: u32,

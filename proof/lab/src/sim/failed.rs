@@ -1,5 +1,5 @@
-//! The report of a failure: the command that repeats it, the violated property, a smaller run, and its
-//! diagram.
+//! The report of a failure: the command that repeats it, the violated property, a smaller run with the same
+//! violation, and a diagram of that run.
 
 use quorate_sim::{Effort, Failure, TraceEntry, diagram, is_milestone, run, shrink};
 

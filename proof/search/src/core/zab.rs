@@ -2,11 +2,11 @@
 //!
 //! The search misses two bugs; simulation and the random tests of the core find both.
 //!
-//! * `skip-joint` is not found within 6,000,000 states of `change-crashes`, which reach depth 22. Even Raft,
-//!   which has fewer messages, needs 24 steps.
-//! * Electing a leader without the latest history does no harm in `elections`. That scenario drops messages
-//!   of old epochs, and a candidate that is behind still sends with its old epoch, so the nodes that are
-//!   ahead never receive its messages.
+//! * `skip-joint` is not found within 6,000,000 states of the scenario `change-crashes`, which cover paths of
+//!   up to 22 steps. Even with Raft, which sends fewer messages, the violation takes 24 steps.
+//! * Electing a leader without the latest history does no harm in the scenario `elections`. That scenario
+//!   drops messages of old epochs, and a candidate that is behind still sends with its old epoch, so the
+//!   nodes that are ahead never receive its messages.
 
 use quorate_protocol::{Membership, Random};
 use quorate_zab::{Body, Message, Paper, Rules, Zab};
@@ -33,9 +33,9 @@ const PLANTS: [Plant; 3] = [
 impl<R: Rules + Clone> Core for Zab<R> {
     const SYMMETRIC: bool = false;
 
-    /// Returns the epoch that the sender has accepted, whatever the kind of message. This keeps the number of
-    /// states finite. As a side effect, in scenarios that drop messages of old rounds, a candidate that is
-    /// behind cannot reach nodes that have accepted a later epoch.
+    /// Returns the epoch that the sender has accepted, whatever the kind of message. The search limits this
+    /// number, which keeps the state space finite. As a side effect, in scenarios that drop messages of old
+    /// rounds, a candidate that is behind cannot reach nodes that have accepted a later epoch.
     fn round(message: &Message) -> u64 {
         message.epoch
     }

@@ -1,4 +1,4 @@
-//! Every planted bug is found by a shortest path to the violation that it causes.
+//! Checks that the search finds planted bugs, and reports a shortest path to each violation.
 
 use quorate_search::{Bounds, Scenario, Searched};
 

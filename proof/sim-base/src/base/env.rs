@@ -83,7 +83,7 @@ pub struct Env {
     pub node_count: usize,
     /// For each group, the nodes to which its clients connect.
     pub endpoints: Vec<Vec<usize>>,
-    /// The keyspaces that clients know.
+    /// The copy of the directory from which clients learn which keyspaces exist.
     pub directory: Arc<Directory>,
     /// The current incarnation of each node that is up. Nodes of Chord are not included.
     pub lives: BTreeMap<usize, u64>,

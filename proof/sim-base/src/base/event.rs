@@ -228,7 +228,7 @@ pub enum WatcherEvent {
 #[derive(Clone, Copy, Debug)]
 pub struct Connection {
     pub watcher: usize,
-    /// The arrival time of the last message on this connection.
+    /// When the last message sent on this connection arrives. Later messages are scheduled after it.
     pub arrives: u64,
 }
 
@@ -286,7 +286,7 @@ pub enum FaultAction {
         new: Vec<NodeId>,
         random: Random,
     },
-    /// Damage the log of a voter and separate it from the nodes that hold the same entries.
+    /// Damage the log of `victim`, and partition `holders`, which have committed entries, from the rest.
     DamageLog {
         victim: usize,
         holders: Vec<usize>,

@@ -47,8 +47,8 @@ impl<N: SimNode> Base<N> {
     }
 
     /// Tries to cause a stale lease read. Cuts the link between the leader and a follower until that follower
-    /// is about to campaign. Then isolates the leader and restarts a voter that has promised the leader not
-    /// to vote for others during its lease.
+    /// is about to campaign. Then isolates the leader and restarts another voter, which must not forget its
+    /// promise not to vote for others during the leader's lease.
     pub(super) fn depose_leader(&mut self, _node: usize, random: &mut Random) {
         let Some(leader) = self.any_leader(random) else { return };
         let (candidate, voter) = (self.another_node(leader, random), self.another_node(leader, random));
