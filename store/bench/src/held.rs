@@ -1,7 +1,7 @@
 //! Connections that are held open during the load, to measure their effect on it.
 //!
-//! Idle connections send the preface and then nothing. Slow connections send one byte a second, and these
-//! bytes form valid HTTP/2: a preface, empty settings, then pings.
+//! Idle connections send the HTTP/2 preface and empty settings, and then nothing. Slow connections send one
+//! byte a second, and these bytes form valid HTTP/2: a preface, empty settings, then pings.
 
 use std::io;
 use std::time::Duration;

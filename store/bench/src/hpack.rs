@@ -1,14 +1,14 @@
 //! HTTP/2 header blocks, as far as a gRPC client of one method needs them.
 //!
 //! Source: RFC 7541. Sending: nearly all requests of a connection have the same headers, so the first block
-//! enters the long ones into the server's table, and every later block has a byte for each. Receiving: the
-//! client announces a table of size 0, so a server may only use the static table and literals. Every block
-//! can then be decoded alone, and equal blocks can be recognised by comparing bytes, which makes reading
-//! trailers cheap.
+//! adds the long headers to the server's dynamic table, and every later block refers to each of them with one
+//! byte. Receiving: the client announces a dynamic table of size 0, so a server may only use the static table
+//! and literals. Every block can then be decoded alone, and equal blocks can be recognised by comparing
+//! bytes, which makes reading trailers cheap.
 //!
-//! Caveats: the Huffman decoder has only the symbols of at most 14 bits, which are all of printable ASCII
-//! except `<`, `{`, the backtick and the backslash. gRPC percent-encodes unprintable bytes. An unknown symbol
-//! ends the text with `?`.
+//! Caveats: the Huffman decoder knows only the symbols whose codes have at most 14 bits, which are all of
+//! printable ASCII except `<`, `{`, the backtick and the backslash. Unprintable bytes are not needed, because
+//! gRPC percent-encodes them. At an unknown symbol, the decoder appends `?` and stops.
 
 /// The request headers of one method at one server.
 pub(crate) struct RequestHeaders {
@@ -109,13 +109,13 @@ pub(crate) fn read(mut block: &[u8]) -> Option<Trailers> {
     while let Some(&first) = block.first() {
         let name_bits = match first {
             0x80.. => {
-                // An indexed header of the static table: none of them matters here.
+                // An indexed header. It is skipped, because the static table has no gRPC headers.
                 (1..=61).contains(&integer(&mut block, 7)?).then_some(())?;
                 continue;
             }
             0x40.. => 6,
             0x20.. => {
-                integer(&mut block, 5)?; // The new size of a table that is not used.
+                integer(&mut block, 5)?; // A size update for the dynamic table, which is not used.
                 continue;
             }
             _ => 4,
@@ -200,7 +200,7 @@ fn huffman(coded: &[u8]) -> String {
     text
 }
 
-/// Returns the symbol of a code of this length.
+/// Returns the symbol whose Huffman code is `code`, which is `bits` bits long.
 fn symbol(code: u32, bits: u32) -> Option<char> {
     let (mut next, mut length) = (0u32, 5);
     for (bits_here, symbols) in SYMBOLS {

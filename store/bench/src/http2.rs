@@ -1,13 +1,13 @@
-//! The client's half of HTTP/2 for unary gRPC calls, as a value: bytes in, bytes out.
+//! The client's half of HTTP/2 for unary gRPC calls, as a state machine without I/O: bytes in, bytes out.
 //!
 //! Source: RFC 9113. The load tool shares the machine with the servers it measures, and a general client
 //! costs more processor time per call than the servers do. Here a call is two frames appended to a buffer,
 //! and a batch of responses is one pass over the received bytes.
 //!
 //! Simplifications: responses are never throttled (the client announces the largest stream window and refills
-//! the connection's in large steps), and header blocks need no table (see [`super::hpack`]). The following
-//! are implemented in full: the *sender's* duties of flow control (stream and connection windows, frame
-//! size), settings, pings, and the outcome of every call.
+//! the connection window in large steps), and received header blocks need no dynamic table (see
+//! [`super::hpack`]). The following are implemented in full: the *sender's* duties of flow control (stream
+//! and connection windows, frame size), settings, pings, and the outcome of every call.
 //!
 //! Invariants: a call that was started ends exactly once, in [`Http2::done`] or by [`Http2::abandon`]; no
 //! received bytes can cause a panic; an error is final for the connection.
@@ -51,7 +51,7 @@ const PRIORITY: u8 = 0x20;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum CallResult {
-    /// Status 0. `found` is true if a range returned a record.
+    /// gRPC status 0. `found` is true if the call was a read that found its key.
     Ok { found: bool },
     /// Any other status, or a missing one.
     Failed {
@@ -112,7 +112,7 @@ pub(crate) struct Http2 {
     /// A header block that awaits CONTINUATION frames: its stream id, the flags of its first
     /// frame, and its bytes so far.
     partial: Option<(u32, u8, Vec<u8>)>,
-    /// The trailers of a successful call, kept to recognise equal ones.
+    /// The encoded trailers of a successful call. Trailers with the same bytes need not be decoded.
     good: Vec<u8>,
 }
 

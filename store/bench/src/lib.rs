@@ -1,9 +1,9 @@
 //! `quorate bench`: measures how fast a cluster answers, and what that costs.
 //!
-//! A closed loop, like etcd's own load tool: each of `--clients` makes one call at a time and the next when
-//! it is answered. So the figures of both tools are comparable. It works with every server of etcd's API. The
-//! load tool usually shares the machine with the servers, so it is built to cost little ([`http2`]), and it
-//! prints its own cost.
+//! The load is a closed loop: each client (`--clients`) starts its next call when the previous one is
+//! answered. etcd's own load tool does the same, so the figures of both tools are comparable. This tool works
+//! with every server of etcd's API. It usually shares the machine with the servers, so it is built to use
+//! little processor time ([`http2`]), and it prints how much it has used.
 //!
 //! A run: connect; with `--fill`, put every key once; make `--warmup` calls that are not counted, then
 //! `--total` calls that are. The servers' processor time covers the counted calls only.

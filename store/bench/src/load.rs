@@ -73,7 +73,7 @@ struct Request {
 }
 
 pub(crate) struct Load {
-    /// The gRPC path of the *main method*, which `request` calls. All calls use it, except those of `other`.
+    /// The gRPC path of `request`. All calls go to this path, except those made with `other`.
     pub(crate) path: &'static str,
     request: Request,
     /// A second method, and its share of the calls in percent.
@@ -117,8 +117,8 @@ impl Load {
         Load { path: request.path, request, other: None, keys, order, random: Random(seed), next: 0 }
     }
 
-    /// Returns the next request, framed for gRPC. Also returns its path, or `None` if
-    /// that is [`path`](Self::path).
+    /// Returns the next request, framed for gRPC. Also returns its gRPC path, or `None` if it has the usual
+    /// [`path`](Self::path).
     pub(crate) fn next(&mut self) -> (&[u8], Option<&'static str>) {
         let number = match self.order {
             KeyOrder::Random => self.random.below(self.keys.count),

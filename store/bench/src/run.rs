@@ -34,7 +34,7 @@ pub(crate) struct Tally {
     pub(crate) latency: Histogram<u64>,
     /// The number of reads that found their key.
     pub(crate) found: u64,
-    /// Errors and their counts.
+    /// The number of failed calls for each error message.
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
@@ -133,7 +133,7 @@ impl Connection {
         Connection { at: at % targets.len(), targets, clients, path, link: None, timeout }
     }
 
-    /// Connects and waits for the server's settings. Tries every endpoint repeatedly for some seconds.
+    /// Connects and waits for the server's settings. Tries the endpoints in turn until `timeout` has passed.
     pub(crate) async fn open(&mut self) -> Result<(), RunError> {
         let begun = Instant::now();
         loop {

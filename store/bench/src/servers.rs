@@ -49,7 +49,8 @@ pub(crate) fn own_cpu_seconds() -> f64 {
     cpu_seconds("self").unwrap_or(0.0)
 }
 
-/// Returns the processes that listen on the local endpoints among these, in ascending order.
+/// Returns the ids of the processes that listen on `endpoints`, in ascending order. Only loopback endpoints
+/// are considered.
 pub(crate) fn find(endpoints: &[String]) -> Vec<u32> {
     let ports: BTreeSet<u16> = endpoints.iter().filter_map(|endpoint| local_port(endpoint)).collect();
     let mut sockets = BTreeSet::new();

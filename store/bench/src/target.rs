@@ -1,4 +1,4 @@
-//! A server to load, and connections to it in plaintext or over TLS.
+//! A server under test, and connections to it in plaintext or over TLS.
 
 use std::io;
 use std::rc::Rc;
@@ -25,7 +25,7 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
 
-/// Returns the targets at these endpoints, after a login if there is a user.
+/// Returns a target for each endpoint. If the client has a user, logs in first to get the token.
 ///
 /// # Errors
 /// The login is refused, or a file for TLS cannot be used.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 #[derive(Debug, Clone)]
 pub(crate) struct Deadline {
     pub(crate) timeout: Duration,
-    /// The end of the whole command, which is set by its first call; `None` if each answer has its own time.
+    /// The deadline of the whole command, set by its first call; `None` if each answer has its own timeout.
     end: Option<Arc<OnceLock<Instant>>>,
 }
 

@@ -63,14 +63,16 @@ impl ClientError {
     }
 }
 
-/// Returns true if a status was created by the client, because no answer arrived.
+/// Returns true if a status leaves the outcome of the request unknown: the call timed out at the client or in
+/// the server, it was cancelled, or the connection failed.
 pub(crate) fn is_answer_lost(status: &Status) -> bool {
     matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
         || status.source().is_some()
         || status.message().contains("request timed out")
 }
 
-/// Returns the usual troubleshooting questions, unless all refusals have known remedies.
+/// Returns general troubleshooting questions to append to the error message, or nothing if each connection
+/// error in `refusals` has a specific remedy.
 fn question(refusals: &[String]) -> &'static str {
     let is_known = !refusals.is_empty() && refusals.iter().all(|refusal| !remedy(refusal).is_empty());
     if is_known { "" } else { "; is the cluster running, and is --endpoints right?" }

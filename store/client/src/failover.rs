@@ -51,8 +51,8 @@ impl Client {
 
     /// Runs `try_at` on one endpoint after another, and returns the first success. The next attempt starts
     /// when one fails, or after `pause`; earlier attempts keep running. `try_at` pairs each error with a flag
-    /// that says whether another endpoint may succeed. If that is false, the error is returned at once,
-    /// unless it is `Unreachable`.
+    /// that says whether another endpoint may succeed. If the flag is false, the error is returned at once,
+    /// except that `Unreachable` never ends the search.
     async fn first<T, F>(&self, pause: Duration, try_at: impl Fn(Endpoint) -> F) -> Result<T, ClientError>
     where
         T: Send + 'static,

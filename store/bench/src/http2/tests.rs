@@ -1,4 +1,4 @@
-//! Tests the client against hand-written frames. Running the tool tests it against real servers.
+//! Tests the client against hand-written frames. Only runs of `quorate bench` test it against real servers.
 
 use super::*;
 
@@ -83,7 +83,7 @@ fn only_the_first_block_is_spelled_out() {
     let lens: Vec<usize> =
         frames(&http2.out).iter().filter(|frame| frame.0 == HEADERS).map(|f| f.3).collect();
     assert_eq!(lens, [http2.headers.first.len(), 6]);
-    // A peer without a table gets literal headers in every block.
+    // A peer without a dynamic table gets literal headers in every block.
     let mut http2 = connection();
     give(&mut http2, &frame(SETTINGS, 0, 0, &[0, 1, 0, 0, 0, 0]));
     http2.out.clear();
