@@ -1,13 +1,13 @@
 //! A client of a cluster: connections, the login, and typed calls.
 //!
-//! Reads go from endpoint to endpoint until one answers ([`Client::read`]). Changes try the next endpoint
-//! only while no connection could be made. Once a change has been sent, a lost answer does not tell whether
-//! it was applied, and repeating it is the user's decision ([`ClientError::Unknown`]).
+//! Reads go from endpoint to endpoint until one answers ([`Client::read`]). A write goes to the next endpoint
+//! only if no connection could be made. If a write was sent and its answer is lost, the client cannot tell
+//! whether it was applied, so repeating the write is the user's decision ([`ClientError::Unknown`]).
 //!
 //! | module | content |
 //! |---|---|
-//! | `options`, `tuning` | the flags, and their variables |
-//! | `side` | the flags for two clusters |
+//! | `options`, `tuning` | the flags, and their environment variables |
+//! | `side` | the flags of commands that talk to two clusters |
 //! | `deadline` | how long answers are waited for |
 //! | `password` | passwords from the terminal, a file or standard input |
 //! | `endpoint`, `transport`, `tls` | addresses, and connections to them |
@@ -70,7 +70,7 @@ struct Settings {
     endpoints: Vec<Endpoint>,
     tls: TlsOptions,
     credentials: Option<Credentials>,
-    /// A token that is sent instead of one from a login.
+    /// The token from `--auth-jwt-token`. If it is set, the client does not log in.
     token: Option<AsciiMetadataValue>,
     /// The keyspace; `None` for the default one.
     keyspace: Option<AsciiMetadataValue>,
@@ -80,7 +80,8 @@ struct Settings {
     is_forced: bool,
     dial_timeout: Duration,
     deadline: Deadline,
-    /// The timeout of a whole command that transfers data. It has no limit unless the user sets one.
+    /// The time limit for the whole of a command that transfers data. `None`, unless `--command-timeout` is
+    /// given.
     whole_timeout: Option<Duration>,
     tuning: Tuning,
 }
@@ -153,7 +154,7 @@ impl Connection {
     }
 
     /// Returns a connection whose calls go to a keyspace, with this connection's token. Unlike
-    /// [`Client::with_keyspace`], it never logs in there.
+    /// [`Client::with_keyspace`], it never logs in to that keyspace.
     pub fn to_keyspace(&self, name: &str) -> Result<Connection, ClientError> {
         let keyspace =
             name.parse().map_err(|_| ClientError::Input(format!("{name}: no keyspace has this name")))?;
@@ -168,7 +169,7 @@ impl Connection {
         METADATA.into_iter().filter_map(entry).collect()
     }
 
-    /// Wraps an error that this server returned.
+    /// Converts the status of a failed call into a `ClientError` that names this endpoint.
     pub fn refused(&self, status: &Status) -> ClientError {
         // The text of a transport failure is in the error's source.
         let message = match status.source() {
@@ -316,7 +317,7 @@ impl Client {
         self.session().token = None;
     }
 
-    /// Sends a request that changes something, once.
+    /// Sends a request that changes something. The request is never retried.
     pub async fn write<Q: Rpc>(&self, request: &Q) -> Result<Q::Response, ClientError> {
         let connection = self.connect().await?;
         connection.call(request).await.map_err(|status| match error::is_answer_lost(&status) {

@@ -1,7 +1,9 @@
-//! The flags that all client commands share. Names, variables and meanings are etcdctl's.
+//! The flags that all client commands share. Their names, environment variables and meanings are the same as
+//! in etcdctl.
 //!
 //! A flag overrides its environment variable. An empty variable counts as unset. `--command-timeout` is
-//! longer by default than etcdctl's five seconds, because a server needs seven to say that it has no quorum.
+//! longer by default than etcdctl's five seconds, because a server needs seven seconds to report that it has
+//! no quorum.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -104,7 +106,7 @@ impl Options {
     fn credentials(&self) -> Result<Option<Credentials>, ClientError> {
         let user = self.user.as_ref().filter(|user| !user.0.is_empty() && self.auth_jwt_token.is_none());
         let Some(user) = user else { return Ok(None) };
-        // If a password is given separately, a colon in the user is part of the name. The exception is
+        // If a password is given separately, a colon in `--user` is part of the name. The exception is
         // `--user NAME:PASSWORD` with `ETCDCTL_PASSWORD`: the flag overrides the variable.
         let is_inherited = |variable, value: &Secret| std::env::var(variable).is_ok_and(|it| it == value.0);
         let has_own_password = self.password.as_ref().is_some_and(|password| {

@@ -76,7 +76,7 @@ where
     }
 
     /// Begins a call with one request and a stream of responses. The request stream is closed after that
-    /// message, because a server may wait for that before it answers.
+    /// message, because a server may wait for the end of the stream before it answers.
     pub async fn receive<Q: Rpc<ServerStreaming>>(
         &self,
         request: &Q,

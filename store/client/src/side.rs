@@ -1,5 +1,5 @@
-//! The flags of a command that talks to two clusters: a flag that is not given for one cluster defaults to
-//! the shared flag.
+//! The flags of a command that talks to two clusters: each cluster has its own flags, prefixed with `--from-`
+//! or `--to-`. Except for the endpoints, they default to the flags without a prefix.
 
 use std::path::PathBuf;
 

@@ -1,9 +1,9 @@
 //! Connections that report why a server refuses them.
 //!
 //! A server that rejects a client sends the reason and closes the connection. TLS 1.3 checks the client's
-//! certificate only after the client considers the handshake done, so the refusal crosses requests that are
-//! already in flight. Whether a write fails first or the refusal is read first is a race. Two layers remove
-//! that race:
+//! certificate only after the client considers the handshake done, so the client may already be sending
+//! requests when the refusal arrives. Whether a write fails first or the refusal is read first is a race. Two
+//! layers remove that race:
 //!
 //! | layer | place | effect |
 //! |---|---|---|
@@ -83,8 +83,8 @@ impl Greeting {
         match (read, bytes) {
             (Err(error), _) => Greeting::End(Some(error.to_string())),
             (Ok(()), []) => Greeting::End(None),
-            // HTTP/2 begins with a SETTINGS frame. A frame begins with its length in three bytes, and this
-            // one is short, so the first byte is 0.
+            // HTTP/2 begins with a SETTINGS frame. Every frame begins with its length in three bytes, and a
+            // SETTINGS frame is short, so the first byte is 0.
             (Ok(()), [0, ..]) => refusal(bytes).map_or(Greeting::Http2, Greeting::Refusal),
             (Ok(()), [0x14..=0x17, ..]) => Greeting::Tls,
             (Ok(()), _) => Greeting::Other,

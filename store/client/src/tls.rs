@@ -1,4 +1,4 @@
-//! TLS for the client commands: etcdctl's flags, and connections over it.
+//! TLS for the client commands: etcdctl's flags, and opening TLS connections.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,7 +1,8 @@
 //! A watch that survives the loss of its server.
 //!
 //! When the stream breaks, it is opened again at the next endpoint, from the revision after the last event,
-//! so that no event is missed or seen twice. Only an error from a server that answers ends it.
+//! so that no event is missed or seen twice. Once the watch has been created, an outage does not end it; only
+//! a refusal by a server does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +39,7 @@ impl Watcher {
         Watcher { client, request, stream: None, next: 0, was_created: false, is_lost: false, progress }
     }
 
-    /// Asks the server for its progress whenever `progress` is notified.
+    /// Makes the watcher send a progress request to the server whenever `progress` is notified.
     pub fn asking(self, progress: Arc<Notify>) -> Watcher {
         Watcher { progress, ..self }
     }

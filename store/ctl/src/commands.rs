@@ -1,8 +1,8 @@
 //! The client commands. Names, flags and output are etcdctl's; `docs/etcd/command-line.md` lists what
 //! differs.
 //!
-//! Results go to standard output ([`output`]), messages to standard error. The exit codes are in
-//! [`quorate_client`]'s errors.
+//! Results go to standard output ([`output`]), messages to standard error. The exit codes are listed in the
+//! `error` module of [`quorate_client`].
 
 use std::ffi::OsString;
 use std::io;

@@ -43,7 +43,7 @@ impl Auth {
         let client = &context.client;
         match self.action {
             Action::Enable { all_keyspaces } => {
-                // Close the keyspaces first: once authentication is on, a client without a user is refused.
+                // Close the keyspaces first: once authentication is on, that call would need a login.
                 if all_keyspaces {
                     set_access(context, Access::Closed).await?;
                 }

@@ -9,7 +9,7 @@
 //! | `save`, `restore`, `verify`, `prune` | the commands |
 //!
 //! The work is mostly on files, so it is blocking code in threads of its own. The command's runtime drives
-//! only the connection. Nothing is held in memory for each object: records and blobs are streamed.
+//! only the connection. Memory use does not grow with the number of objects: records and blobs are streamed.
 
 mod folder;
 mod pool;
@@ -137,7 +137,7 @@ fn damaged(path: &Path) -> ClientError {
     ClientError::Input(format!("{} is damaged", path.display()))
 }
 
-/// Describes a run for JSON.
+/// Returns the summary of a run as JSON.
 fn summary(run: &str, manifest: &pb::BackupManifest) -> Value {
     let failures = manifest.entries.iter().filter(|entry| !entry.failure.is_empty()).count();
     json!({

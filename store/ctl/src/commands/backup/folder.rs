@@ -47,7 +47,7 @@ pub fn sync_dir(path: &Path) -> Result<()> {
     File::open(path).and_then(|folder| folder.sync_all()).map_err(failed(path))
 }
 
-/// Returns the names in a folder, and none if it does not exist.
+/// Returns the names of the entries in a folder. A missing folder counts as empty.
 pub fn names_in(path: &Path) -> Result<impl Iterator<Item = Result<String>>> {
     let entries = match fs::read_dir(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
