@@ -11,7 +11,7 @@ use crate::page::{
 };
 use crate::{HASH_BYTES, SnapshotError};
 
-/// The greatest depth of a tree that is read; no file comes close.
+/// The maximum depth of a tree. A deeper tree counts as damaged; no valid file comes close.
 const MAX_DEPTH: usize = 32;
 
 /// The page sizes that a file may have. bbolt uses the memory page size of the system that created it.
@@ -21,7 +21,8 @@ pub struct Database {
     file: File,
     path: PathBuf,
     meta: Meta,
-    /// The number of pages that may still be read. It ends the traversal of a tree whose pages form a cycle.
+    /// The number of pages that may still be read. This limit ends the traversal of a damaged tree whose
+    /// pages form a cycle.
     budget: u64,
 }
 
@@ -217,7 +218,7 @@ impl Database {
         }
         let at = id.checked_mul(u64::from(self.meta.page_bytes));
         self.file.seek(SeekFrom::Start(at.ok_or_else(|| self.damaged("a page is missing"))?))?;
-        // Memory grows with the bytes that the file really has, not with the size that a page claims.
+        // Do not preallocate the buffer: a damaged page may claim a size far greater than the file.
         let mut page = Vec::new();
         (&mut self.file).take(bytes).read_to_end(&mut page)?;
         match page.len() as u64 == bytes {

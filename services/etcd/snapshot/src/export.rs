@@ -1,4 +1,4 @@
-//! Writes a state as etcd's buckets.
+//! Writes a keyspace's state as the bbolt buckets (named trees) of an etcd database.
 //!
 //! | bucket | content |
 //! |---|---|
@@ -9,7 +9,7 @@
 //! | `alarm` | `etcdserverpb.AlarmMember` → nothing |
 //! | others | empty: a restored cluster has new members |
 //!
-//! The buckets are those of etcd 3.5; later releases add to them when they start.
+//! The buckets are those of etcd 3.5; later releases of etcd add what else they need when they start.
 
 use std::io::{self, Write};
 
@@ -55,7 +55,7 @@ pub struct Lease {
     pub remaining_ttl: i64,
 }
 
-/// The root page and the size of a file, needed before it is written.
+/// A file's root page and number of pages. Both go into the meta pages, which are written first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FilePlan {
     root: u64,

@@ -1,4 +1,4 @@
-//! Reads a state from etcd's buckets.
+//! Reads a keyspace's state from the bbolt buckets (named trees) of an etcd database.
 //!
 //! Keys with their whole history, leases, users and roles, alarms and the revisions of compactions are
 //! imported, as etcd does. The old cluster's members and its position in the log are not.
@@ -27,12 +27,13 @@ pub struct Revisions {
     /// The amount to add to the snapshot's last revision. Clients may have seen later revisions in the old
     /// cluster, and the restored cluster should not use those numbers again.
     pub bump: u64,
-    /// True to compact everything up to the new revision, so that watches start anew.
+    /// True to compact everything up to the new revision, so that clients cannot resume watches from the old
+    /// cluster and must read the keys again.
     pub mark_compacted: bool,
 }
 
-/// Fills an empty store from a snapshot. Returns the metadata for it, which has no members yet: set it with
-/// [`Storage::set_meta`] and write a checkpoint.
+/// Fills an empty store from a snapshot. Returns the store's metadata, which lists no members yet. The caller
+/// must set the metadata with [`Storage::set_meta`], and then write a checkpoint.
 ///
 /// # Errors
 /// The snapshot is damaged, or the store cannot be written.
@@ -124,7 +125,8 @@ pub(crate) fn read_leases(database: &mut Database) -> Result<Vec<(LeaseId, i64)>
     Ok(leases)
 }
 
-/// Reads the alarms. An operator has to clear them, because the members that they name no longer exist.
+/// Reads the alarms. They name members of the old cluster, so no member of the new one clears them: an
+/// operator has to.
 fn read_alarms(database: &mut Database) -> Result<Option<Maintenance>, SnapshotError> {
     let mut all = Maintenance::default();
     database.visit_named("alarm", "an alarm is malformed", &mut |key, _| {

@@ -1,4 +1,4 @@
-//! Reads a snapshot as commands, for a running store that has never been written.
+//! Reads a snapshot as commands, which load its content into a running store that has never been written to.
 
 use std::fs::File;
 use std::path::Path;

@@ -33,11 +33,11 @@ impl ObjectStore {
         ObjectStore::on(Volumes::new(adapter.clone(), options.into()), adapter, options)
     }
 
-    /// Returns the background tasks of both the volumes and the buckets. None of them ends.
+    /// Returns the background tasks of both the volumes and the buckets. The tasks run forever.
     pub fn tasks(&self) -> Vec<Task<'static, ()>> {
         let mut workers = self.volumes().workers();
         let mut own = self.workers();
-        // The simulator's recorded seeds depend on the order of the tasks.
+        // Keep this order of the tasks: in another order, the simulator's recorded seeds give other runs.
         workers.insert(workers.len() - 1, own.remove(0));
         workers.into_iter().chain(own).map(|(_, task)| task).collect()
     }

@@ -17,8 +17,8 @@ pub enum Saved {
     Settings {
         created_ms: u64,
         versioning: Versioning,
-        /// Added to the revisions of the restored bucket, so that its new versions get greater
-        /// [sequences](Summary::sequence) than the saved ones.
+        /// An offset that the restored bucket adds to its revision when it numbers new versions, so that they
+        /// get greater [sequences](Summary::sequence) than the saved ones.
         base_revision: u64,
     },
     Lifecycle(Vec<Rule>),
@@ -50,8 +50,8 @@ pub enum Import {
     Blob { saved: BlobId, blob: Blob },
     /// Adds a page of items, whose blobs must all have been recorded. Pages are numbered from 0.
     Page { number: u64, items: Vec<Saved> },
-    /// Opens the bucket to clients once it has this many pages. Repeat this step until the restore reports
-    /// that it is finished.
+    /// Opens the bucket to clients. Fails unless exactly `pages` pages have been added. Repeat this step
+    /// until the restore reports that it is finished.
     Finish { pages: u64 },
 }
 

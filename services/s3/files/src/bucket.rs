@@ -6,7 +6,7 @@
 //!
 //! A record is removed or replaced only by a command whose conditions hold when it is applied. History is
 //! compacted only when it is two sweeps old (a sweep is the periodic command that begins the next epoch), and
-//! no backup holds it.
+//! no backup is still reading it.
 
 mod change;
 mod expiry;

@@ -48,7 +48,8 @@ pub fn decode<T: Decode>(value: Option<Bytes>) -> Result<Option<T>, Error> {
 }
 
 impl<'a> View<'a> {
-    /// Returns a view at `revision`, or at the current revision if that one cannot be read.
+    /// Returns a view at `revision`, or at the current revision if `revision` is 0, compacted or in the
+    /// future.
     pub fn new<S: Storage>(state: &'a State<S>, revision: i64) -> Self {
         let is_readable = (state.compact_revision().max(1)..=state.revision()).contains(&revision);
         View { store: state, revision: if is_readable { revision } else { state.revision() } }
@@ -64,7 +65,7 @@ impl<'a> View<'a> {
         self.store.value(key, self.revision)
     }
 
-    /// Visits the keys with a prefix, from a key on, until `visit` returns false.
+    /// Visits the keys that begin with `prefix`, starting at the key `from`, until `visit` returns false.
     pub fn scan(&self, from: &[u8], prefix: &[u8], mut visit: impl FnMut(&[u8]) -> bool) {
         self.store.scan(from, prefix, self.revision, &mut visit);
     }
@@ -116,9 +117,9 @@ pub struct Change<'a> {
     base_revision: u64,
     pub settings: Settings,
     pub time_ms: u64,
-    /// The number of the operation within the command.
+    /// The index of the current operation within the command.
     pub position: u64,
-    /// Objects renamed so far.
+    /// The number of objects that the command has renamed so far.
     pub moved: usize,
     pub compaction: Option<i64>,
 }

@@ -1,8 +1,8 @@
-//! Deletes what the lifecycle rules have expired.
+//! Deletes the versions and uploads that have expired under the lifecycle rules.
 //!
-//! A command only names candidates, and a time that a majority of the members' clocks has reached. Before a
-//! candidate is deleted, it must be due at that time by the rules, the tags and the versions that the bucket
-//! has *when the command is applied*. Other candidates are skipped without an error.
+//! A command only names candidates, and a time that a majority of the members' clocks has reached. A
+//! candidate is deleted only if it is *due* (has expired) at that time, judged by the rules, tags and
+//! versions that the bucket has *when the command is applied*. Other candidates are skipped without an error.
 
 use alloc::vec::Vec;
 

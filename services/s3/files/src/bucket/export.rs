@@ -1,9 +1,10 @@
 //! Reading a whole bucket at one revision, for a backup.
 //!
 //! A backup can take longer than history and deleted blobs are kept. So it first takes a *hold* on the
-//! current revision. While the hold lasts, no sweep compacts that revision, and the bucket lists the blobs
-//! that it had then, so that no member removes their blocks. A hold ends when it is released, or after
-//! [`HOLD_EPOCHS`] sweeps without a renewal. An ended hold cannot be renewed, because its blobs may be gone.
+//! current revision. While the hold lasts, no sweep compacts that revision, and the bucket reports that
+//! revision's blobs as still in use, so that no member removes their blocks. A hold ends when it is released,
+//! or after [`HOLD_EPOCHS`] sweeps without a renewal. An ended hold cannot be renewed, because its blobs may
+//! be gone.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -18,7 +19,7 @@ use crate::error::Error;
 use crate::limits::MAX_PAGE;
 use crate::query::Answer;
 
-/// The number of sweeps that a hold outlasts without a renewal.
+/// The number of sweeps after which a hold ends, unless it is renewed.
 pub const HOLD_EPOCHS: u32 = 12;
 
 /// The maximum number of revisions that backups may hold at once. Each adds a lookup for every blob that the

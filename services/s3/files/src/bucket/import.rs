@@ -1,9 +1,9 @@
 //! Restoring a bucket from a backup.
 //!
-//! A restore begins only in a bucket without objects and settings, and the bucket records which backup it
-//! comes from (its *origin*) and how many pages it has. So a restore can be resumed, and never mixes with
-//! other content. Until it is finished, clients can neither read nor write objects; they can delete the
-//! bucket.
+//! A restore begins only in a bucket without objects and settings, and the bucket records which backup is
+//! being restored (the *origin*) and how many pages have been added so far. So a restore can be resumed, and
+//! never mixes with other content. Until it is finished, clients can neither read nor write objects; they can
+//! delete the bucket.
 //!
 //! Blobs get new ids when they are uploaded. Each is committed immediately, to a table that maps the backup's
 //! blob ids to the new blobs, because an object of many parts can take longer than an upload may stay
@@ -38,7 +38,7 @@ struct Restore {
 layout!(struct Restore { base_revision, origin, pages });
 
 impl Command {
-    /// Returns true if a bucket executes the command while it is being restored.
+    /// Returns true if the command is allowed while the bucket is being restored.
     pub(super) fn is_allowed_in_restore(&self) -> bool {
         matches!(
             self,

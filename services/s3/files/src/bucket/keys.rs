@@ -5,11 +5,11 @@
 //! |---|---|
 //! | `s` | [`Settings`] |
 //! | `o`, name | the latest version of an object, unless that is a delete marker |
-//! | `v`, name with end, inverted sequence | any other version, newest first |
-//! | `n`, name | the sequence of the null version, if that is under `v` |
+//! | `v`, terminated name, inverted sequence | any other version, newest first |
+//! | `n`, name | the sequence number of the version with the id `null`, if it is stored under `v` |
 //! | `i` | how far the index `n` has been built; absent until the index is begun |
-//! | `c` | the count of bytes, and how far it has been built; absent until it is begun |
-//! | `u`, name with end, id | a multipart upload |
+//! | `c` | the bucket's size in bytes, and how far the counting has come; absent until counting begins |
+//! | `u`, terminated name, id | a multipart upload |
 //! | `p`, upload's id, number | a part |
 //! | `b`, blob's id, number of blocks | how many records name the blob |
 //! | `r`, blob's id | the epoch in which a slow upload last renewed its reservation |
@@ -18,10 +18,11 @@
 //! | `h`, revision | the epoch in which a backup last renewed its hold on that revision |
 //! | `e` | how many holds have expired |
 //! | `f`, `q` | the restore that is in progress, and the one that has finished |
-//! | `m`, blob's id in a backup | during a restore, the blob that has its bytes |
+//! | `m`, blob's id in a backup | during a restore, the newly uploaded copy of that blob |
 //!
-//! A name may contain any character, even a zero byte. So a *name with end* is encoded: each byte is
-//! incremented by one, and a zero terminates the name. No byte overflows, because UTF-8 never uses 0xff.
+//! A name may contain any character, even a zero byte. So where another field follows, the key has a
+//! *terminated name*: each byte is incremented by one, and a zero byte marks the end. No byte overflows,
+//! because UTF-8 never uses 0xff.
 
 use alloc::vec::Vec;
 

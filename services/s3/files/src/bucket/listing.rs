@@ -1,4 +1,5 @@
-//! Pages of objects, versions and uploads. A folder costs one seek in the index, however much it contains.
+//! Lists objects, versions and uploads, page by page. A folder (S3's common prefix) costs one seek in the
+//! index, however many keys it contains.
 
 use alloc::string::String;
 use alloc::vec::Vec;

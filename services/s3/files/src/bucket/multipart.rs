@@ -1,7 +1,8 @@
-//! Multipart uploads. A part is a blob with a record of its own; completing moves the blobs to one record.
+//! Multipart uploads. A part is a blob with a record of its own; completing the upload moves all the parts'
+//! blobs into the object's record.
 //!
-//! Parts are dropped only when a command replaces one, or ends their upload. A completion ends it only if
-//! every part that it names still has its ETag.
+//! Parts are dropped only when a command replaces one, or ends their upload. A completion ends the upload
+//! only if every part that it names still has the ETag that the client gave.
 
 use alloc::vec::Vec;
 
