@@ -91,8 +91,8 @@ pub enum Operation {
     CheckVersioning,
 }
 
-/// Turns a multipart upload into an object. If that has happened already, and the object is still the latest,
-/// the command succeeds again.
+/// Turns a multipart upload into an object. Repeating the command succeeds as long as that object is still
+/// the latest version of its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Completion {
     pub key: String,
@@ -149,11 +149,11 @@ pub enum Command {
         name: String,
         text: Option<Bytes>,
     },
-    /// Records when the bucket was created.
+    /// Records the time of the proposal as the bucket's creation time, unless that is already set.
     Open,
-    /// Closes the bucket, which must be empty. From then on it does not exist.
+    /// Closes the bucket, which must be empty. From then on, requests fail as if it did not exist.
     Close,
-    /// Reserves the blob of a slow upload, so that it is not garbage for another two epochs.
+    /// Reserves the blob of a slow upload, so that it does not count as garbage for the next two epochs.
     Reserve(BlobId),
     /// Begins the next epoch, and compacts history.
     Sweep,
@@ -200,7 +200,7 @@ impl Command {
         )
     }
 
-    /// Returns true if the command is refused when disks are full.
+    /// Returns true if the command may add data, and is therefore refused when disks are full.
     pub fn is_growth(&self) -> bool {
         match self {
             Command::Change(operations) => operations.iter().any(|operation| {

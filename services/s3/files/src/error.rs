@@ -27,8 +27,8 @@ pub enum Error {
     /// A key would be empty, or longer than 1,024 bytes.
     InvalidKey,
     TooLarge,
-    /// The bucket was swept twice during the upload, or the source of a copy is gone. The upload can be
-    /// retried.
+    /// The upload stalled for two sweeps of the bucket, so its blocks may have been removed, or the source of
+    /// a copy is gone. The upload can be retried.
     UploadExpired,
     Full,
     /// No replica of a block could deliver it.
@@ -46,7 +46,7 @@ pub enum Error {
     /// A member cannot be removed, because the members that stay have not confirmed that they
     /// have copies of its blocks.
     Unconfirmed,
-    /// A response does not belong to the kind of its request.
+    /// The type of a response does not match its request.
     UnexpectedResponse,
     /// The bucket is being restored from a backup.
     Restoring,

@@ -26,12 +26,14 @@ pub trait BucketHost: Send + Sync {
     /// replica.
     fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>>;
 
-    /// Proposes a command with the [time of the proposal](crate::Proposal::time_ms) to this member's replica,
-    /// once, and waits until it is applied. Fails with [`Error::NotHere`] if there is no replica.
+    /// Proposes a command to this member's replica, without retries, and waits until it is applied. `time_ms`
+    /// becomes the [time of the proposal](crate::Proposal::time_ms). Fails with [`Error::NotHere`] if there
+    /// is no replica.
     fn execute_at(&self, bucket: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>>;
 
-    /// Returns a bucket's information from this member's replica, which can be stale. The group is neither
-    /// asked nor woken. Returns `None` without a replica, or if the bucket is closed.
+    /// Returns a bucket's information from this member's replica, which can be stale. No other replica is
+    /// asked, and a quiescent group is not woken. Returns `None` without a replica, or if the bucket is
+    /// closed.
     fn local_info(&self, bucket: u32) -> Option<Info>;
 
     /// Like `local_info`, for the bucket's [count of changes](Query::Changes).

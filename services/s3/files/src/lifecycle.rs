@@ -24,13 +24,13 @@ pub struct Rule {
     pub tags: Vec<(String, String)>,
     pub larger_than: Option<u64>,
     pub smaller_than: Option<u64>,
-    /// The latest version is deleted at this age.
+    /// The latest version is deleted when it is this many days old.
     pub days: Option<u32>,
     /// The Unix time at which the latest version is deleted, as an alternative to `days`.
     pub date_ms: Option<u64>,
     /// A delete marker is removed once it is the only version.
     pub removes_delete_markers: bool,
-    /// Noncurrent versions are removed this long after the next one was written.
+    /// A noncurrent version is removed this many days after the next newer version was written.
     pub noncurrent_days: Option<u32>,
     /// This many of the newest noncurrent versions are kept regardless of their age.
     pub keeps_noncurrent: u32,

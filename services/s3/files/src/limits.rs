@@ -1,4 +1,5 @@
-//! Limits of a request. A bucket serves no other request while it applies a command or answers a query.
+//! Limits on the size of a request. They are needed because a bucket serves no other request while it applies
+//! a command or answers a query.
 
 pub const MAX_KEY_BYTES: usize = 1024;
 
@@ -6,7 +7,7 @@ pub const MAX_KEY_BYTES: usize = 1024;
 /// [`Command::DeleteEach`](crate::Command::DeleteEach).
 pub const MAX_OPERATIONS: usize = 1000;
 
-/// The maximum number of objects that one command moves.
+/// The maximum number of objects that one command renames.
 pub const MAX_RENAMED: usize = 10_000;
 
 /// The maximum size of an encoded command.

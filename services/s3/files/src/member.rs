@@ -3,7 +3,7 @@
 //! | module | does |
 //! |---|---|
 //! | `store` | the handle that all tasks share; answers other members |
-//! | `buckets` | creates, finds and deletes buckets, and takes requests to one of their replicas |
+//! | `buckets` | creates, finds and deletes buckets, and routes requests to one of their replicas |
 //! | `catalog` | lists buckets |
 //! | `content` | uploads and downloads the bytes of objects |
 //! | `backup` | saves and restores buckets |
@@ -12,7 +12,7 @@
 //! | `expiry` | applies lifecycle rules |
 //! | `indexing` | makes buckets build their index of null versions |
 //! | `background` | runs `expiry` and `indexing`, and sweeps the buckets that this member leads |
-//! | `admin` | what an operator asks of all members |
+//! | `admin` | operator commands that concern all members, such as a sweep or a repair |
 
 mod admin;
 mod background;

@@ -29,7 +29,7 @@ enum Indexed {
 layout!(enum Indexed "index of null versions: unknown state" { 1 => Before(key), 2 => All });
 
 impl View<'_> {
-    /// Returns the sequence of an object's null version, if that is stored among the noncurrent versions.
+    /// Returns the sequence number of an object's null version, if it is among the noncurrent versions.
     pub fn noncurrent_null(&self, name: &[u8]) -> Result<Option<u64>, Error> {
         if let Some(sequence) = self.get(&keys::null(name))? {
             return Ok(Some(sequence));

@@ -27,7 +27,7 @@ const SECTION: usize = 1000;
 const TABLES: [u8; 3] = [keys::LATEST, keys::PART, keys::NONCURRENT];
 
 struct Usage {
-    /// The sum wraps around, so that no size can make a command fail.
+    /// The total size of the counted records. It wraps on overflow, so that no size can make a command fail.
     bytes: u64,
     /// The records from this key on are not counted yet. `None` if all are.
     uncounted: Option<Bytes>,
@@ -67,7 +67,7 @@ impl Change<'_> {
         Ok(outcome)
     }
 
-    /// Adds the command's writes to the count.
+    /// Adjusts the count of bytes for the records that the command has written or removed.
     pub fn count_writes(&mut self) -> Result<(), Error> {
         let has_size = |key: &&[u8]| key.first().is_some_and(|table| TABLES.contains(table));
         let Some(Usage { bytes: before, uncounted }) = self.get(keys::USAGE)? else { return Ok(()) };

@@ -1,6 +1,6 @@
 //! Writing, deleting and renaming objects, by S3's rules for versions.
 //!
-//! | versioning | a new version | and the one before |
+//! | versioning | a new version | the previous version |
 //! |---|---|---|
 //! | off | is the null version; a delete leaves nothing | is removed |
 //! | enabled | has a number; a delete writes a marker | stays |

@@ -16,7 +16,7 @@ use crate::error::Error;
 const CHECKS_PER_INTERVAL: u64 = 10;
 
 impl ObjectStore {
-    /// Returns the background tasks for buckets, each with its name. None of them ends. The tasks of the
+    /// Returns the background tasks for buckets, each with its name. They run forever. The tasks of the
     /// volumes are not included.
     pub fn workers(&self) -> Vec<(&'static str, Task<'static, ()>)> {
         let sweep = |mut bucket: Bucket| async move { bucket.execute(Command::Sweep).await.map(drop) };
@@ -28,7 +28,8 @@ impl ObjectStore {
         ]
     }
 
-    /// Runs `act` once per interval for each bucket that this member leads. A failure is retried soon.
+    /// Runs `act` once per interval for each bucket that this member leads. If `act` fails, it is retried at
+    /// the next check, without waiting for a whole interval.
     async fn run_as_leader<F>(self, what: &str, interval_ms: u64, act: impl Fn(Bucket) -> F)
     where
         F: Future<Output = Result<(), Error>>,

@@ -2,8 +2,8 @@
 //!
 //! A bucket exists from the moment the directory lists it until a command closes it. It is then removed from
 //! the directory by any member that finds it closed. So a request normally needs no linearizable read of the
-//! directory. If this member's copy is stale, the name is missing or leads to a closed bucket, and only then
-//! is the directory read.
+//! directory. A stale copy on this member shows itself by a name that is missing or that leads to a closed
+//! bucket, and only then is the copy refreshed.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,7 +20,7 @@ use crate::message::{Request, Response};
 use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
 use crate::query::{Answer, Entry, List, Page, Query};
 
-/// How long a request looks for a replica, and how long it pauses after it has tried all of them.
+/// How long a request keeps trying replicas, and (`RETRY_MS`) how long it pauses after trying all of them.
 const TIMEOUT_MS: u64 = 5_000;
 const RETRY_MS: u64 = 20;
 
@@ -43,7 +43,8 @@ impl ObjectStore {
     /// [listed](Self::buckets): they are for the store's own use.
     ///
     /// # Errors
-    /// [`Error::NoSuchBucket`], here or at the first request.
+    /// [`Error::NoSuchBucket`]. If this member's directory is stale, the handle's first request may return
+    /// that error instead.
     pub async fn bucket(&self, name: &str) -> Result<Bucket, Error> {
         let name = GroupKind::Bucket.name(name);
         if self.host().directory().get(&name).is_none() {
@@ -140,7 +141,8 @@ impl Bucket {
         ask!(self, Query::Info, Answer::Info(info) => info)
     }
 
-    /// Returns the bucket's size in bytes, or `None` below level 6 and while the count is being built.
+    /// Returns the bucket's size in bytes, or `None` if the level is below 6 or the count is still being
+    /// built.
     pub async fn bytes(&mut self) -> Result<Option<u64>, Error> {
         if self.store.host().level() < 6 {
             return Ok(None);
@@ -208,8 +210,8 @@ impl Bucket {
         }
     }
 
-    /// Returns the operation that makes a command fail unless versioning is enabled. Below level 6 there is
-    /// none.
+    /// Returns the operation that makes a command fail unless versioning is enabled. Returns `None` below
+    /// level 6, where that operation does not exist.
     pub fn check_versioning(&self) -> Option<Operation> {
         (self.store.host().level() >= 6).then_some(Operation::CheckVersioning)
     }
@@ -264,8 +266,8 @@ impl Bucket {
         self.entry().is_some_and(|group| group.replicas.is_empty() && group.leaving.is_empty())
     }
 
-    /// Sends a request to one of the bucket's replicas. With `is_read`, it is retried even if it may already
-    /// have been executed.
+    /// Sends a request to one of the bucket's replicas. If `is_read` is set, the request is retried even if
+    /// it may already have been executed.
     async fn request(
         &mut self,
         request: &(dyn Fn(u32) -> Request + Sync),

@@ -10,7 +10,7 @@ use super::buckets::Bucket;
 use crate::error::Error;
 use crate::object::Content;
 
-/// Stores an object or a part. If a writer is dropped, the blocks that it has stored are swept.
+/// Stores an object or a part. If a writer is dropped, a later sweep removes the blocks that it has stored.
 pub struct Writer {
     blob: quorate_volumes::Writer<Bucket>,
     inline_bytes: usize,
@@ -63,7 +63,7 @@ impl Writer {
     /// belongs to that bucket, not to a later one of the same name.
     ///
     /// # Errors
-    /// Too few replicas have taken a block.
+    /// A block could not be stored on enough replicas.
     pub async fn finish(self) -> Result<(Bucket, Content), Error> {
         if self.blob.is_buffered_within(self.inline_bytes) {
             let (bucket, bytes) = self.blob.into_buffer();

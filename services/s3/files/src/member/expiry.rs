@@ -83,8 +83,8 @@ impl Bucket {
         let (mut next, mut successor) = (Some(Default::default()), None::<Successor>);
         while let Some(place) = next {
             let page = self.versions(page_after(place)).await?;
-            // The next page continues after a sequence, not after a version id. The id `null` would no longer
-            // mark a position once the null version has expired.
+            // The next page continues after a sequence number, even if the last entry is a null version. The
+            // id `null` would no longer mark a position once the null version has expired.
             let last = page.entries.last().filter(|_| page.next.is_some());
             next = last.map(|(key, entry)| (key.clone(), Some(VersionId::Number(entry.summary.sequence))));
             let mut candidates = Vec::new();

@@ -23,7 +23,8 @@ pub struct Losses {
 
 impl Bucket {
     /// Examines the page of records that begins at `from`, which is empty for the first page. If `replica`
-    /// names a member, the records are read as that member has applied them, so the bucket needs no majority.
+    /// names a member, the records are read from that member's replica, which may be stale, so the bucket
+    /// needs no majority.
     ///
     /// # Errors
     /// The records cannot be read.

@@ -84,7 +84,7 @@ impl ObjectStore {
         self.volumes.on_directory();
     }
 
-    /// Answers a request from a member. The volumes answer those that do not concern buckets.
+    /// Answers a request from a member. Requests that do not concern buckets are passed on to the volumes.
     ///
     /// # Errors
     /// [`Error::NotHere`], or an error of the bucket or the disk.
