@@ -134,7 +134,7 @@ impl<R: Rules> Raft<R> {
         peer.priority = priority;
         peer.round = peer.round.max(round);
         // A follower that has restarted has forgotten how far its log agrees with the leader's, so it cannot
-        // advance its commit index. It learns that again by accepting a probe.
+        // advance its commit index. Accepting a probe tells it again where the logs agree.
         let restarted = unsure && peer.state == ProgressState::Replicate && peer.inflight() == 0;
         if restarted || peer.is_stalled() {
             peer.stalled = 0;

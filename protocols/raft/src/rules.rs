@@ -1,6 +1,6 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate from the core for two reasons: each is written next to the sentence of the paper it
+//! They are separate from the core for two reasons. Each is written next to the sentence of the paper it
 //! implements, and a simulator can run the same core with one rule broken, to prove that its checkers notice.
 //! Production runs [`Paper`], which overrides nothing.
 
@@ -23,8 +23,9 @@ pub trait Rules {
         (candidate.ballot.round, candidate.index) >= (own.ballot.round, own.index)
     }
 
-    /// The consistency check: a follower appends only what follows an entry it has: "if the follower does not
-    /// find an entry in its log with the same index and term, then it refuses the new entries" (§5.3).
+    /// The consistency check: a follower appends entries only if it has the entry that precedes them. In the
+    /// paper's words: "if the follower does not find an entry in its log with the same index and term, then
+    /// it refuses the new entries" (§5.3).
     fn is_consistent(known: Option<Ballot>, prev: Ballot) -> bool {
         known == Some(prev)
     }
@@ -42,14 +43,14 @@ pub trait Rules {
     }
 
     /// Returns whether a replica whose disk has lost entries votes as if it still had them, and does not
-    /// campaign. A quorum that committed those entries may have included it (Alagappan and others,
-    /// "Protocol-Aware Recovery", FAST 2018).
+    /// campaign. This is necessary because the replica may have been part of the quorum that committed those
+    /// entries (Alagappan and others, "Protocol-Aware Recovery", FAST 2018).
     fn counts_lost_entries() -> bool {
         true
     }
 
-    /// "A leader must have the latest information on which entries are committed": it has it once an entry
-    /// of its own term is committed (§8).
+    /// "A leader must have the latest information on which entries are committed" (§8). The leader has this
+    /// information once an entry of its own term is committed.
     fn may_read(committed: Term, current: Term) -> bool {
         committed == current
     }
@@ -86,8 +87,8 @@ pub trait Rules {
         true
     }
 
-    /// Returns the membership between `current` and `target`: joint, so that "separate majorities from both
-    /// the old and new configurations" are needed (§6).
+    /// Returns the intermediate membership on the way from `current` to `target`. It is joint, so that
+    /// "separate majorities from both the old and new configurations" are needed (§6).
     fn enter_joint(current: &Membership, target: &Membership) -> Membership {
         current.enter_joint(target)
     }
@@ -106,8 +107,9 @@ pub trait Rules {
     }
 
     /// Returns whether a node restarts its election timer when it enters a candidate's later term but refuses
-    /// its vote. By default it does, which differs from the paper: there the timer runs "without receiving
-    /// AppendEntries RPC from current leader or granting vote to candidate" (figure 2).
+    /// to vote for that candidate. By default it restarts the timer, which differs from the paper: there the
+    /// timer runs "without receiving AppendEntries RPC from current leader or granting vote to candidate"
+    /// (figure 2).
     ///
     /// Safety does not depend on this rule. With PreVote the case is rare, because a candidate that a quorum
     /// would refuse does not begin a term.

@@ -1,6 +1,6 @@
 //! Leadership transfer (dissertation §3.10). The mechanism is shared with the other protocols:
-//! [`quorate_protocol::transfer`]. The target's campaign carries `transfer`, so that voters do not refuse it
-//! just because they still hear from the leader.
+//! [`quorate_protocol::transfer`]. The target's vote requests have the flag `transfer` set, so that voters do
+//! not refuse them just because they still hear from the leader.
 
 use quorate_protocol::NodeId;
 

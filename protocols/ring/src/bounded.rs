@@ -9,22 +9,22 @@
 //! # Independent of history
 //!
 //! In the paper, the placement depends on the order in which keys arrive, so that equal sets may be placed
-//! differently. Here a full node keeps the keys that come first in a fixed order. A displaced key continues
-//! on its walk, and may displace another. This is Gale and Shapley's deferred acceptance, whose result does
-//! not depend on the order of arrival. So the placement is a function of the nodes and keys: any member can
-//! compute it, and an auditor can check it.
+//! differently. Here each node ranks the keys in a fixed order, and a full node keeps the keys that come
+//! first. A displaced key continues on its walk, and may displace another. This is Gale and Shapley's
+//! deferred acceptance, whose result does not depend on the order of arrival. So the placement is a function
+//! of the nodes and keys: any member can compute it, and an auditor can check it.
 //!
 //! # Invariants
 //!
 //! 1. No node exceeds its capacity.
-//! 2. No key could be nearer the start of its walk: each node before its owner is full, with keys that come
-//!    before it in that node's order.
+//! 2. No key could be nearer the start of its walk: every node that precedes the key's owner on the walk is
+//!    full of keys that this node prefers.
 //!
 //! # Caveats
 //!
 //! Each change computes the placement again: O(keys · log keys), some milliseconds for ten thousand keys.
-//! This suits the placement of groups, not that of a load balancer's connections (for those:
-//! [`Ring::first_with_room`]).
+//! That is fast enough for placing groups. For the connections of a load balancer, use
+//! [`Ring::first_with_room`].
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -40,8 +40,8 @@ use crate::ring::Ring;
 pub struct Factor(u32);
 
 impl Factor {
-    /// Creates a factor from a percentage of the fair share. It is raised to at least 100, where all loads
-    /// are equal except for rounding.
+    /// Creates a factor from a percentage of the fair share. A value below 100 is treated as 100. At 100,
+    /// every node holds its fair share, except for rounding.
     pub fn percent(percent: u32) -> Self {
         Factor(percent.max(100))
     }
@@ -151,7 +151,8 @@ impl Bounded {
 /// A node with its keys.
 struct Holder {
     capacity: usize,
-    /// The node's keys, each with its rank at this node. The key with the highest rank is displaced first.
+    /// The node's keys, each with its rank at this node. The key with the largest rank number is displaced
+    /// first.
     held: BTreeSet<(u64, Key)>,
 }
 

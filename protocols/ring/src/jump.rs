@@ -10,7 +10,8 @@
 //! # Nodes that leave
 //!
 //! Here the last node takes over the bucket number of a node that leaves. So the keys of both nodes move: two
-//! shares instead of one. Nodes must join and leave in the same order on every member.
+//! shares instead of one. The numbering depends on the order in which nodes join and leave, so every member
+//! must apply these changes in the same order.
 
 use alloc::vec::Vec;
 

@@ -23,8 +23,9 @@
 //!
 //! # Invariants
 //!
-//! 1. The result is a function of the key and the *set* of nodes; their order matters only to [`Jump`], whose
-//!    nodes are numbered. The result of [`Bounded`] does not depend on the order of earlier changes either.
+//! 1. The result is a function of the key and the *set* of nodes. The order of the nodes matters only to
+//!    [`Jump`], whose nodes are numbered. The result of [`Bounded`] does not depend on the order of earlier
+//!    changes either.
 //! 2. Only integers and IEEE 754's basic operations are used, whose results the standard defines to the last
 //!    bit. So every platform returns the same results, in this version and later ones. Golden vectors in the
 //!    tests verify it.

@@ -1,7 +1,7 @@
 //! Rendezvous hashing, or highest random weight.
 //!
 //! Source: Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (IEEE/ACM Transactions
-//! on Networking, 1998); the weights by logarithms as in Schindelhauer and Schomaker, "Weighted Distributed
+//! on Networking, 1998); weights use logarithms, as in Schindelhauer and Schomaker, "Weighted Distributed
 //! Hash Tables" (SPAA 2005).
 //!
 //! Every node has a score for every key, a hash of both; the highest wins. So the keys of a node that leaves
@@ -10,11 +10,11 @@
 //!
 //! # Weights
 //!
-//! With u = score / 2^64, the node with the least -ln(u)/w wins. These are exponential variables of rate w,
-//! and each is the least with probability w / Σw. If all weights are equal, the greatest u wins, and no
-//! logarithm is needed. The logarithm is computed here, from additions, multiplications and a division in a
-//! fixed order: the platforms' implementations differ in the last bit, and all members must get the same
-//! result.
+//! With u = score / 2^64, the node with the least -ln(u)/w wins. Here w is the node's weight. These values
+//! are exponential variables of rate w, so each is the least with probability w / Σw. If all weights are
+//! equal, the greatest u wins, and no logarithm is needed. The logarithm is computed here, from additions,
+//! multiplications and a division in a fixed order, because the maths libraries of different platforms differ
+//! in the last bit, and all members must get the same result.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;

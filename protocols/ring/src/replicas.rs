@@ -117,7 +117,8 @@ impl Balance<'_> {
         group.replicas.sort_unstable();
     }
 
-    /// Moves replicas off nodes that have too many. A move never spreads a group less evenly over zones.
+    /// Moves replicas off nodes that have too many. A replica is not moved if that would leave its group less
+    /// evenly spread over the zones.
     fn relieve(&mut self, groups: &mut [Group]) {
         let full: Vec<NodeId> =
             self.room.iter().filter(|(_, room)| **room < 0).map(|(node, _)| *node).collect();
@@ -150,8 +151,8 @@ impl Balance<'_> {
 }
 
 /// Chooses the replica that leads each group, so that no node leads more than `factor` times its share, where
-/// that is possible. Groups without replicas on the ring are not in the result. The result is independent of
-/// history.
+/// that is possible. Groups without replicas on the ring are not in the result. The result depends only on
+/// the arguments, not on which nodes led before.
 pub fn leaders(ring: &Ring, factor: Factor, groups: &[Group]) -> BTreeMap<Key, NodeId> {
     let replicas: BTreeMap<Key, BTreeSet<NodeId>> =
         groups.iter().map(|group| (group.key, group.replicas.iter().copied().collect())).collect();

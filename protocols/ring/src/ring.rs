@@ -3,9 +3,10 @@
 //! Source: Karger and others (STOC 1997), §4; virtual nodes as in Stoica and others (SIGCOMM 2001), §6.1, and
 //! Dynamo (SOSP 2007), §6.2.
 //!
-//! Each node has tokens on a circle of 2^64 positions: its weight times the number of virtual nodes. A key
-//! belongs to the node of the first token at or after its hash. A node that joins takes its keys from the
-//! nodes after its tokens, and no other key moves; a node that leaves returns them.
+//! Each node has *tokens*, which are points on a circle of 2^64 positions. Their number is the node's weight
+//! times `virtual_nodes`. A key belongs to the node of the first token at or after its hash. A node that
+//! joins takes its keys from the nodes after its tokens, and no other key moves; when a node leaves, its keys
+//! go back to the nodes after its tokens.
 //!
 //! # Balance
 //!
@@ -25,7 +26,8 @@ use quorate_protocol::NodeId;
 use crate::hash::xxh64;
 use crate::placement::{Key, Node, Placement, Refused};
 
-/// Returns the position of a node's n-th token: XXH64 of both, little-endian, with seed 0.
+/// Returns the position of a node's n-th token: the XXH64 hash, with seed 0, of the node's id and `n`, both
+/// little-endian.
 pub fn token(node: NodeId, n: u32) -> u64 {
     let mut bytes = [0; 12];
     bytes[..8].copy_from_slice(&node.0.to_le_bytes());
@@ -76,7 +78,7 @@ impl Ring {
     }
 
     /// Returns the first node at or after the key's position for which `room` is true. A caller that knows
-    /// the current loads can bound them this way.
+    /// the nodes' current loads can use this to skip nodes that are full.
     pub fn first_with_room(&self, key: Key, room: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         self.walk(key).map(|node| node.id).find(|id| room(*id))
     }

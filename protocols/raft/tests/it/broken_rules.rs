@@ -1,9 +1,9 @@
 //! Tests that the checks catch bugs. One bug is planted at a time: a broken rule of `rules.rs`, or one of two
-//! bugs in the host. Random runs must catch the bug within a thousand seeds. Where a script has the scenario,
-//! that script must catch it too. The same scripts and seeds pass under the paper's rules (`scripts.rs`,
-//! `random.rs`). One rule is tested in `directed.rs` instead: that a follower commits only up to its match
-//! index. Breaking it has no effect in these runs, because leaders never send a commit index beyond the match
-//! index.
+//! bugs in the host. Random runs must catch the bug within a thousand seeds. If a script covers the scenario
+//! in which the bug shows, that script must catch the bug too. The same scripts and seeds pass under the
+//! paper's rules (`scripts.rs`, `random.rs`). One rule is tested in `directed.rs` instead: that a follower
+//! commits only up to its match index. Breaking it has no effect in these runs, because leaders never send a
+//! commit index beyond the match index.
 
 use crate::common::Adapter;
 use quorate_golden::broken::{assert_chaos_fails, assert_script_fails, read_script};
@@ -41,8 +41,8 @@ broken_rules! {
         SkipsJoint => target.clone(),
     }
     fn may_change(committed: (Index, Term), since: Index, current: Term) -> bool {
-        /// A second change begins before the first is settled, and before the leader's own entry is
-        /// committed.
+        /// A membership change may begin before the previous one is committed, and before an entry of the
+        /// leader's own term is committed.
         ChangesTooSoon => true,
     }
     fn counts_lost_entries() -> bool {

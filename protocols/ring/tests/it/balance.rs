@@ -1,5 +1,5 @@
-//! How evenly keys are distributed, compared with a reference: a hundred nodes, a million keys, measured once
-//! elsewhere.
+//! Tests how evenly a million keys are distributed over a hundred nodes. The results are compared with
+//! reference figures that were measured outside this crate.
 //!
 //! The reference is a single measurement of each method. A *draw* is the same measurement of this crate's
 //! implementation, with its own set of node ids. The reference must be within four standard deviations of the
