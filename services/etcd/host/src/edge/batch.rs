@@ -1,17 +1,18 @@
 //! Executes the frequent calls of many connections in batches.
 //!
-//! Every edge thread owns a [`Batch`]. Its connections put in each call that has arrived. Once all of them
-//! have been read, [`Batch::run`] takes one step for all calls:
+//! An edge thread (a thread that serves HTTP/2 connections) has one [`Batch`] for each keyspace. The thread's
+//! connections add the calls that have arrived. Then [`Batch::run`] performs each of these steps once for all
+//! calls:
 //!
-//! | step | for a batch |
+//! | step | cost for a whole batch |
 //! |---|---|
 //! | replicate writes | one run of the consensus core |
 //! | confirm that reads are linearizable | one round of heartbeats |
 //! | learn of outcomes | one wakeup |
 //! | read the state | one lock for [`SLICE`] reads |
 //!
-//! Nothing here knows HTTP/2, or waits. An answer goes back through the call's [`Reply`]. The semantics of
-//! requests are in [`grpc::operation`](crate::grpc::operation).
+//! The batch knows nothing of HTTP/2, and never waits. An answer goes back through the call's [`Reply`]. The
+//! semantics of requests are in [`grpc::operation`](crate::grpc::operation).
 //!
 //! # Invariants
 //!
@@ -56,7 +57,7 @@ pub const PREFIX_BYTES: usize = 5;
 /// The maximum number of reads in progress.
 const MAX_READS: usize = 20_000;
 
-/// The maximum number of reads under one hold of the state's lock.
+/// The maximum number of reads that are executed before the state's lock is released again.
 const SLICE: usize = 64;
 
 /// The maximum number of keys in a range that is read within the batch. A larger read gets its own task.
@@ -109,7 +110,7 @@ pub struct Batch<R: Reply> {
     group: Arc<KeyspaceReplica>,
     /// The counters of each method.
     rpcs: [Arc<Rpc>; Method::ALL.len()],
-    /// Writes for the next run.
+    /// Encoded writes that the next run will propose.
     proposals: Vec<Bytes>,
     /// Reads to be confirmed by the next run.
     unconfirmed: Vec<(Call<R>, Read)>,
@@ -155,9 +156,9 @@ impl<R: Reply> Batch<R> {
     }
 
     /// Adds a call to the next run. Returns `reply` unused if the gRPC services must handle the call instead.
-    /// That happens if the message is malformed (the gRPC library produces that error), if the call requests
-    /// a consistency level, or if this member has yet to apply the entry that issued the call's token or
-    /// closed its keyspace.
+    /// That happens if the message is malformed (so that the gRPC library reports the error), or if the call
+    /// requests a consistency level. It also happens if the call must wait for this member to apply a log
+    /// entry: the entry that issued the call's token, or the entry that closed the keyspaces.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
         if early_entry(&self.group, context.headers).is_some()
             || closing::is_in_doubt(&self.group, context.headers)

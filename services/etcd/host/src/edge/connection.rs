@@ -1,8 +1,9 @@
 //! An HTTP/2 connection, driven by the one task that owns it.
 //!
-//! Each time the task runs, it takes all calls that have arrived. The frequent ones go into the thread's
-//! [`Batch`](super::batch::Batch), the others to the services, each in a task of its own on the main runtime.
-//! Answers are only queued, so the connection writes all of them with its next run.
+//! Each time the task runs, it takes all calls that have arrived. Calls of the frequent methods go into the
+//! thread's [`Batch`](super::batch::Batch). Every other call goes to the gRPC services, in a task of its own
+//! on the main runtime. Sending an answer only queues it, and the task writes all queued answers together the
+//! next time it runs.
 //!
 //! # Limits
 //!
@@ -12,7 +13,7 @@
 //!
 //! | what | bound |
 //! |---|---|
-//! | calls cancelled before they were taken | [`MAX_CANCELLED`] |
+//! | calls cancelled before the server has accepted them | [`MAX_CANCELLED`] |
 //! | request bytes not yet consumed | the flow control windows |
 //! | small DATA frames not yet consumed | [`SMALL_FRAMES_BUDGET`], more than fits into a stream's window |
 //! | headers of a request | [`MAX_HEADERS_BYTES`] |
@@ -43,8 +44,8 @@ use quorate_node::ports::drain::DrainGuard;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
-/// The HTTP/2 library's budget for small DATA frames that are not consumed yet; each counts as 256
-/// bytes. It is so large that a stream of lease keep-alives fills its flow control window before it
+/// The HTTP/2 library's budget for small DATA frames that are not consumed yet; each frame counts as 256
+/// bytes. The budget is so large that a stream of lease keep-alives fills its flow control window before it
 /// exhausts the budget.
 const SMALL_FRAMES_BUDGET: usize = 64 << 20;
 
@@ -156,7 +157,7 @@ impl Connection {
         end
     }
 
-    /// Takes a call to a keyspace other than the port's own.
+    /// Takes a call to a keyspace other than the port's usual one, using that keyspace's worker and batch.
     fn take_other(&self, group: &Arc<KeyspaceReplica>, request: Request<RecvStream>, reply: StreamReply) {
         let worker = self.workers.of(group);
         let has_batched = take_call(&worker, &mut worker.batch.lock(), request, reply);
@@ -177,7 +178,7 @@ fn take_call(
         worker.spawn_forward(request, Bytes::new(), reply);
         return false;
     };
-    // Nearly always the message has come with the headers.
+    // The message has nearly always arrived together with the headers, so poll for it once without waiting.
     match request.body_mut().poll_data(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(Some(Ok(data))) => {
             let _ = request.body_mut().flow_control().release_capacity(data.len());
@@ -236,7 +237,7 @@ impl Message {
     }
 }
 
-/// Receives the rest of a message that comes in parts.
+/// Waits for the rest of a call's message, and then passes the call to the batch or to the gRPC services.
 async fn receive(
     worker: Arc<Worker>,
     method: Method,

@@ -1,6 +1,6 @@
 //! The console: a page for operators under `/console/` (`docs/operate/console.md`).
 //!
-//! The console's files are in the binary. All that it shows comes from the [gateway](super::gateway),
+//! The console's files are in the binary. The page fetches all its data from the [gateway](super::gateway),
 //! `/metrics` and `/health`, with the rights of the user who views it, so this module needs no permission
 //! checks.
 //!

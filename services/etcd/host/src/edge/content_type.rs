@@ -1,4 +1,4 @@
-//! Tells gRPC calls from other HTTP requests.
+//! Distinguishes gRPC calls from other HTTP requests.
 
 use axum::extract::Request;
 use http::header;

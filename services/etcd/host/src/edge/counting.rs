@@ -97,7 +97,7 @@ impl<R: Reply> Reply for CountedReply<R> {
     }
 }
 
-/// The body of a request or response.
+/// Wraps the body of a request or response, and counts the messages that pass through it.
 struct Counted {
     body: Body,
     rpc: Arc<Rpc>,
@@ -146,7 +146,7 @@ struct Prefixes {
 }
 
 impl Prefixes {
-    /// Returns the number of messages that begin in the next piece.
+    /// Scans `data`, the next piece of the body. Returns the number of messages that begin in it.
     fn count(&mut self, mut data: &[u8]) -> u64 {
         let mut begun = 0;
         loop {

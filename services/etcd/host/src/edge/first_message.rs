@@ -1,8 +1,9 @@
 //! Lets a call with a single request be answered as soon as that request has arrived, even if the client
 //! leaves its stream open.
 //!
-//! The gRPC library reads such a request's stream to its end before it calls the service, and clients need
-//! not end it before they have their answer. So here the stream ends with its first message.
+//! The gRPC library reads such a request's stream to its end before it calls the service, but a client may
+//! leave the stream open until it has the answer. Each would then wait for the other, so this module ends the
+//! stream after its first message.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -53,11 +54,11 @@ impl http_body::Body for FirstMessage {
     }
 }
 
-/// The received part of a message, with its prefix: a byte of flags, and four bytes of length.
+/// Tracks how much of a message has arrived, including its prefix: a byte of flags, and four bytes of length.
 #[derive(Default)]
 struct Message {
     received: usize,
-    /// The message's length, complete once the prefix has arrived.
+    /// The message's length. It is assembled byte by byte, and valid once the whole prefix has arrived.
     length: u32,
 }
 
@@ -66,7 +67,7 @@ impl Message {
         self.received >= PREFIX_BYTES && self.received - PREFIX_BYTES == self.length as usize
     }
 
-    /// Returns the part of the next piece that belongs to the message.
+    /// Consumes `data`, the next piece of the body. Returns the part of it that belongs to the message.
     fn take(&mut self, mut data: Bytes) -> Bytes {
         let prefix = PREFIX_BYTES.saturating_sub(self.received).min(data.len());
         // The prefix has five bytes, so its first byte (the flags) is shifted out of the `u32`.

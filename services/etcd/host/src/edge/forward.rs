@@ -53,7 +53,7 @@ impl Incoming {
                     }
                     joined.extend_from_slice(&next);
                 }
-                // Return the data so far. If this was an error, the stream reports it again at the next poll.
+                // Return the data so far. If the poll returned an error, the next poll returns it again.
                 _ => break,
             }
         }

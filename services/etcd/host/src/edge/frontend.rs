@@ -77,7 +77,8 @@ impl Frontend for EtcdFrontend {
     }
 
     fn serve(self: Arc<Self>, Accepted { socket, info, begun, mut open }: Accepted) -> Task<'static, ()> {
-        // The client may watch for hours, so it never counts as idle.
+        // A watch may be silent for hours. Count the whole connection as one running request of a known
+        // client, so that it is never closed as idle.
         let client = open.client();
         client.set_standing(Standing::Known);
         open.hold(client.begin_request());

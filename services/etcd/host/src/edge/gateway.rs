@@ -56,7 +56,7 @@ pub fn route<S: Clone + Send + Sync + 'static>(router: Router<S>, answer: Method
 
 /// Returns the maximum size of a request's body.
 pub fn max_body_bytes(config: &Config) -> usize {
-    // Base64 takes a third more, and some encoders escape its slashes.
+    // Allow twice the gRPC limit: base64 adds a third to the size, and some JSON encoders escape its slashes.
     max_receive_bytes(config.max_request_bytes).saturating_mul(2)
 }
 
@@ -83,7 +83,7 @@ impl Gateway {
     async fn call(&self, method: &'static schema::Method, request: Request) -> Result<Response, Status> {
         let (parts, body) = request.into_parts();
         let headers = headers::to_grpc(&parts.headers)?;
-        // Accept raw bytes, because a browser would have to read a whole file into memory to encode it.
+        // `ObjectPut` accepts raw bytes, because to encode a file as JSON, a browser must load all of it.
         let has_raw_data = method.name == "ObjectPut"
             && parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == "application/octet-stream");
         let body = match method.client_streaming {
@@ -122,8 +122,8 @@ async fn unary(method: &schema::Method, response: Response) -> Result<Response, 
     }
 }
 
-/// Converts a streamed response. The HTTP response begins with the first answer, so that an error before it
-/// has an HTTP status of its own.
+/// Converts a streamed response. The HTTP headers are held back until the first answer, so that an earlier
+/// error can be reported with a matching HTTP status.
 async fn stream(method: &schema::Method, response: Response) -> Result<Response, Status> {
     let mut answers = Answers::new(method.output, response);
     match poll_fn(|context| answers.poll_json(context)).await {

@@ -5,7 +5,7 @@
 //! | `/health` | alarms, the leader, a linearizable read; with `serializable=true` alarms and a local read |
 //! | `/health/cluster` | that every keyspace, bucket and volume of the cluster is known to serve |
 //! | `/livez` | a local read: if that fails, a restart may help |
-//! | `/readyz` | the data, a local and a linearizable read, and that the member is not a learner |
+//! | `/readyz` | data corruption, a local and a linearizable read, and that the member is not a learner |
 //! | `/livez/CHECK`, `/readyz/CHECK` | only that check |
 //!
 //! `exclude=NAME` leaves out an alarm or a check, `verbose` lists the checks that succeeded. Failed checks
@@ -176,7 +176,7 @@ impl Check {
     }
 }
 
-/// Returns the values of a parameter of the query. A parameter without `=` is empty.
+/// Returns the values of a parameter of the query. A parameter without `=` has an empty value.
 fn parameters<'a>(uri: &'a Uri, name: &str) -> impl Iterator<Item = &'a str> {
     let pairs = uri.query().unwrap_or_default().split('&');
     pairs.filter_map(move |pair| pair.strip_prefix(name)).filter_map(|rest| match rest {

@@ -1,8 +1,9 @@
 //! An HTTP/1 connection, on the main runtime.
 //!
-//! While it answers a request, the HTTP library notices if the client disconnects, unless it has already
-//! buffered the beginning of another request. A watch never ends, so its connection would then stay open for
-//! ever. Hence this module reads the socket itself, and the library reads from a buffer.
+//! While the HTTP library answers a request, it normally notices if the client disconnects. It does not
+//! notice if it has already buffered the beginning of another request. The answer to a watch never ends, so
+//! such a connection would stay open for ever. To detect the disconnect, this module reads the socket itself,
+//! and the library reads from a buffer.
 
 use std::convert::Infallible;
 use std::io;

@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 
 use crate::edge::batch::PREFIX_BYTES;
 
-/// The answers of a call: its messages, and the status if that is an error.
+/// The answers of a call: its messages, followed by its gRPC status if the call has failed.
 pub struct Answers {
     message: TypeId,
     body: Body,
@@ -72,7 +72,7 @@ impl Answers {
         Some(self.received.split_to(length).freeze())
     }
 
-    /// Returns the body of a streamed response, which begins with this answer.
+    /// Returns the body of a streamed response, which begins with the answer `first`, if given.
     pub fn into_lines(self, first: Option<String>) -> Lines {
         Lines { answers: self, first }
     }
@@ -113,7 +113,7 @@ pub fn json_response(status: StatusCode, body: Body) -> Response {
 }
 
 /// Returns the response for the error of a unary call. Releases of etcd differ in the JSON fields of an
-/// error, so it has all of them.
+/// error, so the response has the fields of all releases.
 pub fn error_response(status: &Status) -> Response {
     let mut text = String::new();
     json::quote(status.message(), &mut text);

@@ -5,7 +5,7 @@
 //! | `Authorization` | `authorization`: the token |
 //! | `Grpc-Metadata-K` | `k` |
 //! | `Grpc-Timeout` | `grpc-timeout` |
-//! | any | `grpcgateway-accept`: the call came through the gateway, so the certificate's name is not its user |
+//! | (always added) | `grpcgateway-accept`: marks gateway calls, for which a certificate does not name the user |
 
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use tonic::Status;

@@ -7,8 +7,8 @@ use quorate_api::schema::{Method, Schema};
 /// The prefixes of a path. `/v3beta` is for clients of etcd 3.3 and 3.4, `/v3alpha` for those of 3.2 and 3.3.
 pub const PREFIXES: [&str; 3] = ["/v3/", "/v3beta/", "/v3alpha/"];
 
-/// Path, service and method. A method may have several paths; `KV.RangeStream` has none, and neither have the
-/// methods of `Backups`, whose messages are opaque.
+/// Each row has a path, and the service and method that it leads to. A method may have several paths. There
+/// is no path for `KV.RangeStream`, nor for the methods of `Backups`, whose messages are opaque.
 const PATHS: &[(&str, &str, &str)] = &[
     ("kv/range", "etcdserverpb.KV", "Range"),
     ("kv/put", "etcdserverpb.KV", "Put"),

@@ -145,7 +145,7 @@ impl http_body::Body for Requests {
 struct Values {
     buffer: BytesMut,
     scanned: usize,
-    /// Open braces and brackets.
+    /// The number of braces and brackets that have not been closed yet.
     depth: usize,
     is_in_string: bool,
     is_escaped: bool,
@@ -185,7 +185,7 @@ impl Values {
 mod tests {
     use super::*;
 
-    /// Returns the values found in a text that arrives in pieces of this many bytes, and what is left.
+    /// Feeds `text` to `Values` in pieces of `piece` bytes. Returns the values found, and the remaining text.
     fn split(text: &str, piece: usize) -> (Vec<String>, String) {
         let (mut values, mut found) = (Values::default(), Vec::new());
         for piece in text.as_bytes().chunks(piece) {
