@@ -1,9 +1,9 @@
 //! etcd's gRPC services.
 //!
-//! The services are thin: `quorate-api` defines what a message means, `quorate-kv` what it does.
-//! Every call passes [`admission`] first, which checks in etcd's order: whether this member is a
-//! learner, whether it has a leader, the request's size, and the caller's rights. Then it is
-//! validated, and goes to the log or to a read.
+//! The services are thin: `quorate-api` defines what a message means, `quorate-kv` what it does. Every call
+//! passes [`admission`] first, which checks in etcd's order: whether this member is a learner, whether it has
+//! a leader, the request's size, and the caller's rights. Then the request is validated, and either proposed
+//! to the log or executed as a read.
 
 mod access;
 pub mod admission;
@@ -83,7 +83,7 @@ pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
 /// Returns the routes of gRPC's own services, which are the same for every server. They touch no data, so
 /// their calls skip admission.
 pub fn common_routes(group: &KeyspaceReplica) -> Router {
-    // gRPC's defaults.
+    // These are gRPC's default settings.
     let accept = Accept { max_bytes: 4 << 20, gzip: false };
     let names =
         SERVICES.iter().map(|(name, _)| *name).chain(group.shared.admin.iter().map(|(name, _)| *name));

@@ -1,6 +1,6 @@
 //! Tolerates HTTP/2 input that etcd accepts but the HTTP/2 library would reject.
 //!
-//! | sent | by | library | here |
+//! | input | sent by | what the library would do | what this module does |
 //! |---|---|---|---|
 //! | an invalid `:authority` (RFC 9113 section 8.3.1): a URL, a list, a socket's path | etcdctl 3.4 and 3.5, clients of local sockets | resets the stream | replaced by [`hpack::STAND_IN`] |
 //! | more than 100 empty DATA frames without END_STREAM | proxies, gRPC libraries | ends the connection | removed |
@@ -15,11 +15,11 @@
 //! # Invariants
 //!
 //! 1. Bytes are held back only while they are an incomplete frame header, an incomplete HEADERS frame, or an
-//!    incomplete DATA frame that may be padding only: at most 9 bytes and [`MAX_FRAME`].
+//!    incomplete DATA frame that may be padding only: at most 9 header bytes plus [`MAX_FRAME`].
 //! 2. The result does not depend on how the stream is cut into reads.
-//! 3. The two ends' tables of header fields stay consistent (RFC 7541 section 4). The stand-in is no longer
-//!    than the value it replaces, so an entry leaves the reader's table later than the writer expects, never
-//!    earlier. Entries are counted from the newest, so those that stay longer are never referenced.
+//! 3. The two ends' tables of header fields stay consistent (RFC 7541 section 4). The stand-in is at most as
+//!    long as the value it replaces, so the server may evict an entry later than the client expects, but
+//!    never earlier. The extra entries do no harm: indexes count from the newest entry, so they do not shift.
 //!
 //! # Caveats
 //!
@@ -57,8 +57,8 @@ const END_STREAM: u8 = 0x1;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 
-/// The maximum number of padding-only DATA frames that are passed on per connection.
-/// The HTTP/2 library accepts 100 of them.
+/// The maximum number of padding-only DATA frames that are passed on per connection. It is below the HTTP/2
+/// library's limit of 100.
 const MAX_PADDING: usize = 64;
 
 /// The number of bytes that are read from a socket before its task yields to the thread's other connections.
@@ -102,9 +102,9 @@ impl Filter {
         out.append(&mut self.held);
     }
 
-    /// Returns the number of bytes processed. The rest must be held.
+    /// Filters `input` into `out`. Returns the number of bytes consumed; the caller must keep the rest.
     fn process(&mut self, input: &[u8], out: &mut Vec<u8>) -> usize {
-        // The bytes between `passed` and `at` are passed on unchanged.
+        // The bytes between `passed` and `at` need no change, but have not been copied to `out` yet.
         let (mut passed, mut at) = (0, 0);
         loop {
             let skipped = self.skip.min(input.len() - at);

@@ -3,7 +3,7 @@
 /// The protocols that a port serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum PortKind {
-    /// A port of `--listen-client-urls`: gRPC, and plain HTTP unless that has ports of its own.
+    /// A port of `--listen-client-urls`: gRPC, and also plain HTTP unless `--listen-client-http-urls` is set.
     Clients,
     /// A port of `--listen-client-http-urls`: plain HTTP.
     Http,

@@ -89,8 +89,8 @@ impl Relay {
         channels.entry(to).or_insert_with(connect).clone()
     }
 
-    /// Returns the first of these members that is connected. They may be restarting, so this waits up to the
-    /// request timeout. Returns `None` after that, or when this member stops.
+    /// Returns the first of `members` that is connected. If none is, they may be restarting, so the function
+    /// waits up to the request timeout. Returns `None` on timeout, or when this member stops.
     async fn first_connected(&self, members: &[NodeId]) -> Option<NodeId> {
         let deadline = Instant::now() + self.node.request_timeout();
         loop {

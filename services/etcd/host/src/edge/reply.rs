@@ -17,7 +17,7 @@ pub trait Reply: Send + 'static {
     /// Returns true if the client is far behind with reading its answers.
     fn is_congested(&self) -> bool;
 
-    /// Answers the call, with a message that has its gRPC prefix.
+    /// Answers the call. A successful answer must already include the gRPC message prefix.
     fn send(self, answer: Result<Bytes, Status>);
 }
 

@@ -35,7 +35,7 @@ pub struct KeyspaceRouter {
     pub default: Arc<KeyspaceReplica>,
     /// The keyspace that owns the port; `None` if the port serves all keyspaces.
     own: Option<(Arc<str>, GroupId)>,
-    /// True if the calls are relayed by other members, which have no replica of the keyspace.
+    /// True if this router receives calls that other members have relayed here, for lack of a replica.
     is_tunnel: bool,
     apps: Arc<Apps>,
 }
@@ -50,12 +50,13 @@ struct Apps {
 /// The target of a request.
 pub enum Target {
     Here(Arc<KeyspaceReplica>),
-    /// Another member serves the keyspace. The request's extensions say which.
+    /// Another member serves the keyspace. The request's extensions hold a `RemoteKeyspace` that describes
+    /// it.
     RemoteKeyspace,
 }
 
 impl KeyspaceRouter {
-    /// Creates a router for the default keyspace, through which all others can be reached.
+    /// Creates a router for all keyspaces. It finds the other keyspaces through the default keyspace.
     pub fn new(default: Arc<KeyspaceReplica>) -> Self {
         let apps = Apps { here: Mutex::default(), relays: Relays::new(&default.node) };
         KeyspaceRouter { default, own: None, is_tunnel: false, apps: Arc::new(apps) }

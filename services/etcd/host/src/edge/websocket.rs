@@ -3,8 +3,8 @@
 //!
 //! A WebSocket is served as one `POST` to the gateway. The client's messages form the request's body, and
 //! each line of the response is sent back as a message. The request passes the same checks as other requests;
-//! [`access`](super::access) has checked its origin. Browsers cannot add headers to the handshake, only
-//! subprotocol names, so they authenticate with the names `Bearer, TOKEN`.
+//! [`access`](super::access) has checked its origin. Browsers cannot add headers to the handshake, but they
+//! can list subprotocols. So they send their token as the subprotocol list `Bearer, TOKEN`.
 //!
 //! Source: etcd's `createAccessController` and `github.com/tmc/grpc-websocket-proxy`.
 
@@ -47,10 +47,10 @@ const BUFFER_BYTES: usize = 8 << 10;
 /// How long closing the WebSocket may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A guard in the extensions of an HTTP/1 request. The connection stays open until it is dropped.
+/// A guard in the extensions of an HTTP/1 request. The connection stays open until the guard is dropped.
 pub type ConnectionGuard = mpsc::Sender<Infallible>;
 
-/// Returns true if a request would become a WebSocket.
+/// Returns true if a request asks for an upgrade to a WebSocket.
 pub fn is_handshake(request: &Request) -> bool {
     let has = |name, wanted: &str| {
         let values = request.headers().get_all(name).into_iter().filter_map(|value| value.to_str().ok());
@@ -112,8 +112,8 @@ async fn talk(node: &NodeContext, method: &Method, upgraded: Upgraded, mut reque
     drop(held);
 }
 
-/// Returns the request that the gateway serves. Its headers are those of the handshake, apart from those that
-/// concern the connection.
+/// Turns the handshake into the `POST` request that the gateway serves. The headers that concern the
+/// connection are removed, and the others are kept.
 fn to_post(request: Request, body: Body) -> Request {
     let (mut parts, _) = request.into_parts();
     parts.method = http::Method::POST;
@@ -164,7 +164,7 @@ async fn receive(
     }
 }
 
-/// Sends each line of the answer. Returns when it has ended, or the client has gone.
+/// Sends each line of the answer. Returns when the answer has ended, or the client has gone.
 async fn send(answer: Response, socket: &mut SplitSink<Socket, Message>) {
     let (mut body, mut lines) = (answer.into_body(), Lines::default());
     loop {
@@ -195,7 +195,7 @@ struct Lines {
 }
 
 impl Lines {
-    /// Returns the next line without its terminator. With `has_ended`, also returns an unterminated rest.
+    /// Returns the next line without its terminator. With `has_ended`, a last line needs no terminator.
     fn next(&mut self, has_ended: bool) -> Option<BytesMut> {
         let end = self.received[self.searched..].iter().position(|byte| *byte == b'\n');
         let Some(end) = end else {

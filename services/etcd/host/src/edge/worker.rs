@@ -1,4 +1,4 @@
-//! An edge thread: owns HTTP/2 connections, and the batch of their calls.
+//! An edge thread, which owns HTTP/2 connections and batches their calls, with one batch for each keyspace.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};

@@ -9,8 +9,8 @@ use tonic::{Request, Response, Status, async_trait};
 use super::admission::{Caller, Service};
 
 impl Caller<'_> {
-    /// Waits until the members know whether keyspaces are closed. Logs and returns the members that have not
-    /// confirmed this in time.
+    /// Waits until all members have learned the current access setting. Logs and returns the members that
+    /// have not confirmed it in time.
     pub async fn await_closing(&self) -> Vec<u64> {
         let unconfirmed = self.as_node().await_members().await;
         for member in &unconfirmed {

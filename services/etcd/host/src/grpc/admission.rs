@@ -1,10 +1,11 @@
 //! Admission, the only path from a gRPC call to a group.
 //!
-//! [`Service`] keeps its group private. A handler gets it only as a [`Caller`], from [`Service::admit`] or
-//! [`Service::admit_stream`], so that no call can skip the checks. The checks are etcd's, in etcd's order
-//! (`server/etcdserver/api/v3rpc/interceptor.go`): a learner serves almost nothing; a member without a leader
-//! refuses calls with `hasleader: true` in their metadata; a write must fit into the log; the caller must
-//! have the rights that [`needs`](super::needs) lists. The client's deadline is read here, too.
+//! [`Service`] keeps its group private. A handler reaches the group only through a [`Caller`], which it gets
+//! from [`Service::admit`] or [`Service::admit_stream`], so that no call can skip the checks. The checks are
+//! etcd's, in etcd's order (`server/etcdserver/api/v3rpc/interceptor.go`): a learner serves almost nothing; a
+//! member without a leader refuses calls with `hasleader: true` in their metadata; a write must fit into the
+//! log; the caller must have the rights that [`needs`](super::needs) lists. The client's deadline is read
+//! here, too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -186,7 +187,7 @@ impl Service {
         Ok(caller)
     }
 
-    /// Admits a call with a stream in either direction. Learners serve none.
+    /// Admits a call with a stream in either direction. Learners serve no such calls.
     ///
     /// # Errors
     /// This member is a learner, there is no leader, or the caller may not make the call.
@@ -197,7 +198,7 @@ impl Service {
         Ok((caller, request))
     }
 
-    /// Runs the checks that need no message.
+    /// Runs the admission checks that do not depend on the request's message.
     ///
     /// # Errors
     /// This member is a learner, and the call is not for learners; or there is no leader.
@@ -234,7 +235,7 @@ impl Service {
 
 impl<'s> Caller<'s> {
     /// Runs `work` on another runtime and returns its result. The work continues if the client has gone, so
-    /// that no change is left half made; it must therefore end in bounded time.
+    /// that no change is left half made. Since nothing cancels the work, it must end in bounded time.
     ///
     /// # Errors
     /// The client's deadline has passed, or the member stops. The change may have been made.
@@ -339,7 +340,7 @@ impl<'s> Caller<'s> {
     }
 
     /// Restarts the request timeout, within the client's deadline. Used after the call has waited for other
-    /// clients, or for their password checks.
+    /// clients, or has queued behind their password checks, so that the wait does not use up its timeout.
     pub fn renew_deadline(&mut self) {
         let left = self.admission.call_ends.map(|end| end.saturating_duration_since(Instant::now()));
         self.admission.deadline = self.group.replica.deadline(left);

@@ -26,8 +26,8 @@ const AUTHORITY: usize = 1;
 /// The name `:authority` as a string, plain and in Huffman's code (appendix B).
 const NAMES: [&[u8]; 2] = [b"\x0a:authority", &[0x88, 0xb8, 0x3b, 0x53, 0x39, 0xec, 0x32, 0x7d, 0x7f]];
 
-/// Returns the position of the value of `:authority` in a block, including its length prefix, if it is a
-/// literal.
+/// Returns the byte range of the value of `:authority` in a header block, including its length prefix. Only a
+/// literal value is found, not a reference to a table entry.
 pub fn authority(block: &[u8]) -> Option<Range<usize>> {
     let mut walk = Walk { block, at: 0 };
     while let Some(&first) = block.get(walk.at) {
@@ -102,7 +102,7 @@ fn decode_host(coded: &[u8]) -> Option<Vec<u8>> {
                 text.push(letter);
                 count -= length;
             }
-            // The end is padded with one bits.
+            // The string ends here: HPACK pads its last byte with 1-bits.
             None if count < 8 && bits & ((1 << count) - 1) == (1 << count) - 1 => return Some(text),
             _ => return None,
         }

@@ -38,7 +38,7 @@ fn headers(block: &[u8]) -> Vec<u8> {
     frame(HEADERS, END_HEADERS, 1, block)
 }
 
-/// Filters a stream in pieces of these sizes, and returns the output. The last piece extends to the end.
+/// Filters a stream in pieces of the sizes in `cuts`, and then the rest as one piece. Returns the output.
 fn filtered(stream: &[u8], cuts: &[usize]) -> Vec<u8> {
     let (mut filter, mut out, mut rest) = (Filter::default(), Vec::new(), stream);
     for cut in cuts {
@@ -117,7 +117,7 @@ fn what_is_no_authority_is_replaced_in_every_kind_of_literal() {
     }
 }
 
-/// The Huffman-coded name is from RFC 7541, appendix C.4.1.
+/// The Huffman-coded host name is from RFC 7541, appendix C.4.1.
 #[test]
 fn host_names_stay() {
     let coded = |hex: &str| [vec![0x80 | (hex.len() / 2) as u8], bytes(hex)].concat();

@@ -123,7 +123,7 @@ fn versions_and_health(group: &KeyspaceReplica) -> Vec<Family> {
         let samples = vec![(vec![(label, value)], Value::Number(1))];
         Family { name, help, kind: Gauge, samples }
     };
-    // The patch number of the cluster version has no meaning.
+    // Leave out the patch number, which has no meaning in a cluster version.
     let cluster_version = CLUSTER_VERSION.rsplit_once('.').map_or(CLUSTER_VERSION, |(minor, _)| minor);
     vec![
         info("etcd_server_id", "This member", "server_id", format!("{:x}", node.identity.member)),

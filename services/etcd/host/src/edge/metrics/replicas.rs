@@ -1,7 +1,7 @@
 //! Metrics of the keyspaces of which this member has a replica.
 //!
-//! The busiest keyspaces have series of their own, and all others are added up, so that thousands of tenants
-//! do not make thousands of series.
+//! The busiest keyspaces (those that have applied the most entries) have time series of their own. All others
+//! are added up, so that thousands of tenants do not create thousands of series.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
