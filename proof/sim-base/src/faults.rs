@@ -2,21 +2,22 @@
 //!
 //! A class is one row of [`with_fault_classes`]. The row names the class and describes it, says how often
 //! runs have it, which counters report it, and which function injects it. Everything else is derived from the
-//! row: the class's name in `--faults`, its number `faults.NAME` in `--set`, its counters in the summary, the
-//! call of its function. A test compares the list in `docs/develop/checking.md` with this table.
+//! row: the class's name in `--faults`, the setting `faults.NAME` in `--set`, its counters in the summary,
+//! and the call of its function. A test compares the list in `docs/develop/checking.md` with this table.
 //!
 //! To add a class, add a row and write its function. The *level* of a class is a number that says how strong
 //! the class is in a run; it is unrelated to the cluster's level. There are three kinds of classes:
 //!
-//! | kind | level | effect |
+//! | kind | meaning of the level | what implements the fault |
 //! |---|---|---|
-//! | action | how often the nemesis chooses it, relative to the other actions | the method that the row names: of [`Base`](crate::base::Base) if the row says `any`, of `Cluster` if it says `replica`; `quorate-sim-files` is notified if it says `files` |
+//! | action | how often the nemesis chooses it, relative to the other actions | a method of [`Base`](crate::base::Base) if the row says `any`, of `Cluster` if it says `replica`; `quorate-sim-files` if it says `files` |
 //! | rate | a probability, in 1/100, 1/1,000 or 1/10,000 | the code that asks for [`Faults::level`] |
 //! | setting | a setting of the run that is not a level | the code that reads the setting |
 //!
-//! Each run draws the levels from its seed, 0 for a class that the run does not have. The order of the rows
-//! is the order of these draws, so adding or reordering rows changes the run that every seed produces. The
-//! group `files` is drawn separately, by [`Swarm::with_files`](crate::settings::swarm::Swarm::with_files).
+//! Each run draws the levels from its seed; a class that the run does not have gets level 0. The order of the
+//! rows is the order of these draws, so adding or reordering rows changes the run that every seed produces.
+//! The levels of the object store's classes (the group `files`) are drawn separately, by
+//! [`Swarm::with_files`](crate::settings::swarm::Swarm::with_files).
 
 pub mod actions;
 mod levels;
@@ -28,8 +29,8 @@ pub use levels::Faults;
 macro_rules! with_fault_classes {
     ($callback:ident) => {
         $callback! {
-            // Columns: class, name, group: percentage of runs that have it, highest level drawn, highest
-            // level possible; description; counters.
+            // Columns: class, name, group, (percentage of runs that have the class, highest level drawn,
+            // highest level possible), description, [counters].
             rates {
                 Loss "loss" Network (50, 200, 1_000)
                     "messages are lost" [Loss "messages lost", BrokenImage "images broken off"];
@@ -58,8 +59,8 @@ macro_rules! with_fault_classes {
                 Stall "stall" Files (0, 0, 100)
                     "a client stops for several sweeps in the middle of a transfer" [Stall "transfers stalled"];
             }
-            // Columns: class, name, group: percentage of runs that have it, highest level drawn; the kind of
-            // node that it applies to, and the function that injects it; description; counters.
+            // Columns: class, name, group, (percentage of runs that have the class, highest level drawn), the
+            // kind of node that it applies to, the function that injects it, description, [counters].
             actions {
                 Crash "crash" Process (60, 8) any crash
                     "a node crashes and restarts after a while"
@@ -167,8 +168,8 @@ macro_rules! with_fault_classes {
                     "an operator sweeps, repairs or scrubs"
                     [Sweep "sweeps asked for"];
             }
-            // Columns: class, name, group; the setting, and its value when the class is off; description;
-            // counters.
+            // Columns: class, name, group, (setting = its value when the class is off), description,
+            // [counters].
             settings {
                 Slow "slow" Network (timing.tail_percent = 0)
                     "some messages take far longer than others" [Slow "messages slow"];
@@ -193,7 +194,7 @@ pub enum Group {
     Disk,
     Time,
     Operator,
-    /// The object store. Only the world of files has these classes.
+    /// The object store. Only the world of files (`--protocol files`) has these classes.
     Files,
 }
 

@@ -4,9 +4,10 @@
 //! public issue trackers. A test demands that each is found within a bounded number of seeds.
 //!
 //! A bug in the rules of a protocol is a type that implements the `Rules` of a core with one method broken.
-//! These types exist only in this crate, so the product cannot enable a bug, as it could with a switch in the
-//! core. They are compiled with the core, so they stay up to date, whereas patches would soon stop applying.
-//! Bugs in the host (disk, recovery, watches) are implemented by the simulated host, for all protocols.
+//! These types exist only in this crate, so the product cannot enable a bug by accident; a switch in the core
+//! would allow that. They are compiled against the core, so they stay up to date, whereas patch files would
+//! soon stop applying. Bugs in the host (disk, recovery, watches) are implemented by the simulated host, for
+//! all protocols.
 //!
 //! | bugs in | file |
 //! |---|---|
@@ -21,7 +22,7 @@
 //! No run is known in which one of these violates a property:
 //!
 //! * A Zab follower that keeps an orphan: an entry that the leader's history does not have. In simulated
-//!   runs, synchronization starts at an entry that leaves the follower no orphan to keep. Only a script
+//!   runs, synchronization always starts early enough in the log to replace any orphan. Only a scripted test
 //!   constructs a history in which the rule matters (`protocols/zab/tests/scripts/orphan.txt`).
 //! * A Paxos membership change that is proposed while earlier slots are not chosen yet. To do harm, the
 //!   proposal would have to be lost with its leader and be recovered after many other changes. A script shows
@@ -35,8 +36,9 @@
 //!   resolve the resulting deadlocks by timeouts, so this only costs time.
 //! * A site that accepts transactions of forgotten epochs. No message in these worlds is late enough.
 //! * A member that tells others that it has a volume's blocks while it is leaving that volume and handing its
-//!   blocks over. To lose a block, four members with two opposite views of the directory would have to remove
-//!   it at once. A script checks that rule (`services/s3/files/tests/it/member.rs`).
+//!   blocks over. For a block to be lost, four members with two opposite views of the directory would have to
+//!   remove their copies at the same time. A script checks that rule
+//!   (`services/s3/files/tests/it/member.rs`).
 
 use std::cell::Cell;
 

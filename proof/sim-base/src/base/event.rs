@@ -286,7 +286,7 @@ pub enum FaultAction {
         new: Vec<NodeId>,
         random: Random,
     },
-    /// Damage the log of `victim`, and partition `holders`, which have committed entries, from the rest.
+    /// Damage the log of `victim`, and isolate `holders`, the only other nodes with the latest entries.
     DamageLog {
         victim: usize,
         holders: Vec<usize>,

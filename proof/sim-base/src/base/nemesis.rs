@@ -56,7 +56,7 @@ impl Env {
         self.may_crash_soon(self.swarm.faults.level(FaultClass::CrashAfterSync), 2_000, node, life);
     }
 
-    /// Reports that a node has sent one of the first read index requests of its incarnation. The nemesis may
+    /// Reports that a node has sent one of its first read index requests since it started. The nemesis may
     /// then crash the node, so that the reply to the old request can reach the next incarnation.
     pub fn early_read(&mut self, node: usize, life: u64) {
         let within_us = self.swarm.timing.network_us.1;
@@ -144,7 +144,8 @@ impl<N: SimNode> Base<N> {
         }
     }
 
-    /// Chooses a fault class and a node. The returned source of randomness belongs to this action.
+    /// Chooses the fault class and the node of the next periodic action, and returns them with the action's
+    /// source of randomness. Returns `None` if there is no class to choose, or the action is left out.
     pub fn choose_fault(&mut self) -> Option<(FaultClass, usize, Random)> {
         let id = self.env.actions.next_periodic();
         let mut random = self.env.actions.random(id);

@@ -25,9 +25,9 @@ pub struct Network {
     flapping: BTreeSet<Link>,
     /// For each slow link, the time until which it is slow, and its extra delay in microseconds.
     slow: BTreeMap<Link, (u64, u64)>,
-    /// The time of the last arrival on each link.
+    /// For each link, the latest time for which the arrival of a packet has been scheduled.
     messages: BTreeMap<Link, u64>,
-    /// The time of the last arrival on each connection that carries snapshots.
+    /// Like `messages`, for the connections that carry snapshots.
     images: BTreeMap<Link, u64>,
     /// Changes whenever the set of cut links is replaced, so that a scheduled repair does not end a later
     /// cut.

@@ -79,7 +79,7 @@ impl View {
         self.groups().find(|group| group.id == id)
     }
 
-    /// Returns the buckets and volumes.
+    /// Returns the entries of the directory: the buckets and volumes.
     pub fn groups(&self) -> impl Iterator<Item = &quorate_kv::DirectoryEntry> {
         self.directory.iter().map(|(_, group)| group)
     }

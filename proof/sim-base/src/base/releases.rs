@@ -27,8 +27,8 @@ impl Releases {
         Releases { random, levels: BTreeMap::new(), is_raising: false }
     }
 
-    /// Chooses the release with which a node starts. Returns the upgrade or downgrade if the node's release
-    /// changes.
+    /// Chooses the release with which a node starts. If the node ran another release before, returns the
+    /// counter to increment: upgrade or downgrade.
     pub fn start(&mut self, place: usize) -> Option<Fault> {
         let chosen = if self.is_raising || self.random.percent(60) { NEW } else { OLD };
         match self.levels.insert(place, chosen) {

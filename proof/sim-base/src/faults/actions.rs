@@ -48,7 +48,7 @@ pub struct Actions {
     base: u64,
     periodic: u64,
     triggered: u64,
-    /// If given, all other actions are left out.
+    /// If set, only these actions happen.
     enabled: Option<BTreeSet<ActionId>>,
 }
 

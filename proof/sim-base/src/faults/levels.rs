@@ -21,8 +21,8 @@ const DRAWN: [FaultClass; 11] = [
     FaultClass::Answers,
 ];
 
-/// The actions of the nemesis to which elections and replication are most sensitive. Half of the runs have
-/// only these.
+/// The actions of the nemesis to which elections and replication are most sensitive. Half of the runs draw
+/// their actions only from this list.
 const BASIC: [FaultClass; 9] = [
     FaultClass::Crash,
     FaultClass::Blackout,

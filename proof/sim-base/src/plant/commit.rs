@@ -1,6 +1,7 @@
 //! Atomic commit with one broken rule.
 //!
-//! Without a planted bug, `Broken` follows the published rules. So worlds of atomic commit always use it.
+//! Without a planted bug, `Broken` follows the published rules. So worlds of atomic commit use `Broken`
+//! whether or not a bug is planted.
 
 use quorate_commit::{Paper, Rules};
 

@@ -39,8 +39,8 @@ pub fn with_commit<M: Encode + Decode>(message: &M, commit: Index) -> Option<M> 
     convert(&message)
 }
 
-/// Returns a copy of a message with forwarded proposals, under an id that depends on when it is sent, so that
-/// the leader cannot detect a repetition. Returns `None` for other messages.
+/// Returns a copy of a message with forwarded proposals, with a new id that depends on the sender's commit
+/// index `now`, so that the leader may not recognize a retransmission. Returns `None` for other messages.
 pub fn renamed_forward<M: Encode + Decode>(message: &M, now: Index) -> Option<M> {
     let mut message: Message = convert(message)?;
     match &mut message.body {

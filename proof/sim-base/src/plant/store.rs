@@ -19,7 +19,7 @@ pub fn begin_checkpoint(plant: Option<Plant>, old: &mut MemoryStorage, new: &Mem
 }
 
 /// Under `ImageOlderThanLabel`, returns the state of the last checkpoint `old`, labelled with the applied
-/// index of `now`. It is sent as the snapshot instead of the current state.
+/// index of the current state `now`. The result is sent as the snapshot instead of the current state.
 pub fn outdated_image(
     plant: Option<Plant>,
     old: &MemoryStorage,
