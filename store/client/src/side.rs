@@ -1,5 +1,5 @@
-//! The flags of a command that talks to two clusters: each cluster has its own flags, prefixed with `--from-`
-//! or `--to-`. Except for the endpoints, they default to the flags without a prefix.
+//! The flags of a command that talks to two clusters: each cluster has its own, such as `--from-user` and
+//! `--to-user`. If one is not given, the shared flag (`--user`) applies. The endpoints are always required.
 
 use std::path::PathBuf;
 

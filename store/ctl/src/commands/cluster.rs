@@ -102,7 +102,7 @@ pub(super) async fn show_groups(context: &Context) -> Result<(), ClientError> {
     conclude(&status)
 }
 
-/// Fails unless everything keeps serving without these members.
+/// Fails unless all groups and volumes would stay available if these members were stopped.
 pub(super) async fn can_stop(context: &Context, members: &[MemberArgument]) -> Result<(), ClientError> {
     let names = Names::read(context).await?;
     let stopping = names.resolve_all(members)?;

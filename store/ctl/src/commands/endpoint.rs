@@ -87,10 +87,10 @@ pub(super) async fn targets(context: &Context, all_members: bool) -> Result<Clie
     Ok(context.client.with_endpoints(endpoints))
 }
 
-/// Answers by endpoint, and an error if some are missing.
+/// The answers with their endpoints, and a result that is an error if any endpoint has failed.
 pub(super) type Answers<A> = (Vec<(String, A)>, Result<(), ClientError>);
 
-/// Separates the answers from the errors, which are printed. Fails if no endpoint could be reached.
+/// Returns the successful answers, and prints the errors. Fails if no endpoint could be reached.
 pub(super) fn answers<A>(replies: Vec<Reply<A>>) -> Result<Answers<A>, ClientError> {
     let (mut answers, mut failed) = (Vec::new(), Vec::new());
     for reply in replies {

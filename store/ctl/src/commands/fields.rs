@@ -1,4 +1,4 @@
-//! Answers as etcdctl's `--write-out fields`: one field in each line.
+//! Formats answers as etcdctl's `--write-out fields` does: one field per line.
 
 use std::fmt::Write;
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::output::quoted;
 
-/// Formats lines of a name and a value.
+/// Appends a line `"name" : value` for each pair.
 macro_rules! lines {
     ($out:expr, $($name:expr => $value:expr),* $(,)?) => {{
         $(let _ = writeln!($out, "\"{}\" : {}", $name, $value);)*

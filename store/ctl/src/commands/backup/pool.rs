@@ -1,10 +1,12 @@
-//! The bytes of objects, which all runs of a folder share: a file for each blob, in `blobs/XX/`.
+//! The pool: the data of objects, which all runs of a backup folder share. There is a file for each blob, in
+//! `blobs/XX/`.
 //!
 //! A file's name follows from the blob's identity, and blobs never change. So a run needs no index to know
-//! what the folder has. A file ends with the CRC-32C of its name and its bytes, big-endian.
+//! which blobs the pool already has. A file ends with the CRC-32C of its name and its bytes, big-endian.
 //!
 //! A run writes new files into its own folder first, and moves them here in batches once they are durable. So
-//! a file in the pool is whole even after a crash, and a run that is killed leaves its work to the next one.
+//! a file in the pool is whole even after a crash, and the next run can reuse the files that a killed run has
+//! moved here.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
@@ -24,8 +26,8 @@ use super::{Result, damaged, failed};
 
 const SUM_BYTES: u64 = 4;
 
-/// The size of the parts in which a file is read. Each part is sent as one message, and a member accepts that
-/// size whatever its limits are.
+/// The size of the parts in which a file is read. Each part is sent as one message, and a member accepts
+/// messages of this size however its limits are configured.
 const PART_BYTES: u64 = 256 << 10;
 
 /// A batch of new files is moved to the pool when it has this many files or bytes.
@@ -116,7 +118,7 @@ impl Pool {
         Ok(())
     }
 
-    /// Opens a file whose content must have this size.
+    /// Opens a file. Reports it as damaged unless its content has `size` bytes.
     pub fn open(&self, name: Name, size: u64) -> Result<Reader> {
         let path = self.path(name);
         if size == 0 || self.size(name)? != size {
@@ -207,7 +209,8 @@ impl Adder {
         self.publish(&names).inspect_err(|error| *locked(&self.failure) = Some(error.to_string()))
     }
 
-    /// Moves this run's remaining files to the pool, and makes the pool durable, including other runs' files.
+    /// Moves this run's remaining files to the pool, and makes the pool durable. That includes files that
+    /// other runs have added, because this run may refer to them.
     pub fn finish(self) -> Result<()> {
         if let Some(failure) = locked(&self.failure).take() {
             return Err(ClientError::Input(failure));

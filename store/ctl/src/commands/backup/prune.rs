@@ -1,4 +1,4 @@
-//! `quorate backup prune DIR`: deletes old runs, and the files of the pool that no other run names.
+//! `quorate backup prune DIR`: deletes old runs, and the files of the pool that no remaining run refers to.
 //!
 //! Nothing is deleted unless all manifests, and the files of all runs that stay, can be read: without them it
 //! is unknown what is still needed.
@@ -145,7 +145,7 @@ fn check_pool(pool: &Pool, records: &Path) -> Result<()> {
     .map(drop)
 }
 
-/// Deletes the files of the pool that none of these records names. Returns their size.
+/// Deletes the files of the pool to which none of these record files refers. Returns the bytes freed.
 fn sweep(session: &Session, pool: &Pool, records: &[PathBuf]) -> Result<u64> {
     let mut files: u64 = 0;
     pool.for_each(0..=u8::MAX, |_| {

@@ -1,5 +1,5 @@
-//! `quorate backup DIR`: one run. A group that fails is named in the manifest, and the others are still
-//! saved.
+//! `quorate backup DIR`: makes one backup run. If a group cannot be saved, the manifest records the failure,
+//! and the other groups are still saved.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -26,8 +26,8 @@ use crate::commands::files::{bytes, counted};
 /// swept. Without a renewal, a hold lasts for about an hour.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A run that is dated up to this much after the current one may be concurrent. A later date suggests a wrong
-/// clock, and causes a warning.
+/// If the folder has a run that is dated more than this much after the start of the current run, a clock is
+/// probably wrong, and a warning is printed. A smaller difference may come from a concurrent run.
 const CLOCK_SLACK_MS: u64 = 60_000;
 
 /// How long a run waits at its end for groups without a majority. That is enough for a member to restart.
@@ -104,7 +104,7 @@ fn show(session: &Session, name: &str, manifest: &pb::BackupManifest, copied: u6
 
 impl Run<'_> {
     /// Saves the groups, and returns the result of [`Self::save`] for each, in their order. Groups without a
-    /// majority are put off until all others are saved, and then get `OUTAGE_GRACE` to regain it.
+    /// majority are put off until all others are saved, and then get `OUTAGE_GRACE` to regain their majority.
     fn save_all(&self, groups: &[pb::SavedGroup]) -> Result<Vec<Option<pb::BackupEntry>>> {
         let no_majority = pb::BackupEntry { failure: NO_MAJORITY.into(), ..Default::default() };
         let mut entries = vec![Some(no_majority); groups.len()];

@@ -1,5 +1,6 @@
-//! Files that end with the SHA-256 of all that is before it, as etcd's snapshots do: manifests, and the
-//! records of buckets. The records are a sequence of pages, each after its length in four bytes, big-endian.
+//! Files that end with the SHA-256 of their content, as etcd's snapshots do. Manifests and the record files
+//! of buckets have this format. A record file is a sequence of pages, each prefixed with its length in four
+//! bytes, big-endian.
 
 use std::fs::File;
 use std::io::{BufReader, Read, Take, Write};
@@ -15,7 +16,7 @@ use super::{Result, damaged, failed};
 
 pub const SUM_BYTES: u64 = 32;
 
-/// No member sends a larger page, so a greater length is damage.
+/// No member sends a larger page, so a greater length means that the file is damaged.
 const MAX_PAGE_BYTES: usize = 16 << 20;
 
 const BUFFER_BYTES: usize = 256 << 10;
@@ -62,7 +63,7 @@ fn content(path: &Path) -> Result<Take<BufReader<File>>> {
     Ok(BufReader::new(file).take(length.ok_or_else(|| damaged(path))?))
 }
 
-/// Reads a whole file, and returns its checksum if that is right. `on_read` gets the size of each part.
+/// Reads a whole file, verifies its checksum, and returns the checksum. `on_read` gets the size of each part.
 pub fn check(path: &Path, mut on_read: impl FnMut(u64)) -> Result<Bytes> {
     let mut content = content(path)?;
     let mut sum = Sha256::new();
@@ -76,7 +77,7 @@ pub fn check(path: &Path, mut on_read: impl FnMut(u64)) -> Result<Bytes> {
     if sum.finalize().as_slice() == stored { Ok(Bytes::copy_from_slice(&stored)) } else { Err(damaged(path)) }
 }
 
-/// Like [`check`], and the checksum must be the one that the manifest has.
+/// Like [`check`], but the checksum must also equal `expected`, which comes from the manifest.
 pub fn check_against(path: &Path, expected: &[u8], on_read: impl FnMut(u64)) -> Result<()> {
     if check(path, on_read)? == expected { Ok(()) } else { Err(damaged(path)) }
 }

@@ -18,13 +18,13 @@ use crate::commands::{Context, Output};
 /// The longest wait for an answer or for the next part of a transfer, unless `--command-timeout` is given.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The pauses before a call is repeated. Together they outlast an election.
+/// The pauses before a call is repeated. Their sum is longer than a leader election takes.
 const RETRY_PAUSES_MS: [u64; 4] = [100, 500, 1000, 2000];
 
 /// The number of blobs that are transferred or read at a time.
 const WORKERS: usize = 16;
 
-/// The number of blobs that wait for a worker.
+/// The maximum number of blobs that wait for a worker.
 const QUEUED: usize = 256;
 
 pub struct Session {
@@ -80,7 +80,7 @@ impl Session {
         done.unwrap_or_else(|error| Err(ClientError::Input(error.to_string())))
     }
 
-    /// Runs `attempt`, and repeats it after a transient error. It must be idempotent.
+    /// Runs `attempt`, and repeats it after a transient error. `attempt` must be idempotent.
     pub fn retry<T>(&self, mut attempt: impl FnMut(&Connection) -> Result<T>) -> Result<T> {
         let mut pauses = RETRY_PAUSES_MS.into_iter();
         loop {
@@ -138,7 +138,7 @@ impl Session {
         })
     }
 
-    /// Begins to show the progress of something, which has `total` bytes if that is known.
+    /// Begins to show the progress of the work on `subject`. `total` is its size in bytes, if known.
     pub fn begin(&self, subject: String, total: Option<u64>) {
         let mut work = locked(&self.work);
         work.subject = subject;

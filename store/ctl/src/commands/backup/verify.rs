@@ -1,8 +1,8 @@
 //! `quorate backup verify DIR`: reads every byte, and names the objects and groups that could not be
 //! restored.
 //!
-//! For all runs, the pool is read first, so that a file which many runs share is read once. For one run, only
-//! the files that its records name are read.
+//! When all runs are verified, the whole pool is read first, so that a file which many runs share is read
+//! once. With `--run`, only the files to which that run refers are read.
 
 use std::collections::HashSet;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! `quorate recover`: prints the plan for members that are lost for good, and carries it out on request.
+//! `quorate recover`: prints the plan for recovering from the permanent loss of members, and carries it out
+//! with `--apply`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -113,7 +114,7 @@ fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
     lines
 }
 
-/// Waits until the groups that are rebuilt serve.
+/// Waits until all groups that the plan rebuilds are available again.
 async fn await_rebuilds(context: &Context, plan: &pb::RecoverResponse) -> Result<(), ClientError> {
     let rebuilt: BTreeSet<_> = with_fate(plan, Fate::Rebuilt).map(|it| (&it.kind, &it.name)).collect();
     let mut told = rebuilt.len();

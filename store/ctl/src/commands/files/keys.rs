@@ -90,7 +90,7 @@ impl Create {
     }
 }
 
-/// Quotes a word, if a shell needs that.
+/// Quotes a word for the shell, unless it has only safe characters.
 fn for_shell(word: &str) -> String {
     match word.chars().all(|c| c.is_ascii_alphanumeric() || "+/=_.-".contains(c)) {
         true => word.to_owned(),

@@ -26,7 +26,8 @@ pub(in crate::commands) struct Losses {
     failures: Vec<String>,
 }
 
-/// Returns the names of all buckets, without asking the buckets.
+/// Returns the names of all buckets, except internal ones. The buckets' groups are not asked, so they need no
+/// majority.
 pub(in crate::commands) async fn bucket_names(context: &Context) -> Result<Vec<String>, ClientError> {
     let groups = context.client.read(&pb::BackupPlanRequest {}).await?.groups.into_iter();
     let buckets = groups.filter(|group| matches!(group.kind, Some(Kind::Bucket(_))));
@@ -66,7 +67,8 @@ impl Losses {
         json!({ "objects": self.versions.iter().map(one).collect::<Value>(), "failures": self.failures })
     }
 
-    /// Returns a line for each lost version and for each failure, or one that says that there are none.
+    /// Returns a line for each lost version and for each failure, or a single line that says that nothing is
+    /// lost.
     pub(in crate::commands) fn sentences(&self) -> Vec<String> {
         let one = |(bucket, lost): &(String, pb::LostVersion)| {
             let version = match lost.version_id.as_str() {

@@ -14,7 +14,7 @@ use crate::commands::backup::session::in_parallel;
 use crate::commands::backup::{Result, sealed};
 use crate::commands::incomplete;
 
-/// Returns true for an error of the backup's files, as opposed to one of the cluster.
+/// Returns true if the error comes from reading the backup's files, and not from the cluster.
 fn is_local(error: &ClientError) -> bool {
     matches!(error, ClientError::Io { .. })
         || matches!(error, ClientError::Input(text) if text.ends_with("is damaged"))
@@ -83,7 +83,8 @@ impl Task<'_> {
         Ok(missing.blobs.into_iter().collect())
     }
 
-    /// Submits the missing blobs of the pages from `first` on, each with the key of an object that has it.
+    /// Submits an upload job for each blob that the bucket lacks, starting at page `first`. A job includes
+    /// the key of an object that uses the blob, for error messages.
     fn submit_missing(
         &self,
         first: u64,

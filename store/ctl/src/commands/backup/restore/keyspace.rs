@@ -14,7 +14,8 @@ use crate::commands::incomplete;
 
 const PART_BYTES: usize = 256 << 10;
 
-/// The quota during a load is this much plus four times the size of the snapshot.
+/// While a snapshot is loaded, the quota of the keyspace is this much plus four times the size of the
+/// snapshot.
 const BASE_QUOTA_BYTES: u64 = 256 << 20;
 
 impl Task<'_> {
