@@ -8,7 +8,8 @@ use std::{panic, process, thread};
 
 use crate::logging;
 
-/// Makes every panic end the process. Call it in a process that runs members, once its log is set up.
+/// Makes a panic end the process, except in the storage engine or in the parser of an S3 request, where it is
+/// caught. Call this in a process that runs members, once its log is set up.
 pub(crate) fn end_process() {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {

@@ -38,7 +38,8 @@ fn print(text: &str) -> u8 {
     u8::from(io::stdout().lock().write_all(text.as_bytes()).is_err())
 }
 
-/// Prints why the member does not start, and where the flags are explained.
+/// Prints why the member does not start, with the usage if the command line cannot be parsed. Returns the
+/// exit code.
 fn refuse(error: &FlagError) -> u8 {
     eprintln!("quorate serve: {error}");
     if error.exit_code() == 2 {
@@ -111,8 +112,8 @@ fn until_ready(node: &Node, endings: &ExitReasons) -> Option<End> {
     }
 }
 
-/// Notifies systemd if `NOTIFY_SOCKET` is set (sd_notify(3)): one datagram to that socket, which is a
-/// path, or with a leading `@` a name in Linux's abstract space.
+/// Notifies systemd if `NOTIFY_SOCKET` is set (sd_notify(3)), by sending one datagram to that socket. The
+/// variable holds a path or, if it begins with `@`, a name in Linux's abstract socket namespace.
 fn notify(state: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
     if let Err(error) = send_to(&socket, state) {

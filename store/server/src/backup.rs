@@ -1,7 +1,8 @@
-//! The service `Backups`, through which `quorate backup` and `quorate restore` reach every kind of group.
+//! The gRPC service `Backups`, through which `quorate backup` and `quorate restore` reach every kind of
+//! group.
 //!
-//! Members keep no state of a run in memory: state that must outlast a call is stored in the group that it
-//! concerns. So a client can continue at another member.
+//! Members keep no state of a backup or restore in memory: state that must outlast a call is stored in the
+//! group that it concerns. So a client can continue at another member.
 
 mod blobs;
 mod buckets;
@@ -118,7 +119,8 @@ impl pb::backups_server::Backups for Backups {
             caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
             caller.await_closing().await;
         }
-        // Never lower the number of replicas of existing groups: only `quorate replicas` has checks for that.
+        // Never lower the number of replicas of existing groups: only `quorate replicas` checks that it is
+        // safe.
         let is_safe = directory.is_empty() || replicas >= directory.default_replicas();
         if replicas > 0 && directory.chosen_replicas().is_none() && is_safe {
             let change = Command::Keyspace(DirectoryChange::DefaultReplicas(replicas));

@@ -4,8 +4,9 @@
 //! `fuzzing` for the fuzzer in `fuzz/`. `docs/develop/checking.md` says how to run it and how to add a
 //! target.
 //!
-//! An input is as close to what is sent as possible. Where a checksum or a signature guards a decoder, the
-//! target computes it, since a fuzzer cannot.
+//! The format of an input is as close as possible to the bytes that a real sender would send. Where a
+//! checksum or a signature guards a decoder, the target computes the checksum or signature, since a fuzzer
+//! cannot guess it.
 //!
 //! The files of the log and the state are not among the targets. The simulator and the tests of
 //! `platform/wal` and `platform/storage` already damage them in every way. Besides, the storage engine may

@@ -30,7 +30,7 @@ impl Node {
     /// needs a majority.
     ///
     /// # Errors
-    /// See [`StartError`]; nothing that matters has changed on disk.
+    /// See [`StartError`]. A failed start loses no data on disk.
     pub fn start(config: Config) -> Result<Node, StartError> {
         Node::start_with(config, service_of)
     }

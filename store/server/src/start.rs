@@ -1,9 +1,10 @@
 //! Starts and stops a member.
 //!
-//! In this order: the configuration is checked; [`bootstrap`] finds the member's identity; [`ports`] are
-//! bound; [`data_dir`] opens the log and the states; [`assembly`] puts everything together and starts the
-//! threads; [`replica_manager`] starts and stops the other groups while the member runs. Every step
-//! that can fail comes before a thread runs or a peer has heard of the member.
+//! A start has these steps: the configuration is checked; [`bootstrap`] finds the member's identity;
+//! [`ports`] are bound; [`data_dir`] opens the log and the states; [`assembly`] puts everything together and
+//! starts the threads; [`replica_manager`] starts and stops the other groups while the member runs. The steps
+//! that can refuse the start come before the member's replicas run and before it accepts connections from
+//! peers.
 
 mod assembly;
 mod bootstrap;

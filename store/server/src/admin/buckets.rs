@@ -1,5 +1,6 @@
-//! Sets a bucket's own number of replicas, and deletes buckets that have no replica left. The number applies
-//! only to the bucket's group, which has its records. The blocks are in the volumes, which all buckets share.
+//! Sets the number of replicas of a single bucket, and deletes buckets that have no replica left. The number
+//! applies only to the bucket's group, which has its records. The blocks are in the volumes, which all
+//! buckets share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,10 +45,10 @@ async fn change(caller: &Caller<'_>, name: &str, replicas: u32, is_forced: bool)
 }
 
 /// Deletes a bucket that has no replica left, and so can never confirm that it is empty. Returns false, and
-/// changes nothing, if it has one.
+/// changes nothing, if the bucket still has a replica.
 ///
-/// A member that was joining the bucket may have it on its disk without running it. So while the directory
-/// lists such a member, the deletion must be forced.
+/// A member that was joining the bucket may have a replica on its disk that it does not run. So while the
+/// directory lists such a member, the deletion must be forced.
 pub(super) async fn delete_if_lost(caller: &Caller<'_>, name: &str, is_forced: bool) -> Result<bool, Status> {
     caller.check_cluster()?;
     caller.confirm_read().await?;

@@ -1,8 +1,8 @@
 //! Reports the members' storage status, once or as the progress of a long operation.
 //!
-//! Invariants of a progress stream: its first message shows the status before the work, and the message with
-//! `done` the status after it; it buffers only one message if the client does not read; and it ends when the
-//! client has gone or the member stops.
+//! The first message of a progress stream shows the status before the work, and the message with `done` shows
+//! the status after the work. The stream buffers only one message if the client does not read. It ends when
+//! the client has gone or the member stops.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -148,8 +148,8 @@ impl Progress {
         Ok(())
     }
 
-    /// Sends a progress message. It waits as long for each member's report as the work itself would, so that
-    /// a slow member is not reported as absent.
+    /// Sends a progress message. Waits for each member's report with the same timeout that the operation
+    /// uses, so that a slow member is not reported as absent.
     async fn send(&self, done: bool) {
         let status = Some(describe(&self.group, self.files.volumes().survey_members(None).await));
         let _ = self.answers.send(Ok(pb::FilesProgress { status, done })).await;

@@ -1,5 +1,5 @@
-//! The blobs of a bucket in a backup. Each transfer is a task in the object store's runtime, and holds a few
-//! blocks at a time.
+//! Streams a bucket's blobs to a backup, and back from it in a restore. Each transfer is a task in the object
+//! store's runtime, and holds a few blocks at a time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::admin::status_of;
 
 pub type Answers<T> = ReceiverStream<Result<T, Status>>;
 
-/// A client that takes or sends nothing for this long counts as gone.
+/// A transfer is given up if its client reads or sends nothing for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn save(store: Arc<S3Service>, request: pb::BlobSaveRequest) -> Answers<pb::BlobSaveResponse> {
@@ -40,7 +40,7 @@ async fn download(
     let blob: Blob = decode(request.blob)?;
     let bucket = store.files.bucket(&request.bucket).await.map_err(status_of)?;
     let mut download = bucket.download(&Content::Blob(blob), 0..blob.size);
-    // `Unreadable` means that all members were tried. `DataLoss` tells the client to skip this blob.
+    // `Unreadable` means that no member could supply a block. `DataLoss` tells the client to skip this blob.
     let failed = |error| match error {
         Error::Unreadable => Status::data_loss(format!("quorate: {error}")),
         error => status_of(error),

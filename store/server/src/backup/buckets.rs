@@ -1,5 +1,5 @@
-//! Handlers for the backup of a bucket's records: holds, which keep a revision from being swept; reading
-//! pages; the steps of a restore; and listing the objects whose blocks are lost.
+//! Handlers for the backup of a bucket's records. They take and release holds (a hold protects a revision
+//! from sweeps), read pages, run the steps of a restore, and list the objects whose blocks are lost.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! A connection to the client port, from its first byte: HTTP/1 and HTTP/2, gRPC, the JSON gateway, tokens.
+//! Fuzzes a connection to the client port, from its first byte: HTTP/1 and HTTP/2, gRPC, the JSON gateway,
+//! tokens.
 //!
 //! The member has no leader. So it answers the requests that need no leader, and lets the others wait until
 //! the client has gone. No input can change the state and affect the next input.

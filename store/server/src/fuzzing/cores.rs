@@ -1,5 +1,5 @@
-//! Messages of the consensus protocols, from a process that poses as a member: the decoders, and the cores
-//! that get the decoded messages.
+//! Fuzzes the message decoders and the cores of the consensus protocols, with messages that a process posing
+//! as a member could send.
 //!
 //! The first byte selects the protocol. Then come events, each a tag byte and its arguments.
 

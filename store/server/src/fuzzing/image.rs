@@ -1,4 +1,4 @@
-//! The snapshot that a peer sends. This target adds the checksums and sequence numbers of its blocks.
+//! Fuzzes the decoder of snapshots from peers. The target adds each block's checksum and sequence number.
 //!
 //! An input is a sequence of blocks. Each block consists of its kind, its length in two bytes,
 //! and its payload.

@@ -1,4 +1,4 @@
-//! Bodies of the JSON gateway, and the answers that are written as JSON.
+//! Fuzzes the JSON gateway: the parsing of request bodies, and the conversion of protobuf messages to JSON.
 //!
 //! The first byte selects a message type. The rest is protobuf if that byte's high bit is set, and
 //! JSON otherwise.

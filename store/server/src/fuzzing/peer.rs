@@ -1,4 +1,4 @@
-//! A connection to the peer port: the hello, and the packets after it.
+//! Fuzzes a connection to the peer port: the hello, and the packets after it.
 //!
 //! If the first byte is 0, the rest of the input is sent unchanged. Any other first byte selects whether the
 //! hello is a member's or not, and the rest is a list of packets. Each packet consists of its kind, its

@@ -1,4 +1,5 @@
-//! The messages of the frequent calls: decoded, converted to commands, and encoded as they stand in the log.
+//! Fuzzes the requests of the frequent calls: each is decoded, converted to a command, and encoded for the
+//! log.
 //!
 //! The first byte selects the message, the rest is protobuf. If the first byte is [`COMMAND`], the rest is
 //! instead a command in the log's own encoding, as peers send it.

@@ -15,7 +15,7 @@ use quorate_snapshot::{Revisions, measure, read, write};
 use quorate_storage::{Options, StorageBackend, Store};
 
 /// One store for all inputs, because creating a store takes longer than reading a file. The loaded data stay
-/// in memory, and the next file may replace them.
+/// in memory, so the store is replaced once it holds more than `MAX_PENDING_BYTES`.
 static STORE: LazyLock<Mutex<Store>> = LazyLock::new(|| Mutex::new(empty()));
 
 const MAX_PENDING_BYTES: u64 = 1 << 20;

@@ -4,7 +4,7 @@
 //! | first byte | what follows |
 //! |---|---|
 //! | 0, 1, 2 | the DER of a certificate, a key, a revocation list, which goes into a PEM file |
-//! | 3, 4, 5 | such a file as it is |
+//! | 3, 4, 5 | the content of such a PEM file, which is used unchanged |
 
 use std::path::Path;
 use std::sync::LazyLock;

@@ -60,11 +60,11 @@ fn assemble(
     protocol: &'static str,
     start_group: StartGroup,
 ) -> Result<Node, StartError> {
-    // Raise the limit before the states of all groups are opened.
+    // Raise the limit on open files first, because the state of every group needs a descriptor.
     raise_file_limit();
     let services = Services::new(table, &config)?;
     let listeners = services.listeners(&config);
-    // A new member finds its identity before it binds its ports, so that no peer can connect to it earlier.
+    // A new member finds its identity before it binds its ports, so no peer can connect until then.
     let asked = (!config.has_run()).then(|| first_bootstrap(&config, protocol, &listeners)).transpose()?;
     let peer_tls = tls::for_peers(&config)?;
     let Ports { runtime, clients, peers, binder } = Ports::bind(&config, &listeners)?;
@@ -225,7 +225,7 @@ fn open_data(
     data_dir::open(config, protocol, Bootstrap::Restart(identity))
 }
 
-/// Starts the log's thread, and the one that prepares its segments.
+/// Starts the thread that writes the log, and the thread that prepares the log's segments.
 fn start_log(threads: &mut Threads, node: &Arc<NodeContext>, wal: Wal<RealDisk>, inputs: Receiver<LogInput>) {
     let (prepare, requested) = bounded(1);
     let (preparer, context) = (wal.preparer(), Arc::clone(node));

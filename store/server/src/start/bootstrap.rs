@@ -5,13 +5,14 @@
 //!
 //! - *A new cluster* (`--initial-cluster-state=new`): the ids follow from the flags. An initial member that
 //!   has lost its directory must not start afresh, because it has forgotten its votes. So it asks the others
-//!   whether they have seen it before, as etcd does. No member answers when a cluster is really new.
+//!   whether they have seen it before, as etcd does. If the cluster is really new, the others may not be
+//!   running yet, so no answer is required.
 //! - *Joining* (`existing`): this member has been added. The members in `--initial-cluster` are asked for the
 //!   member list, and this member finds itself in it by its peer URLs. It starts empty; a leader sends it the
 //!   state.
 //! - *Replacing* (`--replace-lost-disk`): the peers are asked to replace this member by a new one.
 //!
-//! Every question has a timeout, and nothing has changed on disk when one fails.
+//! Every request to another member has a timeout. If a request fails, nothing has changed on disk.
 //!
 //! An initial member that has lost its directory and reaches no other member does start afresh, as in etcd
 //! (`docs/operate/README.md`). Preventing that would need consensus on which members have already run.
@@ -39,7 +40,7 @@ use quorate_node::peers::stream::PeerTls;
 
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The timeout for a replacement, which has to go through the log.
+/// The timeout for a request to replace this member. It is longer, because the change must be committed.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long to search for a member that can answer.
