@@ -92,7 +92,8 @@ pub fn is_damage(error: &WalError) -> bool {
 
 /// Returns the identity in a data directory, if there is one.
 ///
-/// # Errors The directory was written under another consensus protocol, or cannot be read.
+/// # Errors
+/// The directory was written under another consensus protocol, or cannot be read.
 pub fn identity_in(directory: &Path, protocol: &str) -> Result<Option<Identity>, StartError> {
     let log = directory.join("wal");
     if !exists(&log)? {

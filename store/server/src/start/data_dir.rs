@@ -4,28 +4,29 @@
 //! |---|---|
 //! | `wal/` | the log of all groups, or a symbolic link to `--wal-dir` |
 //! | `state/` | the state of the first group |
-//! | `state-<id>/` | the state of a keyspace's group |
+//! | `state-<id>/` | the state of any other group |
 //! | `removed` | exists once the member knows that it has been removed from the cluster |
 //! | `files-label` | a copy of the label that identifies the member's folder of blocks |
 //!
-//! The lock on the directory and the identity in the log keep two processes, and two members, from using one
-//! directory.
+//! A lock keeps two processes from using the directory at once. The identity in the log keeps another member
+//! from using it.
 //!
 //! # What is repaired here
 //!
 //! - *A state is damaged, lost, or ends before the log begins.* It can be rebuilt from the other members. It
-//!   is set aside, and the group starts with an empty state and, since the log alone is not enough, an empty
-//!   log. The promises (votes) in the log are kept, and the member does not campaign until it has regained
-//!   the entries that its log is known to have held.
+//!   is set aside, and the group starts with an empty state. The group's log entries are dropped too, since
+//!   they cannot be applied without the state. The promises (votes) in the log are kept, and the member does
+//!   not campaign until it has regained the entries that its log is known to have held.
 //! - *The log is damaged*, but its promises are readable: the log skips the damage and reports what it lost.
 //! - *The log is damaged beyond that.* With `--replace-lost-disk` the directory is moved aside and the member
-//!   comes back as a new member; without it, the error says so.
+//!   comes back as a new member; without that flag, the start fails.
 //!
 //! # What is deleted here
 //!
 //! Only a group's state is ever deleted. That happens if the log says that the group is deleted, or if the
-//! replicated directory says that its replica here has moved away or is new. A state that cannot be read
-//! because of an I/O error stops the start. It is set aside only if it was read and found damaged.
+//! replicated directory says that the replica here has moved away or is to be created anew. A state that
+//! cannot be read because of an I/O error makes the start fail. A state is set aside only if it was read and
+//! found damaged.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -333,7 +334,8 @@ impl DataDir<'_> {
         Ok(roster_addresses(&roster))
     }
 
-    /// Opens a group whose state is lost while its log is not.
+    /// Opens a group whose state is unusable, so that the leader can send the state anew. Only the group's
+    /// promises are kept.
     fn without_state(
         &self,
         id: GroupId,

@@ -1,5 +1,5 @@
-//! The errors that keep a member from starting. After such an error, nothing that matters has changed on
-//! disk. The error messages say what to do.
+//! The errors that keep a member from starting. A failed start loses no data on disk. The error messages say
+//! what to do.
 
 use std::path::PathBuf;
 

@@ -1,6 +1,6 @@
 //! Opens the [`Folder`] of the blocks, and checks it against the member's identity and state in the data
 //! directory. This happens before the member runs, so that a folder that is missing or belongs to another
-//! member stops the start.
+//! member makes the start fail.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

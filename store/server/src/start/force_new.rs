@@ -1,19 +1,19 @@
 //! `--force-new-cluster`: a member keeps its data and continues without the cluster's majority.
 //!
 //! This is for a cluster that has lost its majority permanently. No quorum is left to say what was chosen, so
-//! the member decides alone, as the only voter of its protocol would. It applies the log entries that its
-//! state has not applied yet, up to the first hole in the log. Then it removes the lost members from its
-//! members table, and resets the log to an index above any that the log has ever held. A write that was in
-//! progress may be kept, although it was never acknowledged.
+//! the member decides alone, as if it were the only voter. It applies the log entries that its state has not
+//! applied yet, up to the first hole in the log. Then it removes the lost members from its members table, and
+//! resets the log to an index above any that the log has ever held. A write that was in progress may be kept,
+//! although it was never acknowledged.
 //!
 //! | other [survivors](super::survivors) | what is rewritten |
 //! |---|---|
-//! | none | every group that has a replica here. The others stay in the directory, without a replica |
+//! | none | every group that has a replica here. The other groups stay in the directory, without a replica |
 //! | some | only the first group. The survivors get it as a snapshot, and `quorate recover` does the rest |
 //!
 //! The state is durable before the log is changed. After a crash between these two steps, the state already
-//! contains the old log's entries, and the next start completes the work. The ids stay, as in etcd; a former
-//! member that comes back is told that it was removed.
+//! contains the old log's entries, and the next start completes the work. The cluster and the member keep
+//! their ids, as in etcd; a former member that comes back is told that it was removed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -108,8 +108,9 @@ fn alone(config: &Config, meta: &Meta, own: u64, here: &BTreeSet<GroupId>) -> Me
     meta
 }
 
-/// Declares all members lost but this one and `others`, and returns the first group's metadata. The log
-/// continues at an index that none of the others has reached, so that they take this state as a snapshot.
+/// Returns the first group's metadata, in which all members except `own` and `others` are marked as lost. The
+/// log continues at an index that no other survivor has reached, so that they are all sent this state as a
+/// snapshot.
 fn with_survivors(state: &mut State<Store>, own: u64, others: &BTreeSet<u64>) -> Meta {
     let last = applied_id(state.meta());
     let (index, ballot) = position(LogId { index: Index(Rebuild::after(own, last.index.0).index), ..last });
@@ -117,7 +118,7 @@ fn with_survivors(state: &mut State<Store>, own: u64, others: &BTreeSet<u64>) ->
     let mut meta = state.meta().clone();
     let ids = meta.members.iter().map(|member| member.id);
     let lost: BTreeSet<u64> = ids.filter(|id| *id != own && !others.contains(id)).collect();
-    // The most advanced survivor may be a learner, so promote it. For a voter this fails, which is harmless.
+    // This member may be a learner, so promote it. If it already votes, the change fails harmlessly.
     let _ = Arc::make_mut(&mut meta.members).change(&MemberChange::Promote { id: own, strict: false });
     meta.members = Arc::new(meta.members.without(&lost).expect("this member votes"));
     Arc::make_mut(meta.directory.get_or_insert_default()).recover(&Recovery { lost, ..Recovery::default() });

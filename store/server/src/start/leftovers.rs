@@ -2,7 +2,7 @@
 //!
 //! Only two things are ever deleted. One is the first group's state, if reading it shows that it holds
 //! nothing but the initial members. The other is a symbolic link to a log that is known not to exist. An I/O
-//! error never counts as "not found". Anything else stops the start, or is moved aside if
+//! error never counts as "not found". Any other leftover makes the start fail, or is moved aside if
 //! `--replace-lost-disk` is set.
 
 use std::io::ErrorKind;

@@ -16,7 +16,8 @@ use quorate_config::{Protocol, Url};
 
 /// Returns the id of the member whose data directory this is; `None` if it has not run yet.
 ///
-/// # Errors The directory was written under another consensus protocol, or is in use.
+/// # Errors
+/// The directory was written under another consensus protocol, or is in use.
 pub fn member_in(directory: &Path, protocol: Protocol) -> Result<Option<u64>, StartError> {
     Ok(identity_in(directory, protocol.name())?.map(|identity| identity.member))
 }

@@ -1,5 +1,5 @@
-//! Carries out the actions that [`Replicas`] and the [`Balancer`] derive from the directory: starts and
-//! stops replicas, each with the service of its kind.
+//! Carries out the actions that [`Replicas`] and the [`Balancer`] derive from the directory. It starts and
+//! stops replicas, using the service that runs each replica's kind.
 //!
 //! A replica's state is deleted only when the replicated directory says that its group is deleted, or that
 //! a move of the group's replicas has settled and left none on this member.
@@ -223,7 +223,7 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Updates the count of open descriptors. Each state is a file, and each port of a group a socket.
+    /// Updates the count of open descriptors. Each state uses a file, and each port of a group uses a socket.
     fn count_descriptors(&self) {
         let listeners: usize = self.cluster.services().iter().map(|service| service.group_sockets()).sum();
         let states = self.cluster.first.others.read().len() + self.found.len();
@@ -285,7 +285,7 @@ impl ReplicaManager {
         while !node.stop_signal.has_failed() {
             if let Ok(promises) = promises.recv_timeout(RETRY_INTERVAL) {
                 self.promises.insert(id, promises);
-                // Remove the state last: a log without its state would have to be repaired.
+                // Remove the state last: after a crash, log entries without a state would look like damage.
                 return data_dir::remove_state(&data_dir::files(&node.config, id));
             }
         }
@@ -335,8 +335,8 @@ impl ReplicaManager {
             tracing::info!(keyspaces = moves.replicas.len(), "replicas of keyspaces are moved");
             self.propose(DirectoryChange::Place(moves.replicas));
         }
-        // Skip members that do not answer pings: a group takes no writes during a transfer, and a transfer to
-        // a member that hangs lasts an election timeout.
+        // Skip members that do not answer pings: a group takes no writes during a leadership transfer, and a
+        // transfer to a member that hangs lasts an election timeout.
         for (id, to) in
             moves.leaderships.into_iter().filter(|(_, to)| !self.cluster.node.peers.is_silent(*to))
         {

@@ -1,7 +1,7 @@
 //! Makes the data directory of a member of a new cluster from a snapshot of etcd or Quorate.
 //!
 //! Every member of the new cluster is given the same file and the same flags, so all begin with the same
-//! state. The directory appears complete or not at all: a partial one would look like the first start of an
+//! state. The directory is created atomically, because a partial one would look like the first start of an
 //! empty cluster. Only the staging directory `<data-dir>.restoring` is ever deleted. An existing data
 //! directory is replaced only if listing it shows that it is empty.
 //!

@@ -33,7 +33,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The number of heartbeat intervals for which a member keeps running after it has transferred its
-/// leadership, to return the forwarded proposals that it has not accepted.
+/// leadership. In that time it rejects proposals that are still forwarded to it, so that their senders can
+/// retry them at the new leader.
 const FAREWELL_HEARTBEATS: u32 = 3;
 
 pub struct Node {
@@ -43,7 +44,7 @@ pub struct Node {
     pub(super) volumes: RunningVolumes,
     pub(super) runtime: Option<Runtime>,
     pub(super) threads: Vec<JoinHandle<()>>,
-    /// The thread that starts and stops the other groups.
+    /// The thread that starts and stops the replicas of all groups but the first.
     pub(super) manager: Option<JoinHandle<()>>,
     pub(super) stop_reasons: Receiver<StopReason>,
     pub(super) clients: Option<ClientPorts>,
@@ -122,8 +123,8 @@ impl Node {
     /// for an election timeout. Returns the time at which the transfers ended, or `None` if there were none.
     ///
     /// This waits until another member leads, not just until this one has stepped down. The election may need
-    /// this member's vote, and the others have yet to learn which of their proposals it has accepted. As in
-    /// etcd, the wait is limited by the request timeout.
+    /// this member's vote, and the followers must still learn which of their forwarded proposals this member
+    /// has accepted. As in etcd, the wait is limited by the request timeout.
     fn transfer_leadership(&self) -> Option<Instant> {
         let deadline = Instant::now() + self.node.request_timeout();
         let groups = self.all_groups();
@@ -133,8 +134,8 @@ impl Node {
             for (group, (has_led, asked)) in groups.iter().zip(&mut transfers) {
                 let is_leader = group.leadership.is_leader();
                 *has_led |= is_leader;
-                // After each CheckQuorum no follower counts as active, so `successor` is `None` until they
-                // answer again. Meanwhile, keep transferring to the previous target. Otherwise this leader
+                // CheckQuorum resets all followers to inactive, so `successor` is `None` until a follower
+                // answers again. Meanwhile, keep transferring to the previous target. Otherwise this leader
                 // could resume accepting writes, which would be lost if the target is already campaigning.
                 if let Some(target) = group.view.successor().or(*asked).filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {

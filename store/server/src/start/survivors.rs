@@ -1,8 +1,8 @@
 //! Checks that `--force-new-cluster` does not needlessly discard data that other members still have.
 //!
 //! The members in `--surviving-members` are asked how far their logs have advanced. The member that is
-//! started with the flag must be the most advanced: the others adopt its directory of groups, and would
-//! remove the replicas that an outdated directory does not list.
+//! started with `--force-new-cluster` must be the most advanced: the others adopt its directory of groups,
+//! and would remove the replicas that an outdated directory does not list.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use quorate_wire::{PeerRequest, PeerResponse};
 use super::error::StartError;
 use super::{protocols, tls};
 
-/// The cluster level that can record lost members.
+/// The lowest cluster level that can record lost members.
 const LEVEL: u32 = 6;
 
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
