@@ -7,7 +7,7 @@ use quorate_protocol::Ballot;
 use crate::rules::{Paper, Rules};
 use crate::{AfterSave, Message, Proposal};
 
-/// An acceptor. Its state must be durable as a whole before any answer is sent.
+/// An acceptor. Its whole state must be on disk before any answer is sent.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Acceptor<V, R = Paper> {
     promised: Ballot,

@@ -1,12 +1,13 @@
-//! Single-decree Paxos: several proposers, one value, chosen permanently.
+//! Single-decree Paxos: several proposers compete, and one value is chosen permanently.
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001), cited as PMS §n; its ancestor is "The Part-Time Parliament"
 //! (1998), whose synod decides one decree. Separate quorums for the two phases: Howard, Malkhi and
 //! Spiegelman, "Flexible Paxos" (2016).
 //!
 //! The three roles are three types, each a value that takes a message and returns one. They are small enough
-//! for an exhaustive search of small worlds (`tests/search.rs`), which is the purpose of this crate:
-//! `protocols/paxos` runs an instance of this algorithm for each slot of its log, under the same rules.
+//! for an exhaustive search of all states of a few nodes (`tests/search.rs`). That search is the purpose of
+//! this crate. Its result matters because `protocols/paxos` runs an instance of this algorithm for each slot
+//! of its log, under the same rules.
 //!
 //! # Durability
 //!

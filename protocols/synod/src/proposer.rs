@@ -1,5 +1,5 @@
-//! The proposer. It begins a ballot, and then proposes the latest value that the promises report, or its own
-//! value if they report none.
+//! The proposer. It begins a ballot, and then proposes the value with the greatest ballot among those that
+//! the acceptors' promises report, or its own value if they report none.
 
 use alloc::collections::BTreeSet;
 use core::marker::PhantomData;
@@ -111,8 +111,8 @@ impl<V: Clone + Ord, R: Rules> Proposer<V, R> {
         }
     }
 
-    /// Returns the proposal of the last ballot begun, if there is one, so that it can be resent when it may
-    /// be lost.
+    /// Returns the proposal of the last ballot begun, if there is one, so that the caller can resend it after
+    /// a possible loss.
     pub fn proposal(&self) -> Option<Message<V>> {
         match &self.phase {
             Phase::Proposing(value) => {

@@ -1,12 +1,12 @@
 //! Searches small worlds exhaustively. Messages may be lost, repeated or reordered, proposers may start over,
 //! and nodes may crash between any two steps. The search itself is tested, too: it must find a violation when
-//! any one rule is broken, and when a `Mistake` is planted in the host.
+//! a rule that safety needs is broken, and when a `Mistake` is planted in the host.
 //!
 //! A message once sent may be delivered at any later time, any number of times, or never: the network is the
-//! set of all messages ever sent. There are two kinds of worlds. In the *prompt* one an acceptor's state is
-//! saved as soon as it changes, so that a crash loses nothing; in the *slow* one it is saved some time later,
-//! its answer waits for that, and a crash loses both. (Until its state is saved, the acceptor takes no other
-//! message.)
+//! set of all messages ever sent. There are two kinds of worlds. In a *prompt* world an acceptor's state is
+//! saved as soon as it changes, so that a crash loses nothing. In a *slow* world the state is saved some time
+//! later, and the answer waits until then. A crash before the save loses both the change and the answer.
+//! (Until its state is saved, the acceptor takes no other message.)
 //!
 //! The model leaves out three things that add no new behaviour: refusals, because a proposer may abandon a
 //! ballot at any time; the crash of a proposer that remembers its round, which is the same as abandoning its
@@ -366,7 +366,8 @@ impl<R: Rules + Clone + Eq + Hash + std::fmt::Debug> System for World<R> {
     }
 }
 
-/// Explores all states, and asserts that there is no violation.
+/// Explores all states. Asserts that there is no violation, and that the search visits exactly `states`
+/// states and reaches `depth`.
 #[track_caller]
 fn sound(shape: Shape, states: usize, depth: usize) {
     let outcome = World::<Paper>::explore(shape, usize::MAX);
@@ -374,7 +375,7 @@ fn sound(shape: Shape, states: usize, depth: usize) {
     assert_eq!((outcome.complete, outcome.states, outcome.depth), (true, states, depth), "{shape:?}");
 }
 
-/// Asserts that the search finds the planted bug, and names the property.
+/// Asserts that the search finds the planted bug, and reports it as a violation of `property`.
 #[track_caller]
 fn caught<R: Rules + Clone + Eq + Hash + std::fmt::Debug>(shape: Shape, property: &str) {
     let outcome = World::<R>::explore(shape, 3_000_000);
@@ -409,8 +410,8 @@ fn flexible_quorums() {
     sound(Shape { acceptors: 5, write_quorum: 0, ..shape }, 100_545, 24);
 }
 
-/// This world has too many states to explore them all, so the search covers as many as time allows, breadth
-/// first.
+/// This world has too many states to explore them all, so the search, which is breadth first, stops after a
+/// fixed number of states.
 #[test]
 fn a_larger_world_as_far_as_time_allows() {
     let shape = Shape { proposers: 3, acceptors: 4, rounds: 1, ..SMALL };
@@ -468,7 +469,8 @@ fn a_proposer_that_insists_on_its_own_value_is_caught() {
 
 #[test]
 fn an_election_quorum_that_misses_a_write_quorum_is_caught() {
-    // Write and election quorums of two, which suffice among three acceptors, need not intersect among four.
+    // A write quorum of two and an election quorum of two always intersect among three acceptors, but not
+    // among four.
     let shape = Shape { acceptors: 4, rounds: 1, write_quorum: 2, mistake: Mistake::ElectsWithTwo, ..SMALL };
     caught::<Paper>(shape, "ChosenSafe");
 }

@@ -158,9 +158,10 @@ impl<R: Rules> Zab<R> {
         self.confirm_read_round(out);
     }
 
-    /// Resumes sending after a message or its answer was lost. If the peer needs a snapshot, its session
-    /// ends, and it asks to be synchronised again. Otherwise sending resumes in the same session, after the
-    /// last acknowledged entry. A new session would invalidate acknowledgements that are only delayed.
+    /// Resumes sending after a message or its answer was lost. If the peer needs a snapshot, its session (the
+    /// numbered stream of entries that the leader sends it) ends, and the peer asks to be synchronised again.
+    /// Otherwise sending resumes in the same session, after the last acknowledged entry. A new session would
+    /// invalidate acknowledgements that are only delayed.
     fn resume(&mut self, to: NodeId, out: Out) {
         let RoleState::Leading(leader) = &mut self.state else { return };
         let Some(peer) = leader.peers.get_mut(&to) else { return };
@@ -246,8 +247,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Takes the held-back messages that are now next in order, and acknowledges the session's entries so
-    /// far.
+    /// Processes the messages that arrived out of order and no longer have a gap before them. Then
+    /// acknowledges the entries received so far in this session.
     pub(crate) fn take_early(&mut self, from: NodeId, out: Out) {
         loop {
             let last = self.log.last().index;
@@ -314,7 +315,8 @@ impl<R: Rules> Zab<R> {
         self.commit_to(R::follower_commit(following.commit, matched).min(last), out);
     }
 
-    /// Handles a heartbeat, which also says how far the leader has sent in this follower's session.
+    /// Handles a heartbeat, in which `sent` is the last index that the leader has sent in this follower's
+    /// session.
     pub(crate) fn pinged(
         &mut self,
         from: NodeId,

@@ -37,10 +37,11 @@ pub(crate) enum RoleState {
 pub struct Zab<R: Rules = Paper> {
     pub(crate) node: Node,
     pub(crate) state: RoleState,
-    /// Zab's acceptedEpoch, the latest epoch that this node has accepted, and its leader (node 0 if unknown).
+    /// The latest epoch that this node has accepted (Zab's acceptedEpoch), and that epoch's leader (node 0 if
+    /// unknown).
     pub(crate) promised: Ballot,
-    /// Zab's currentEpoch, the last epoch with whose leader this node has synchronised its log, and that
-    /// leader.
+    /// The last epoch in which this node has synchronised its log with the leader's (Zab's currentEpoch), and
+    /// that epoch's leader.
     pub(crate) joined: Ballot,
     pub(crate) log: Log,
     /// The greatest election round seen in phase 0. It is independent of epochs, and not persisted.

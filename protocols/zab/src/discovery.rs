@@ -1,15 +1,15 @@
 //! Phase 1: a quorum accepts a new epoch, and none of its members has a better history than the leader.
 //!
-//! The elected node collects the epochs that a quorum of followers has accepted (CEPOCH) and picks a
-//! greater one. It accepts that epoch itself, durably, and asks the others to accept it (NEWEPOCH). Their
+//! The elected node collects the epochs that a quorum of followers has accepted (CEPOCH) and picks a greater
+//! one. It accepts that epoch itself, durably, and asks the others to accept it (NEWEPOCH). Their
 //! acknowledgements (ACK-E) promise to follow no earlier leader, and report their histories. The paper's
-//! leader then adopts the best of these histories. Here, as in ZooKeeper, the leader adopts none. It
-//! gives up instead if every quorum contains a node with a better history than its own. The election
-//! makes that unlikely.
+//! leader then adopts the best of these histories. Here, as in ZooKeeper, the leader adopts none. It gives up
+//! instead if every quorum contains a node with a better history than its own. That is unlikely, because the
+//! election prefers the node with the best history.
 //!
-//! Two nodes that are elected at once may pick the same epoch. A follower accepts it from only one of them,
-//! and records from which. So at most one of them gets a quorum, and ⟨epoch, node⟩ identifies one node's
-//! attempt to lead.
+//! Two nodes that are elected at once may pick the same epoch. A follower accepts that epoch from only one of
+//! the two, and records that node's id. So at most one of them gets a quorum, and ⟨epoch, node⟩ identifies
+//! one node's attempt to lead.
 //!
 //! A follower that arrives when the epoch is already established exchanges the same messages with the leader.
 
@@ -24,12 +24,13 @@ use crate::rules::Rules;
 /// The state of the elected node.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Discovery {
-    /// The epochs that followers have accepted.
+    /// The latest epoch that each follower has accepted, as reported in its CEPOCH.
     pub heard: BTreeMap<NodeId, u64>,
     pub picked: bool,
-    /// Followers that have accepted the epoch, with the last entry that may agree with this node's log.
+    /// Followers that have accepted the new epoch, each with its last entry that may agree with this node's
+    /// log.
     pub acknowledged: BTreeMap<NodeId, LogId>,
-    /// Followers that have accepted the epoch and have a better history.
+    /// Followers that have accepted the new epoch and have a better history than this node.
     pub better: BTreeMap<NodeId, History>,
 }
 
@@ -167,8 +168,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Handles the reply that `from` has accepted a later epoch, or this epoch from another leader: this node
-    /// steps down.
+    /// Steps down if `from` replies that it has accepted a later epoch, or this epoch from another leader.
     pub(crate) fn stale(&mut self, from: NodeId, accepted: Ballot, out: Out) {
         let leads = match &self.state {
             RoleState::Leading(leader) => leader.peers.contains_key(&from),

@@ -5,10 +5,10 @@
 //! history (by currentEpoch, then last zxid, then node id) changes its vote and notifies all voters. The node
 //! on which a quorum agrees is elected. Three things differ from ZooKeeper's election:
 //!
-//! * A node that joins adopts the vote it received if its own history is no better, instead of voting for
-//!   itself, so that most elections have one candidate.
+//! * A node that joins an election votes for itself only if its history is better than that in the vote it
+//!   received. Otherwise it adopts that vote, so most elections have one candidate.
 //! * The election ends as soon as a quorum agrees.
-//! * Followers do not answer a node that looks for the leader; the elected node answers it itself.
+//! * A node that looks for the leader gets its answer from the elected node, not from the followers.
 //!
 //! The election is only a hint (the paper's leader oracle). It may elect two nodes, or one whose history is
 //! not the best; the next phases detect that.
@@ -94,7 +94,7 @@ impl<R: Rules> Zab<R> {
         self.elect(out);
     }
 
-    /// Leaves the present leader, leadership or election, and waits for a leader.
+    /// Stops following, leading or taking part in an election, and waits for a leader.
     pub(crate) fn leave(&mut self, out: Out) {
         self.fail_reads(out);
         self.state = RoleState::Waiting;
@@ -126,7 +126,8 @@ impl<R: Rules> Zab<R> {
         if transfer && vote.node == from && self.yields_to(from, vote.history) {
             self.leave(out);
             // Election rounds are not persisted, so a transfer target that has restarted may be in an older
-            // round than this node. In that case vote for it at once: the vote tells it the current round.
+            // round than this node. In that case vote for the target at once, which tells it the current
+            // round.
             let vote = (round < self.round).then_some(vote);
             self.round = self.round.max(round);
             self.state = RoleState::Looking(Looking { vote, transfer: true, ..Looking::default() });
@@ -156,8 +157,8 @@ impl<R: Rules> Zab<R> {
     /// from its leader.
     ///
     /// There is an exception for a follower that helped to elect its leader but has not accepted an epoch
-    /// from it yet. It joins a later election round, because the elected node may have crashed. Otherwise the
-    /// followers could keep each other waiting for that node.
+    /// from it yet. Such a follower joins a later election round, because the elected node may have crashed.
+    /// Otherwise the followers could keep each other waiting for that node.
     fn ignores_election(&self, asker: NodeId, round: u64, vote: Vote) -> bool {
         let RoleState::Following(following) = &self.state else { return false };
         if following.leader == asker {

@@ -28,7 +28,7 @@ fn check(directory: &Bounded) {
     }
 }
 
-/// Applies moves to a map of owners, and fails if they do not match it.
+/// Applies moves to a map of owners. Fails if a move's `from` is not the key's owner in that map.
 fn carry_out(moves: &[Move], owners: &mut BTreeMap<Key, NodeId>) {
     for Move { key, from, to } in moves {
         assert_eq!(owners.remove(key), *from);

@@ -50,7 +50,8 @@ impl BuildHasher for AsIs {
     }
 }
 
-/// A virtual node for the crate `hashring`. It hashes to the position that this crate's `token` gives it.
+/// A virtual node for the crate `hashring`. Its hash is the position that this crate's `token` computes for
+/// the same virtual node.
 #[derive(Clone, Copy, Debug)]
 struct Virtual(NodeId, u32);
 
@@ -117,7 +118,7 @@ fn weighted_rendezvous_agrees_with_another_implementation() {
 fn the_table_is_the_papers() {
     // Maglev, table 1: offsets and skips (3, 4), (0, 2), (3, 1) in a table of seven.
     assert_eq!(fill(7, &[(3, 4, 1), (0, 2, 1), (3, 1, 1)]), [1, 0, 1, 0, 2, 2, 0]);
-    // The same table without the second node.
+    // The paper's table after the second node is removed.
     assert_eq!(fill(7, &[(3, 4, 1), (3, 1, 1)]), [0, 0, 0, 0, 1, 1, 1]);
 }
 

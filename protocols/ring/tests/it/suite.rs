@@ -132,7 +132,7 @@ fn a_departure_moves_only_the_nodes_share() {
     assert!(others > 0.0 && others < 0.02, "{others}");
 }
 
-/// Returns the part of the circle that a node owns.
+/// Returns the fraction of the circle that a node owns.
 fn arc(ring: &Ring, node: NodeId) -> f64 {
     let tokens = ring.tokens();
     let mine = (0..tokens.len()).filter(|at| tokens[*at].1 == node);
@@ -243,7 +243,7 @@ fn change() -> impl Strategy<Value = Change> {
     ]
 }
 
-/// Applies changes one by one, and compares with the same set built at once.
+/// Applies changes one by one, and compares the result with a placement built from the final set of nodes.
 fn history<P: Placement>(make: impl Fn(&[Node]) -> P, changes: &[Change], seed: u64) {
     let (mut placement, mut set) = (make(&[]), BTreeMap::new());
     for change in changes {
