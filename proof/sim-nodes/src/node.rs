@@ -7,8 +7,8 @@
 //! A process whose disk fails ends itself and is restarted after a while. A node whose log cannot be
 //! recovered, or whose disk is gone, is *lost*: it does not start again, and the operator replaces it.
 //!
-//! The clock of a node ticks at a rate of its own. After a pause the node either processes the ticks it
-//! missed before anything else happens, or has lost them, as the settings of the run say.
+//! The clock of a node ticks at a rate of its own. After a pause the node either first processes all the
+//! ticks that it has missed, or skips them. The setting `catch_up` of the run decides which.
 //!
 //! | subject | file |
 //! |---|---|
@@ -200,7 +200,7 @@ impl<C: Consensus> Node<C> {
         }
     }
 
-    /// Finishes an fsync in progress early, because the disk is no longer slow.
+    /// Lets an fsync in progress finish at the normal speed. Called when the disk is no longer slow.
     pub fn hasten_fsync(&mut self, env: &mut Env) {
         if self.up.as_ref().is_some_and(|host| host.process.is_writing()) {
             let delay = env.fsync_us(self.place);
@@ -319,7 +319,7 @@ impl<C: Consensus> SimNode for Node<C> {
         let Some(host) = &mut self.up else { return env.refuse_connection(event) };
         let now = env.now;
         if env.swarm.catch_up && self.stall.frozen_until <= now {
-            // Ticks that are due come first.
+            // Process all ticks that are due, such as those missed in a pause, before the event.
             while self.next_tick <= now {
                 self.next_tick += self.tick_us;
                 host.handle(NodeEvent::Tick, env);
@@ -327,7 +327,7 @@ impl<C: Consensus> SimNode for Node<C> {
         }
         match event {
             NodeEvent::Tick => self.tick(env),
-            // The process has failed during these ticks.
+            // The process has failed during the ticks above, so it cannot handle the event.
             event if host.process.failed => env.refuse_connection(event),
             event => host.handle(event, env),
         }
@@ -375,7 +375,7 @@ fn crash_disk(disk: &MemoryDisk, env: &mut Env) {
     disk.crash(|bound| random.below(bound));
 }
 
-/// Decides whether the power fails while a node recovers.
+/// Sometimes arms a power failure that hits one of the first disk operations of a node's recovery.
 fn may_crash_in_recovery(faults: &DiskFaults, env: &mut Env) {
     let percent = env.swarm.faults.level(FaultClass::CrashInRecovery);
     if percent > 0 && env.random.host.percent(percent) {

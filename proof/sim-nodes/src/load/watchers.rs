@@ -38,7 +38,7 @@ struct Watcher {
 pub struct Watchers {
     watchers: Vec<Watcher>,
     streams: u64,
-    /// True once watchers no longer close their connections, and consume messages quickly.
+    /// True in the recovery phase: watchers then keep their connections open and consume messages quickly.
     pub stable: bool,
 }
 
@@ -134,8 +134,8 @@ impl Watchers {
         }
     }
 
-    /// Makes every watcher that has not received the whole history request a progress notification. Returns
-    /// the number of these watchers.
+    /// Returns the number of watchers that have not received the whole history yet, and requests a progress
+    /// notification for each of them that is connected.
     pub fn request_progress(&self, env: &mut Env) -> usize {
         let (mut lagging, groups) = (0, env.keyspaces());
         for watcher in self.watchers.iter().filter(|watcher| groups.contains(&watcher.group)) {

@@ -67,7 +67,8 @@ impl Generator {
         (0..count.min(env.swarm.groups as u64)).map(pick).collect()
     }
 
-    /// Returns the transaction of a probe: one write at `site`, and one at the next site.
+    /// Returns the transaction of a probe (a client of the recovery phase): one write at `site`, and one at
+    /// the next site.
     pub fn probe(&self, site: usize, env: &Env) -> Work {
         let put = |site: usize| vec![Op::Put(Bytes::from(format!("r{site}.probe")), 0)];
         let next = (site + 1) % env.swarm.groups;

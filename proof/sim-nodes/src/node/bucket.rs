@@ -1,4 +1,4 @@
-//! A replica of a bucket, which the object store on its node asks to execute commands and to answer queries.
+//! A replica of a bucket. It executes commands and answers queries for the object store on its node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -25,8 +25,8 @@ use crate::story::trace::log;
 /// older one, its entries are written again at the end of the log.
 const MAX_PINNED_SEGMENTS: usize = 4;
 
-/// A node holds back copies of its reports that a move is complete, to propose them late. This is the maximum
-/// number of such copies.
+/// When a node reports that a move is complete, it keeps a copy of the report and proposes the copy much
+/// later (see `report_late`). It keeps at most this many copies.
 const MAX_LATE_REPORTS: usize = 8;
 
 /// The groups that wait to be told which members they should have. Each is mapped to the index that its
@@ -40,7 +40,7 @@ pub struct Follower {
     stopped: BTreeMap<GroupId, (Stored, Recovered)>,
     pub has_changed: bool,
     next_balance: u64,
-    /// The groups that wait for the next linearizable read of the directory, if one is needed.
+    /// The groups that wait for the next linearizable read of the directory; `None` if none is requested.
     waiting: Option<Waiting>,
     /// The groups that wait for the read in flight.
     reading: Option<Waiting>,

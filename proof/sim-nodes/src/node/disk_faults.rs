@@ -1,14 +1,14 @@
-//! Faults of the disk that holds a log: those that are armed, and those that have happened.
+//! Injects faults into the disk that holds a log, and records which faults have happened.
 //!
 //! Every disk operation of a node's log asks its [`DiskFaults`] whether to fail. One fault at a time can be
 //! armed: the n-th operation of a kind fails, or it is acknowledged although the write was lost or
 //! misdirected (a *silent* fault). In addition a disk can be full for a while.
 //!
-//! Faults are limited to those that a log can detect. It detects a lost or misdirected write and a flipped
-//! bit only with the help of a later frame. No log can tell damage to its very last frame, followed by a
-//! power failure, from a torn write. So bits are flipped only before the last frame. And after a silent
-//! fault, the node neither crashes nor gets another disk fault until the next frame is durable (see
-//! `unconfirmed_frames` in [`Process`](super::process::Process)).
+//! Faults are limited to those that a log can detect. The log detects a lost write, a misdirected write or a
+//! flipped bit only with the help of a later frame. If the very last frame is damaged and the power then
+//! fails, no log can tell the damage from a torn write. So bits are flipped only before the last frame. And
+//! after a silent fault, the node neither crashes nor gets another disk fault until the next frame is durable
+//! (see `unconfirmed_frames` in [`Process`](super::process::Process)).
 //!
 //! Only a minority of the voters is damaged at a time. With flexible quorums, the undamaged voters must still
 //! be able to elect a leader and accept its proposals, and must still hold every accepted value. A node
@@ -125,7 +125,7 @@ impl DiskFaults {
         self.lock().full = full;
     }
 
-    /// Disarms the pending fault, if any, and gives a full disk free space again.
+    /// Disarms the pending fault, if any. A disk that was full has free space again.
     pub fn end(&self) {
         let mut state = self.lock();
         (state.armed, state.full) = (None, false);

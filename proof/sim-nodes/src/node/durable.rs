@@ -52,8 +52,8 @@ impl Durable {
     ) -> Result<Opened, WalError> {
         let identity = Identity { cluster: 1, node: place as u64 + 1, protocol: protocol.into() };
         let options = Options { segment_bytes: env.swarm.segment_bytes, spares: 1 };
-        // The fuzzer writes groups of its own to the copy, so it is skipped in worlds whose logs already have
-        // several groups.
+        // The fuzzer adds groups of its own to a copy of the log, so it is skipped in worlds whose logs
+        // already have several groups.
         if !env.swarm.has_directory() && env.random.host.percent(FUZZ_PERCENT) {
             self.fuzz_copy(place, &identity, options, sparse, env);
         }
@@ -66,9 +66,9 @@ impl Durable {
             let mut found =
                 Recovered { applied: self.applied(group), ..logs.remove(&group).unwrap_or_default() };
             let stored = Stored::of(&found, applied.contains_key(&group));
-            // `held` is the last entry that the log is known to have held. For a dense log, raise it to the
-            // last recovered entry. For a sparse log it only describes what was lost to damage, so it stays
-            // as it is.
+            // `held` is the last entry that the log is known to have held. For a dense log, raise `held` to
+            // the last recovered entry. For a sparse log (one with holes), `held` only describes what was
+            // lost to damage, so it stays unchanged.
             if !sparse && log_order(last_entry(&found)) >= log_order(found.held) {
                 found.held = last_entry(&found);
             }

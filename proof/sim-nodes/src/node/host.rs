@@ -193,7 +193,7 @@ impl<C: Consensus> Host<C> {
     }
 }
 
-/// Packets from other nodes.
+/// The handling of packets from other nodes.
 impl<C: Consensus> Host<C> {
     /// Returns false if `from` was removed from the cluster and belongs to no group on this node any more.
     fn accepts_from(&self, from: NodeId) -> bool {

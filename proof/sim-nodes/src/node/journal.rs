@@ -35,7 +35,7 @@ impl Journal {
         }
     }
 
-    /// Records that the replica has finished a step with this status.
+    /// Records where the log ends after a step of the replica. `status` is the status after that step.
     pub fn stepped(&mut self, status: Status) {
         self.lost_to = self.lost_to.filter(|held| log_order(*held) > log_order(status.last));
         self.pending.log_ends_at(self.lost_to.unwrap_or(status.last));

@@ -1,5 +1,5 @@
-//! The clients of a keyspace at one replica: their requests go to the product's machine, and its outputs
-//! become replies.
+//! Serves the clients of a keyspace at one replica: passes their requests to the product's state machine, and
+//! turns the machine's outputs into replies.
 
 use std::collections::BTreeMap;
 

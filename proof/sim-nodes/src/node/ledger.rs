@@ -1,8 +1,8 @@
 //! A replica of a site in the worlds of atomic commit. It serves clients, and reports votes and decisions to
 //! the checks.
 //!
-//! A message to another site goes to all its replicas. Only the site's driver, which is its leader, acts on
-//! it.
+//! A message to another site goes to all replicas of that site. Only the site's leader, called its *driver*,
+//! acts on the message.
 
 pub mod data;
 pub mod kind;

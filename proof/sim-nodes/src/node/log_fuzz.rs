@@ -6,18 +6,18 @@
 //! run; only violations are reported:
 //!
 //! * Whatever the damage, a log that opens has everything that was durable before its last frame, or reports
-//!   that it has lost it (**LogRecovery**); a log that is refused stays unchanged.
+//!   the loss (**LogRecovery**). A log that is refused (fails to open) stays unchanged.
 //! * Flipped bits before the last frame never lead to a refusal.
 //! * These must be refused: the log of another node, a mixture of two logs, a log without a readable
 //!   superblock.
 //!
 //! The logs of all protocols are fuzzed, including logs with small segments, many groups and large frames.
 //!
-//! These cases in the log's code are not reached: data that only another version of the program can have
-//! written (another format, frames of an unknown kind, a segment without a start frame); a commit of more
-//! than 1 GiB; two logs that diverge exactly at a change of segment, or behind a damaged frame with an intact
-//! header; a device that fails on more than 256 sectors of one segment, or with another error while the log
-//! reads around a bad sector; a truncation of all entries after a group's base.
+//! The fuzzer does not reach the log's code for these cases: data that only another version of the program
+//! can have written (another format, frames of an unknown kind, a segment without a start frame); a commit of
+//! more than 1 GiB; two logs that diverge exactly at a change of segment, or behind a damaged frame with an
+//! intact header; a device that fails on more than 256 sectors of one segment, or with another error while
+//! the log reads around a bad sector; a truncation of all entries after a group's base.
 
 use std::collections::BTreeMap;
 
@@ -111,7 +111,7 @@ impl<'a> LogCopy<'a> {
         Wal::open_at(copy.clone(), self.options, self.identity, &applied)
     }
 
-    /// Opens the copy. It must have everything that was durable, or be refused and stay unchanged.
+    /// Opens the copy. It must have all durable data or report the loss, or be refused and stay unchanged.
     fn check(&self, copy: &MemoryDisk) -> Result<Result<Opened, WalError>, Problem> {
         let before = contents(copy);
         match self.open(copy) {
@@ -207,8 +207,8 @@ impl<'a> LogCopy<'a> {
     fn truncate_file(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let (newest, bytes) = self.last_frame;
         // Skip the truncation if the newest segment already has a damaged frame, because the log could not
-        // notice that the file ends after that frame. Damage to only the start frame is an exception: with
-        // it, the log still notices a truncation.
+        // notice that the file ends after that frame. If only the segment's start frame is damaged, though,
+        // the log still notices a truncation.
         let is_start_frame = |damage: &Damage| damage.offset == 0 && damage.frames == 1;
         if self.known.iter().any(|damage| damage.file.ends_with(&segment(newest)) && !is_start_frame(damage))
         {

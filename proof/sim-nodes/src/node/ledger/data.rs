@@ -1,10 +1,10 @@
 //! The data of a site: lists, registers and accounts with all their versions, and a revision that counts
 //! transactions.
 //!
-//! It is the smallest store that can still show every anomaly. A transaction reads lists, registers or whole
-//! ranges of them, appends, overwrites, and transfers money if there is enough. A read returns all versions
-//! of a key, so a checker need not guess the order of writes. No version is ever deleted: a read can be as of
-//! any timestamp, and at the end of a run the whole history can be compared.
+//! It is the smallest store that can still show every anomaly. A transaction can read lists, registers or
+//! whole ranges of them, append to a list, overwrite a register, and transfer money if the balance suffices.
+//! A read returns all versions of a key, so a checker need not guess the order of writes. No version is ever
+//! deleted: a read can be as of any timestamp, and at the end of a run the whole history can be compared.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,8 @@ pub enum Op {
     Scan(Bytes),
     /// Overwrites a register or appends to a list: both add a version.
     Put(Bytes, i64),
-    /// Adds to the last version. If the sum would be below zero, the whole transaction writes nothing.
+    /// Adds a number to the key's latest value. If the sum would be below zero, the whole transaction writes
+    /// nothing.
     Add(Bytes, i64),
 }
 
@@ -95,7 +96,7 @@ pub fn encode_ops(ops: &[Op]) -> Bytes {
     out.into_bytes()
 }
 
-/// Decodes the result of operations.
+/// Decodes the result of a site's operations: the keys that they have read, with all their versions.
 pub fn decode_found(result: &Bytes) -> Result<KeyHistories, Malformed> {
     Reader::whole(result.clone())
 }
@@ -111,7 +112,7 @@ impl Data {
         Data { revision: 0, keys }
     }
 
-    /// Returns all keys with a prefix.
+    /// Returns all keys with a prefix, each with the values of all its versions.
     pub fn all(&self, prefix: &Bytes) -> KeyHistories {
         self.read_op(&Op::Scan(prefix.clone()), Timestamp(u64::MAX))
     }

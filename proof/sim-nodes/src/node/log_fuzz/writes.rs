@@ -10,7 +10,7 @@ use quorate_wal::{GroupId, Injection, MemoryDisk, Operation, Wal, WalError};
 use super::{EXTRA_GROUPS, LogCopy, Problem, SECTOR, segment};
 
 impl LogCopy<'_> {
-    /// Writes many groups and large frames, then often damages a frame.
+    /// Writes to many groups, including large frames. In many cases it then damages a frame.
     pub(super) fn write_many_groups(
         &self,
         copy: &MemoryDisk,
@@ -159,7 +159,7 @@ fn ballot(round: u64) -> Ballot {
     Ballot { round, node: NodeId(1) }
 }
 
-/// Returns the write of a promise for a group.
+/// Returns a write operation that stores a group's promise for `round`.
 pub(super) fn meta(group: GroupId, round: u64) -> (GroupId, WriteOp) {
     (group, WriteOp::Meta { promised: ballot(round), joined: Ballot::default() })
 }
@@ -170,7 +170,7 @@ fn entries(round: u64, indexes: &[u64]) -> Vec<Entry> {
     indexes.iter().map(|at| Entry { id: id(at), kind: EntryKind::Noop, data: Bytes::new() }).collect()
 }
 
-/// Returns the write of an entry with this many bytes.
+/// Returns a write operation that appends one entry with this many bytes of data.
 fn large(round: u64, bytes: usize) -> WriteOp {
     let id = LogId { ballot: ballot(round), index: Index(1) };
     WriteOp::Append(vec![Entry { id, kind: EntryKind::Command, data: Bytes::from(vec![7; bytes]) }])
