@@ -62,10 +62,11 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay before a lost server is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The maximum number of revisions by which the target may lag when the source is closed to writes.
+/// `--switch` closes the source to writes only when the target lags by at most this many revisions.
 const MAX_BEHIND: i64 = 64;
 
-/// How often a revision is tried again while the target is full. A compaction needs a moment to free space.
+/// The maximum number of retries of a revision while the target is full. A compaction needs a moment to free
+/// space.
 const MAX_FULL_RETRIES: u32 = 10;
 
 /// The maximum number of changes that are read ahead.
@@ -186,7 +187,8 @@ impl Following {
             };
             match ended {
                 Err(error) if may_pass(&error) => {
-                    // Report the error once, and again only after something was copied.
+                    // Report an outage only once: stay silent unless a revision was copied since the last
+                    // report.
                     let at = Some(*applied.borrow());
                     if std::mem::replace(&mut lost_at, at) != at {
                         say(&format!("{error}; trying until it works"));
@@ -283,12 +285,12 @@ impl Following {
     }
 }
 
-/// Returns what was received from the channel that [`read`] sends to. A closed channel becomes an error.
+/// Unwraps a change that was received from the [`read`] task. A closed channel becomes an error.
 fn next(change: Option<Result<Change, ClientError>>) -> Result<Change, ClientError> {
     change.unwrap_or_else(|| Err(ClientError::Input("the source's changes have ended".into())))
 }
 
-/// Reads the source's changes from a revision on.
+/// Watches the source from `start_revision` on, and sends its changes to `changes_to`.
 async fn read(source: Client, start_revision: i64, changes_to: mpsc::Sender<Result<Change, ClientError>>) {
     let request = pb::WatchCreateRequest { key: ZERO, range_end: ZERO, start_revision, ..Default::default() };
     let mut watcher = Watcher::new(&source, request);

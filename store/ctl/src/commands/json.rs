@@ -1,7 +1,7 @@
 //! Answers as JSON, in the shape of etcdctl's `--write-out json`, so that scripts for it keep working.
 //!
-//! Names are the API's; numbers are numbers; keys and values are base64. A field with an empty value is left
-//! out.
+//! Fields have the names that they have in the API. Numbers are JSON numbers, not strings, and keys and
+//! values are in base64. A field with an empty value is left out.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -145,7 +145,7 @@ impl Keyspaces {
     }
 }
 
-/// Warns if a new keyspace is open although the cluster's authentication is on.
+/// Warns if a new keyspace needs no login although the cluster's authentication is on.
 async fn warn_if_open(context: &Context, created: Option<&pb::Keyspace>) {
     if let Some(keyspace) = created.filter(|keyspace| keyspace.access() == pb::keyspace::Access::Open)
         && access::is_enabled(context).await.unwrap_or(false)
@@ -190,7 +190,8 @@ pub(super) async fn list(context: &Context) -> Result<Vec<pb::Keyspace>, ClientE
     Ok(context.client.read(&pb::KeyspaceListRequest {}).await?.keyspaces)
 }
 
-/// Lists the transactions in doubt. It asks every member, because each knows only those of its own keyspaces.
+/// Lists the transactions in doubt. It asks every member, because a member knows only the transactions of the
+/// keyspaces of which it has a replica.
 async fn in_doubt(context: &Context) -> Result<(), ClientError> {
     let members = targets(context, true).await?;
     let mut waiting: Vec<pb::TransactionInDoubt> = Vec::new();

@@ -1,7 +1,7 @@
 //! `quorate files status`: the members, the work in progress, and the buckets.
 //!
-//! The members are shown even if the buckets cannot be listed, since an operator needs them most when there
-//! is no majority.
+//! The members are shown even if the buckets cannot be listed, since an operator needs that information most
+//! when there is no majority.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +42,8 @@ pub(super) fn silent_buckets(status: &pb::FilesStatusResponse) -> Vec<&str> {
     BTreeSet::from_iter(names).into_iter().collect()
 }
 
-/// Returns true if a member answers, but may lack more blocks than it reports.
+/// Returns true if a member answers, but has not fully counted its missing blocks, so it may lack more than
+/// it reports.
 fn is_uncounted(member: &pb::FilesMember) -> bool {
     member.report.is_some() && !member.health.as_ref().is_some_and(|health| health.counted)
 }

@@ -1,18 +1,18 @@
 //! Converts a revision of the source into a transaction for the target.
 //!
 //! Several transactions are in flight, and a server may execute them in any order. So each is guarded by two
-//! comparisons, which make it a no-op unless it is the next revision:
+//! comparisons, which make it a no-op unless it creates the target's next revision:
 //!
 //! | guard | compares |
 //! |---|---|
 //! | previous revision applied | a key that it put has that mod revision, or a key that it deleted is gone |
 //! | this revision not applied | a key that it puts has a lower mod revision, or one that it deletes exists |
 //!
-//! If no other client writes to the target, its states are exactly those of the source, by induction: from
-//! revision *n* on, only the transaction of *n + 1* can have an effect, and only once. If a key was put
-//! shortly before it is deleted, its absence does not distinguish the time after the deletion from the time
-//! before the put. In that case [`Change::mark`] returns no guard, and the next revision is sent only after
-//! this one is answered.
+//! If no other client writes to the target, it goes through exactly the states of the source, by induction:
+//! at revision *n*, only the transaction of *n + 1* can have an effect, and only once. A deleted key cannot
+//! serve as a guard if a revision that is still in flight has put it, because the key may also be absent
+//! before that put. If a revision deletes only such keys and puts none, [`Change::mark`] returns no guard,
+//! and the next revision is sent only after this one is answered.
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
@@ -20,7 +20,8 @@ use quorate_api::proto::etcdserverpb::compare::{CompareResult, CompareTarget, Ta
 use quorate_api::proto::etcdserverpb::request_op::Request;
 use quorate_api::proto::mvccpb::{Event, event::EventType};
 
-/// etcd's default limit on the operations in a transaction. Nested transactions share it.
+/// etcd's default limit on the operations in a transaction. A nested transaction shares this limit with the
+/// transactions that enclose it.
 const MAX_OPERATIONS: usize = 128;
 
 #[derive(Clone, Debug, PartialEq)]

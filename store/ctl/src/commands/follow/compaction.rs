@@ -28,7 +28,8 @@ impl Default for Compaction {
 }
 
 impl Compaction {
-    /// Compacts the target, which has the revision `applied`, if the source has been compacted further.
+    /// Compacts the target if the source has been compacted further. `applied` is the target's current
+    /// revision.
     pub(super) async fn follow(
         &self,
         source: &Client,

@@ -2,8 +2,8 @@
 //! [`change`](super::change).
 //!
 //! A batch is sent in order, and Quorate executes it in that order. etcd handles calls concurrently, so a
-//! call may run before its predecessor. Its guard then fails, as do those of all later calls, and they go
-//! into the next batch.
+//! call may run before its predecessor. Its guard then fails, as do the guards of all later calls, and these
+//! revisions are sent again in the next batch.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,8 +26,8 @@ const WINDOW: usize = 64;
 /// The minimum number of deletions for which it pays to check whether one range deletion can replace them.
 const MANY: usize = 100;
 
-/// A revision larger than this is sent alone, and without guards if possible, because they might make it too
-/// large for a server.
+/// A revision larger than this is sent alone, and without guards if possible, because the guards might make
+/// the request too large for a server.
 const LARGE_BYTES: usize = 512 << 10;
 
 /// Writes changes to the target, in order.
@@ -151,7 +151,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a batch.
+    /// Writes the next batch of waiting changes to the target.
     async fn write(&mut self) -> Result<(), ClientError> {
         let answers = match self.waiting.front() {
             Some(change) if is_large(change) && change.operations.len() == 1 => {

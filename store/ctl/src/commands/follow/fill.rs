@@ -1,4 +1,5 @@
-//! Initialises the target: from a snapshot, or from the data that it has already.
+//! Prepares the target: loads a snapshot of the source into an empty target, or checks that the target's
+//! existing data comes from the source.
 
 use quorate_api::proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use quorate_client::{Client, ClientError};
@@ -14,7 +15,7 @@ pub(super) const EMPTY: i64 = 1;
 const PAGE: i64 = 5000;
 
 /// Waits until the target answers. This lets the operator start this command before an etcd target. The
-/// command then renews the target's leases as soon as it is up, before they can expire.
+/// command then renews the target's leases as soon as the target is up, before they can expire.
 pub(super) async fn wait_for(target: &Client) -> Result<(), ClientError> {
     let mut was_said = false;
     loop {
@@ -48,7 +49,8 @@ pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientE
     Ok(())
 }
 
-/// Explains in the error how to fill an empty etcd with the source's content.
+/// If the target is an etcd, which cannot load a snapshot through its API, replaces the error with
+/// instructions for restoring one by hand.
 fn restored(error: ClientError, source: &Client) -> ClientError {
     match error {
         ClientError::Refused { code: Code::Unimplemented, endpoint, .. } => {
@@ -88,8 +90,8 @@ async fn page(
     Ok((answer.kvs, answer.more))
 }
 
-/// Checks that source and target had the same keys at the target's revision, created and changed by the same
-/// revisions.
+/// Checks that at the target's revision `at`, source and target have the same keys, with the same create and
+/// mod revisions.
 pub(super) async fn check_history(source: &Client, target: &Client, at: i64) -> Result<(), ClientError> {
     let other = |why: &str| {
         Err(ClientError::Input(format!(

@@ -3,9 +3,9 @@
 //!
 //! The alarm `CORRUPT` closes a cluster, in etcd and in Quorate alike: puts, deletions, transactions,
 //! compactions and leases are refused, and so is the revocation of expired leases, while everything can still
-//! be read. (`NOSPACE` lets deletions through.) The alarm is an entry of the log, and etcd refuses the writes
-//! that follow it there. This command raises the alarm with the id of a member that does not exist, and
-//! recognises its own alarm by that id.
+//! be read. (`NOSPACE` lets deletions through.) The alarm is an entry of the log, and etcd refuses every
+//! write that comes after it in the log. This command raises the alarm with the id of a member that does not
+//! exist, and recognises its own alarm by that id.
 //!
 //! A member of Quorate refuses writes once it has applied the alarm, but a write that it accepted just before
 //! can follow the alarm in the log. So the last revision is final only once all members have the alarm and
@@ -95,8 +95,8 @@ async fn last_revision(source: &Client) -> Result<i64, ClientError> {
     }
 }
 
-/// Checks that source and target agree on users and roles. These are copied only with the snapshot, because
-/// passwords cannot be read.
+/// Checks that source and target agree on users and roles. Users and roles are copied only with the initial
+/// snapshot, because the API does not return passwords.
 async fn check_users(following: &Following) -> Result<(), ClientError> {
     let mut found = Vec::new();
     for client in [&following.source, &following.target] {
