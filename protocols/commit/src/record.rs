@@ -5,15 +5,16 @@
 //! | [`Prepare`](Record::Prepare), [`Refuse`](Record::Refuse) | participant | its vote: Yes or No |
 //! | [`Promise`](Record::Promise), [`Accept`](Record::Accept) | participant, three phases | the attempts it joined |
 //! | [`Resolve`](Record::Resolve) | participant | the decision |
-//! | [`Ready`](Record::Ready), [`Decide`](Record::Decide) | coordinator | the decision |
+//! | [`Ready`](Record::Ready), [`Decide`](Record::Decide) | coordinator | its intent to commit; the decision |
 //! | [`Local`](Record::Local) | the only participant | vote and decision in one |
 //! | [`Forget`](Record::Forget), [`Close`](Record::Close), [`Floor`](Record::Floor) | either | |
 //!
-//! Under presumed abort the records of an abort and of a No need not be durable. Here they are, because a
-//! site's driver can be replaced at any moment, and for a while two may drive:
+//! In the literature on presumed abort, the records of an abort and of a No need not be durable. Here they
+//! are durable, because a site's driver can be replaced at any moment, and for a while two replicas may both
+//! drive:
 //!
-//! * *Abort*: a commit of the former driver may still be on its way into the log, and a client that asks
-//!   again must get the same answer. As in the literature, nobody needs to acknowledge an abort.
+//! * *Abort*: a commit that the former driver has proposed may still be on its way into the log, and a client
+//!   that asks again must get the same answer. As in the literature, nobody needs to acknowledge an abort.
 //! * *No*: a prepare that arrives twice must not be answered No and then Yes.
 //! * *Ready*, in three-phase commit, is durable too: from then on the participants can commit without the
 //!   coordinator, so a later abort by the coordinator must have no effect.
@@ -115,7 +116,8 @@ pub enum Record {
     Resolve {
         txn: TxnId,
         decision: Decision,
-        /// True if the decision came from the coordinator, which shows that the coordinator knows it.
+        /// True if the decision came from the coordinator. Otherwise the coordinator may not know it yet, and
+        /// the participant must remember a three-phase commit until the coordinator does.
         known: bool,
     },
     /// In three-phase commit: the coordinator has all votes, and will not abort on its own. In parallel
@@ -142,16 +144,17 @@ pub enum Record {
         /// The results of the transaction's reads, kept for a client that repeats its request.
         answers: Vec<(SiteId, Bytes)>,
     },
-    /// The transaction may be forgotten once its epoch is below the floor. A coordinator records this
-    /// when all participants know of the commit. A participant records it when the coordinator knows
-    /// of the commit.
+    /// Allows the site to forget a committed transaction once its epoch is below the floor. A coordinator
+    /// records this when all participants know of the commit. A participant records it when the coordinator
+    /// knows of the commit.
     Forget { txn: TxnId },
     /// A transaction that involves only this site. It is decided and executed when this record is applied,
     /// unless it conflicts with a lock.
     Local { txn: TxnId, age: Age, work: Work, ts: Timestamp },
     /// No further transaction commits at or before this timestamp.
     Close { ts: Timestamp },
-    /// Transactions of earlier epochs are refused, and forgotten once they are finished.
+    /// Raises the floor to `epoch`. Transactions of earlier epochs are then refused, and are forgotten once
+    /// they are finished.
     Floor { epoch: u64 },
 }
 
@@ -200,7 +203,7 @@ impl Record {
     }
 }
 
-// Each tag equals the kind in the record's `Subject`.
+// Each variant's tag is also the number that stands for the kind of record in its `Subject`.
 layout!(enum Record "commit record" {
     1 => Prepare { txn, age, protocol, participants <- decode_sites, work, ts },
     2 => Refuse { txn, reason },

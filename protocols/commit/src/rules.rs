@@ -41,7 +41,8 @@ pub trait Rules {
         true
     }
 
-    /// Ranges are locked like keys, or a range read would miss later insertions (Gray 1978 §5.7.2).
+    /// Ranges are locked like keys. Otherwise another transaction could insert a key into a range that a
+    /// prepared transaction has read (a phantom; Gray 1978 §5.7.2).
     fn locks_ranges() -> bool {
         true
     }
@@ -51,8 +52,8 @@ pub trait Rules {
         true
     }
 
-    /// An older transaction waits, a younger one dies (Rosenkrantz, Stearns and Lewis §3): so none waits for
-    /// an older one, and there are no deadlocks.
+    /// In a lock conflict, an older transaction waits and a younger one is aborted (Rosenkrantz, Stearns and
+    /// Lewis §3): so no transaction waits for an older one, and there are no deadlocks.
     fn younger_dies() -> bool {
         true
     }
@@ -87,20 +88,22 @@ pub trait Rules {
         true
     }
 
-    /// Three-phase commit: a coordinator that has sent pre-commits commits, even if some participants do not
-    /// acknowledge them (Skeen 1981 §5: they will learn the decision). Some textbooks roll back in that case.
+    /// Three-phase commit: once a coordinator has sent `PreCommit`, it commits even if some participants do
+    /// not acknowledge that message (Skeen 1981 §5: they will learn the decision). Some textbooks roll back
+    /// in that case.
     fn third_round_commits() -> bool {
         true
     }
 
-    /// Quorum termination: a participant joins an attempt only if it is later than all it joined before
-    /// (Keidar and Dolev §4).
+    /// Quorum termination: a participant joins an attempt only if that attempt is later than every attempt
+    /// that it has joined before (Keidar and Dolev §4).
     fn joins_later_attempts_only() -> bool {
         true
     }
 
-    /// Quorum termination: an attempt adopts the decision that was accepted in the latest attempt it learns
-    /// of, and aborts if there is none (Keidar and Dolev §4, the decision rule).
+    /// Quorum termination: the leader of an attempt adopts the accepted decision with the greatest ballot
+    /// among those that the participants report. If they report none, it aborts (Keidar and Dolev §4, the
+    /// decision rule).
     fn takes_up_latest_attempt() -> bool {
         true
     }

@@ -80,7 +80,8 @@ pub(crate) enum Change {
     Voted(TxnId),
     /// Nothing changed, because the record conflicts with a lock.
     Clash(TxnId),
-    /// The participant knows the decision. The result is included if the decision is new.
+    /// The participant knows the decision, or has just voted No. If that is new, the decision and the
+    /// resource's result are included.
     Resolved(TxnId, Option<(Decision, Bytes)>),
     /// A `Promise` or `Accept` record of three-phase termination was applied.
     Joined(TxnId),
@@ -91,7 +92,7 @@ pub(crate) enum Change {
     Stale(TxnId),
     /// A `Forget` record was applied: no site needs to be notified of the transaction any more.
     Forgot(TxnId),
-    /// The closed timestamp or the floor moved.
+    /// A `Close` or `Floor` record was applied, so the closed timestamp or the floor may have advanced.
     Moved,
 }
 
@@ -112,7 +113,7 @@ pub struct State<S> {
     pub(crate) floor: u64,
 }
 
-/// Returns the part of the work that is locked: all of it, unless a test breaks `locks_ranges`.
+/// Returns the part of the work that must be locked: all of it, unless a test breaks `locks_ranges`.
 pub(crate) fn locked<R: Rules>(work: &Work) -> Cow<'_, Work> {
     if R::locks_ranges() {
         return Cow::Borrowed(work);
@@ -274,8 +275,8 @@ impl<S: Resource> State<S> {
         Change::Joined(txn)
     }
 
-    /// Records the decision at a participant. Returns the decision and the resource's result, unless the
-    /// decision was already known.
+    /// Records the decision at a participant. Returns the decision and the resource's result, or `None` if
+    /// the record has no effect, for example because the decision was already known.
     fn resolve<R: Rules>(
         &mut self,
         txn: TxnId,

@@ -164,7 +164,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.driver.proposals.get(subject).is_some()
     }
 
-    /// Proposes a record, and sends the decision to `asker` once the record is applied.
+    /// Proposes a record, and sends the decision to `asker` once the record is applied. Proposes nothing if
+    /// too many records are waiting; `asker` will then ask again.
     pub(crate) fn propose_for(&mut self, asker: SiteId, record: Record, effects: &mut Effects) {
         let subject = record.subject();
         if !self.is_full() {
@@ -173,8 +174,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.driver.proposals.ask(subject, asker);
     }
 
-    /// Returns true if too many records are waiting. Requests from other sites are then dropped; they will be
-    /// repeated.
+    /// Returns true if too many records are waiting to be applied. Requests from other sites are then
+    /// dropped; their senders will repeat them.
     pub(crate) fn is_full(&self) -> bool {
         self.driver.proposals.len() >= 4 * self.config.max_waiting + self.config.max_coordinating
     }

@@ -8,11 +8,12 @@
 //!
 //! The first two are correct only under their assumptions, and exist to show how they fail without them.
 //!
-//! Quorum is Keidar and Dolev's E3PC. An *attempt* is one participant's try to reach a decision, under a
-//! ballot. Attempts are safe for the same reasons as in Paxos: a participant that joins an attempt joins no
-//! earlier one any more; an attempt adopts the decision accepted in the latest attempt that it learns of; and
-//! two majorities have a member in common. The coordinator's own attempt is the earliest, and always for
-//! Commit. A participant that has not voted votes No when queried, so that no commit is possible.
+//! `Quorum` is Keidar and Dolev's E3PC. In an *attempt*, one participant tries to reach a decision under a
+//! ballot of its own. Attempts are safe for the same reasons as in Paxos: a participant that joins an attempt
+//! joins no earlier one any more; an attempt adopts the decision accepted in the latest attempt that it
+//! learns of; and two majorities have a member in common. The coordinator's own attempt is the earliest, and
+//! always proposes to commit. A participant that has not voted votes No when queried, so that no commit is
+//! possible.
 //!
 //! In Skeen's protocol, a participant reports whether it has been down since it voted. The state of such a
 //! participant counts only if all participants have answered (BHG §7.5, recovery and total failure).
@@ -70,7 +71,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
         doubt.attempt = Some(Attempt { ballot, told, goal: None, acks: BTreeSet::new() });
         peers.iter().for_each(|to| send(effects, *to, txn, Body::Query { ballot }));
-        // Also ask the coordinator. It may know the decision; without a `Ready` record, it records an abort.
+        // Also ask the coordinator: it may know the decision, or abort a transaction that it does not know.
         send(effects, txn.coordinator, txn, Body::Enquiry);
     }
 
@@ -97,7 +98,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         if ballot.site != from || ballot.round == 0 {
             return;
         }
-        // Another site leads an attempt: give it time.
+        // If another site has begun a later attempt, postpone this site's own, so that the other can finish.
         let wait = self.ticks + 2 * self.config.retry_ticks;
         if from != self.config.own
             && ballot > prepared.promised
@@ -154,8 +155,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
         let Some(prepared) = self.state.prepared.get(&txn) else {
             // A pre-commit implies that this site voted Yes, so it must have forgotten the transaction since.
-            // This site remembers a commit until the coordinator knows of it. The coordinator does not know
-            // the decision yet, so the decision was to abort.
+            // A commit is never forgotten before the coordinator knows of it, and a coordinator that still
+            // sends pre-commits does not know the decision. So the forgotten decision was an abort.
             if self.state.is_stale::<R>(txn) && from == txn.coordinator {
                 send(effects, from, txn, Body::Decision(Decision::Abort));
             }
@@ -168,8 +169,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         if prepared.accepted == Some((ballot, decision)) {
             send(effects, from, txn, Body::PreAck { ballot });
         } else if ballot >= prepared.promised || !R::joins_later_attempts_only() {
-            // Postpone this site's own attempt, but only for a new request. A leader that repeats its request
-            // may not be receiving the answers, and must not hold this site off for ever.
+            // Postpone this site's own attempt only if the request is new. A leader that repeats its request
+            // may not be receiving the answers, and must not delay this site's attempt for ever.
             let wait = self.ticks + self.termination_delay(prepared.protocol, &prepared.participants);
             if let Some(doubt) = self.driver.doubts.get_mut(&txn)
                 && from != self.config.own

@@ -59,7 +59,7 @@ pub(crate) enum Stage {
 pub(crate) struct Coordination {
     pub(crate) age: Age,
     pub(crate) protocol: Protocol,
-    /// The work of each site; empty for a transaction taken over from an earlier driver.
+    /// The work of each site. In a transaction taken over from an earlier driver, each `Work` is empty.
     pub(crate) works: BTreeMap<SiteId, Work>,
     pub(crate) ts: Timestamp,
     pub(crate) votes: BTreeMap<SiteId, Yes>,
@@ -105,8 +105,8 @@ pub(crate) struct Doubt {
     pub(crate) attempt: Option<Attempt>,
 }
 
-/// A participant's answer to `Query`: the latest ballot and decision that it accepted, and whether it has
-/// failed since it voted.
+/// A participant's answer to `Query`: the latest ballot and decision that it accepted, and whether it may
+/// have been down since it voted.
 pub(crate) type Told = (Option<(Ballot, Decision)>, bool);
 
 /// An attempt to terminate a transaction, led by this site.

@@ -1,7 +1,7 @@
 //! Tests of the checks: each broken rule of `rules.rs` must be detected by the storms (random fault runs)
-//! within a thousand seeds, or by the script for its scenario. In these storms the observer checks neither
-//! the core's own invariants nor durability, so a bug must show in decisions, reads or data. The same storms
-//! pass with the correct rules (`storms.rs`).
+//! within a thousand seeds, or by the script for its scenario. In these storms the observer (`Ghost`) checks
+//! neither the core's own invariants nor durability, so a bug counts as detected only if it causes wrong
+//! decisions, reads or data. The same storms pass with the correct rules (`storms.rs`).
 
 use std::path::Path;
 
@@ -109,7 +109,7 @@ fn without_wait_die_crossing_transactions_wait_for_each_other() {
             let works = [2, 3].map(|site| (SiteId(site), crate::common::store::work("put k 1")));
             world.begin(txn, Age(number), TWO, works.into()).unwrap();
         }
-        // Each transaction arrives first at a different site.
+        // Reorder the prepares, so that each transaction takes its lock first at a different site.
         world.net.swap(1, 3);
         let begun = world.now;
         world.stabilize().unwrap();

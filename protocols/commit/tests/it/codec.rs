@@ -143,7 +143,7 @@ fn body() -> impl Strategy<Value = Body> {
     ]
 }
 
-/// Asserts that a value is decoded from its encoding, and from no prefix of it.
+/// Asserts that a value survives encoding and decoding, and that every truncated encoding fails to decode.
 fn survives<T: Encode + Decode + PartialEq + std::fmt::Debug>(value: &T) {
     let bytes = Writer::whole(value);
     assert_eq!(Reader::whole::<T>(bytes.clone()).as_ref(), Ok(value));
@@ -242,7 +242,7 @@ fn images_survive() {
     }
 }
 
-/// Forged messages may cause wrong decisions, but no panic, and the core's own invariants hold.
+/// Forged messages may cause wrong decisions, but must not cause a panic or break the core's own invariants.
 #[test]
 fn any_message_in_any_order_is_harmless() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();

@@ -14,7 +14,7 @@ thread_local! {
 
 pub struct Broken;
 
-/// Breaks this rule, and no other, in the worlds of [`Broken`] on this thread.
+/// Makes [`Broken`] break the rule of this name, and no other, on the current thread.
 pub fn break_rule(name: &'static str) {
     RULE.set(name);
 }

@@ -21,7 +21,7 @@ pub struct StartedTxn {
 #[derive(Default)]
 pub struct Ghost {
     /// If true, the core's own invariants are not checked, and messages and outcomes may report state that is
-    /// not durable. A bug must then show in decisions, reads or data.
+    /// not durable. A bug is then detected only if it causes wrong decisions, reads or data.
     pub blind: bool,
     pub begun: BTreeMap<TxnId, StartedTxn>,
     /// For each transaction, the sites that sent a Yes vote.

@@ -1,10 +1,10 @@
 //! The commands of this crate's scripts. The commands of `quorate-golden` do not fit here, because they drive
 //! a single consensus group. An observer checks every step.
 //!
-//! Sites and replicas are numbers; replicas start with 0. A transaction is `coordinator.number`, followed by
-//! `e` and the epoch if that is not 0. `deliver`, `dup` and `drop` select from the messages in flight at that
-//! time, oldest first: `from=1`, `to=2`, `kind=Vote`, `txn=1.1`, `n=1` (at most this many messages). `dup`
-//! delivers a message and keeps a copy of it in flight.
+//! Sites and replicas are named by numbers; replicas are numbered from 0. A transaction is
+//! `coordinator.number`, followed by `e` and the epoch if that is not 0. `deliver`, `dup` and `drop` select
+//! from the messages in flight at that time, oldest first, by these filters: `from=1`, `to=2`, `kind=Vote`,
+//! `txn=1.1`, `n=1` (at most this many messages). `dup` delivers a message and keeps a copy of it in flight.
 
 use std::error::Error;
 
@@ -209,7 +209,7 @@ impl<R: Rules> Script<R> {
         self.world.as_mut().expect("a script begins with its world")
     }
 
-    /// Removes the selected messages from the network, and returns them.
+    /// Returns the selected messages, and removes them from the network unless `keep` is true.
     fn pick(&mut self, keys: &Keys, keep: bool) -> Result<Vec<Packet>, String> {
         let world = self.world();
         let mut picked = Vec::new();
@@ -388,7 +388,8 @@ fn restart<R: Rules>(world: &mut World<R>, id: SiteId, r: Option<usize>) -> Resu
     }
 }
 
-/// Returns the decisions on a transaction at all running sites.
+/// Returns `committed`, `aborted` or `undecided` if the running sites agree on that state of the transaction.
+/// Otherwise returns a listing of what each site knows.
 fn fate_of<R: Rules>(world: &World<R>, txn: TxnId) -> Result<String, String> {
     let begun = world.ghost.begun.get(&txn).ok_or("it was never begun")?;
     let mut fates = Vec::new();
