@@ -1,10 +1,10 @@
 //! Accepting a leader's proposals (phase 2b), and learning what is chosen.
 //!
-//! Slots are accepted in any order; an acceptor reports which it has accepted, and the index up to which it
-//! has all of them. It learns what is chosen from the leader's commit index. It commits only the slots that
-//! hold *this* leader's proposal, because other slots may hold a different value, accepted under a lesser
-//! ballot. Once a slot's value is chosen, every later leader proposes only that value there. So a leader can
-//! send an old chosen value as an ordinary proposal, and a follower that missed it accepts it.
+//! Slots are accepted in any order. An acceptor reports the slots that it has just accepted, and the index up
+//! to which it has no holes. It learns what is chosen from the leader's commit index. It commits only the
+//! slots that hold *this* leader's proposal, because other slots may hold a different value, accepted under a
+//! lesser ballot. Once a slot's value is chosen, every later leader proposes only that value there. So a
+//! leader can send an old chosen value as an ordinary proposal, and a follower that missed it accepts it.
 
 use alloc::vec::Vec;
 
@@ -47,8 +47,8 @@ impl<R: Rules> Paxos<R> {
         out.push(Effect::Send { to: from, message: Message { ballot, body }, after: self.node.seq });
     }
 
-    /// Returns the entries that are not yet accepted under their ballot; `None` if one contradicts a chosen
-    /// value.
+    /// Filters out the entries that this node has already accepted under the same ballot, and returns the
+    /// rest. Returns `None` if an entry contradicts a chosen value.
     fn unknown(&mut self, entries: Vec<Entry>) -> Option<Vec<Entry>> {
         let mut new = entries;
         let mut contradicted = false;

@@ -1,8 +1,8 @@
 //! Changing the membership.
 //!
-//! As in the other protocols, a change of voters takes two entries, one that makes the membership joint, and,
-//! once that is chosen, one that leaves the joint membership; each is in force from the moment its slot is
-//! filled. A change of learners alone takes one.
+//! As in the other protocols, a change of voters takes two entries. The first makes the membership joint.
+//! Once it is chosen, the second leaves the joint membership. Each is in force from the moment its slot is
+//! filled. A change that affects only learners takes one entry.
 //!
 //! Paxos needs two more rules, because its slots are filled in any order and keep what was accepted in them
 //! for ever:
@@ -10,11 +10,11 @@
 //! * **A membership is proposed only when everything before it is chosen** ([`Rules::may_change`]); proposals
 //!   that arrive meanwhile are held back, for one round trip. Otherwise one acceptor might accept a
 //!   membership far ahead in the log, and a new leader might not find it in phase 1. Many changes later, when
-//!   the log has grown to that slot, it could reappear: an obsolete membership, whose quorums intersect none
-//!   of the present ones. With the rule, a slot that holds a membership proves that all earlier slots were
-//!   chosen when it was proposed, so the memberships found in a log, chosen or not, always form one sequence
-//!   of changes. (Lamport, Malkhi and Zhou, "Reconfiguring a State Machine", 2010, §4, bounds the slots in
-//!   flight after a change; here no slot before the change may be in flight.)
+//!   the log has grown to that slot, that obsolete membership could take effect, although its quorums
+//!   intersect none of the present ones. With the rule, a slot that holds a membership proves that all
+//!   earlier slots were chosen when it was proposed, so the memberships found in a log, chosen or not, always
+//!   form one sequence of changes. (Lamport, Malkhi and Zhou, "Reconfiguring a State Machine", 2010, §4,
+//!   bounds the slots in flight after a change; here no slot before the change may be in flight.)
 //! * **A joint membership is left only when enough of the incoming voters have every slot up to it**, not
 //!   only the slot that holds it. Afterwards phase 1 no longer asks the outgoing voters, so the incoming
 //!   voters must be able to report every slot. (Raft gets this from its consistency check.)
@@ -73,7 +73,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Adds peers for new members. Former members are removed when their removal is chosen.
+    /// Makes a leader track the new members as peers. Former members stay peers until their removal is
+    /// chosen.
     pub(crate) fn add_peers(&mut self) {
         let next = self.slots.last().index;
         if let RoleState::Leader(leader) = &mut self.state {
@@ -81,7 +82,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Acts on a commit: leaves a joint membership, or removes the peers that a new membership excludes.
+    /// Acts once the current membership is chosen. If it is joint, schedules the entry that leaves it.
+    /// Otherwise removes the peers that are no longer members.
     pub(crate) fn on_membership_committed(&mut self, out: Out) {
         if self.members.since() > self.node.commit {
             return;

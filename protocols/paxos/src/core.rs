@@ -262,7 +262,7 @@ impl<R: Rules> Paxos<R> {
         true
     }
 
-    /// Advances `matched` over slots that hold what this ballot's leader proposes.
+    /// Advances `matched` over the consecutive slots that are chosen, or accepted under the promised ballot.
     pub(crate) fn advance_matched(&mut self) {
         self.matched = self.matched.max(self.node.commit);
         while self.slots.ballot(self.matched.next()) == Some(self.promised) {
@@ -290,7 +290,7 @@ impl<R: Rules> Paxos<R> {
     }
 }
 
-/// Returns the last slot that must be purged before the replica starts, if any.
+/// Returns the slot up to which the log must be purged before the replica starts, if any.
 ///
 /// The state machine may have been checkpointed before the slots that it applied were durable. After a crash
 /// those slots may be empty, or hold older accepted values that were not chosen. A slot is reliable if its
@@ -302,8 +302,8 @@ fn unreliable_prefix(slots: &Slots, applied: LogId) -> Option<LogId> {
     while at > slots.base().index && slots.ballot(at).is_some_and(|ballot| ballot >= applied.ballot) {
         at = at.prev();
     }
-    // The new base gets the ballot of the last applied entry. All applied slots were chosen under that ballot
-    // or a lesser one.
+    // The last purged slot becomes the base of the log. Give it the ballot of the last applied entry, because
+    // all applied slots were chosen under that ballot or a lesser one.
     (at > slots.base().index).then_some(LogId { index: at, ..applied })
 }
 

@@ -1,10 +1,11 @@
 //! Elections: waiting for a leader, asking whether a ballot would be promised, promising it.
 //!
-//! A follower that has not heard a leader for its timeout first asks the acceptors whether they would promise
-//! its next ballot (PreVote). It begins that ballot only when enough of them say yes. An acceptor that heard
-//! its leader within the shortest timeout refuses PreVotes and prepares, unless they come from that leader.
-//! Competing proposers are safe, but each new ballot interrupts the proposals in progress. (This is the
-//! election of a distinguished proposer, which "Paxos Made Simple" §2.4 leaves open.)
+//! A follower that has not heard from a leader for its election timeout first asks the acceptors whether they
+//! would promise its next ballot (PreVote). It begins that ballot only when enough of them say yes. An
+//! acceptor that has heard from its leader within the minimum election timeout refuses PreVotes and prepares,
+//! unless they come from that leader. Competing proposers are safe, but each new ballot interrupts the
+//! proposals in progress. (This is the election of a distinguished proposer, which "Paxos Made Simple" §2.4
+//! leaves open.)
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -91,7 +92,8 @@ impl<R: Rules> Paxos<R> {
 
     /// Answers a PreVote. An acceptor refuses if it has compacted slots that the candidate would need in
     /// phase 1, because it could not report them. It then also sends `Compacted`, so that the candidate can
-    /// ask it to lead instead. An acceptor whose disk has lost entries cannot lead, so it only refuses.
+    /// ask the acceptor to lead instead. An acceptor whose disk has lost entries cannot lead, so it only
+    /// refuses.
     pub(crate) fn pre_vote(&mut self, from: NodeId, ballot: Ballot, commit: Index, out: Out) {
         if self.node.rejects_campaign(from) {
             return;
@@ -181,7 +183,7 @@ impl<R: Rules> Paxos<R> {
         self.send(to, body, self.node.seq, out);
     }
 
-    /// Follows `leader`, or waits for one, under the ballot promised.
+    /// Becomes a follower of `leader`, or waits for a leader if that is `None`. The promised ballot stays.
     pub(crate) fn follow(&mut self, leader: Option<NodeId>, out: Out) {
         self.fail_reads(out);
         self.drop_held_back(out);
@@ -189,7 +191,7 @@ impl<R: Rules> Paxos<R> {
         self.node.follow(leader, R::timeout);
     }
 
-    /// Records that the leader of the promised ballot was heard.
+    /// Handles contact from the leader of the promised ballot: follows it, and restarts the election timer.
     pub(crate) fn heard_leader(&mut self, from: NodeId, out: Out) {
         if self.node.leader != Some(from) || self.node.unreachable {
             self.follow(Some(from), out);

@@ -3,7 +3,7 @@
 //! A leader's message is processed unless a greater ballot was promised. If the message's ballot is the
 //! greater one, it becomes the promised ballot. The ballot of a prepare is checked in module `election`.
 //! Answers count only if they are about the ballot that this node campaigns or leads with. A message is
-//! dropped if its sender cannot have sent it under that ballot.
+//! dropped if its ballot is implausible, for example a prepare under another node's ballot.
 
 use quorate_protocol::{Ballot, ClientMessage, NodeId};
 

@@ -5,8 +5,8 @@
 //! Made Live" (2007); Howard, Malkhi and Spiegelman, "Flexible Paxos" (2016). Single-decree Paxos, small
 //! enough for an exhaustive search, is in `protocols/synod`.
 //!
-//! Each slot of the log is one instance of Paxos. One leader runs phase 1 for all slots from the first that
-//! it does not know to be chosen, and then phase 2 slot by slot, until a greater ballot preempts it.
+//! Each slot of the log is one instance of Paxos. A leader runs phase 1 once, for all slots after its commit
+//! index. It then runs phase 2 slot by slot, until a greater ballot preempts it.
 //!
 //! `docs/learn/paxos.md` maps the papers' terms to types and lists all messages. The rules on which safety
 //! depends are the methods of [`Rules`].
@@ -29,9 +29,10 @@
 //!
 //! 1. The promised ballot never decreases; no slot is accepted under a lesser ballot than was promised.
 //! 2. Under one ballot, at most one value is proposed for a slot, and only the ballot's node proposes it.
-//! 3. Every slot up to `commit` is filled, with the chosen value. The ballot of each is at least the ballot
-//!    under which it, and every earlier slot, was first chosen. So any proposal for such a slot under the
-//!    ballot of the last applied or compacted slot, or a greater one, has the chosen value.
+//! 3. Every slot up to `commit` is filled, with the chosen value. The ballot stored in such a slot is at
+//!    least as great as the ballots under which that slot and all earlier slots were first chosen. So a
+//!    proposal for an applied or compacted slot has the chosen value if its ballot is at least that of the
+//!    last applied or compacted slot.
 //! 4. Every slot up to `matched` holds what the leader of the promised ballot proposes there.
 //! 5. A leader's slots have no holes, and its slots after `commit` are accepted under its own ballot.
 //! 6. Nothing is acknowledged before everything written so far is durable.

@@ -1,8 +1,8 @@
 //! The messages and their encoding.
 //!
-//! One variant per message with exactly its own fields. Every message carries a ballot: that of the campaign
-//! or leadership which it is about, or, in a refusal, the one its sender has promised. `docs/learn/paxos.md`
-//! has a table of all messages.
+//! Each kind of message is a variant of `Body`, with only the fields that it needs. Every message carries the
+//! ballot of the campaign or leadership that it is about. A refusal instead carries the ballot that its
+//! sender has promised. `docs/learn/paxos.md` has a table of all messages.
 
 use alloc::vec::Vec;
 use quorate_protocol::{Ballot, ClientMessage, Entry, Index, LogId, Membership, layout};

@@ -1,10 +1,10 @@
 //! Phase 1, the candidate's side: gathering promises, and choosing the values to propose when there are
 //! enough.
 //!
-//! One prepare covers every slot from the first that the candidate does not know to be chosen. A promise
-//! reports what its sender has accepted there; a long report comes in parts, each requested by a prepare that
-//! begins where the last part ended. The candidate immediately adopts the values that an acceptor knows to be
-//! chosen; of the rest it keeps, for each slot, the value of the greatest ballot.
+//! One prepare covers all slots after the candidate's commit index. A promise reports what its sender has
+//! accepted there; a long report comes in parts, each requested by a prepare that begins where the last part
+//! ended. The candidate immediately adopts the values that an acceptor knows to be chosen; of the rest it
+//! keeps, for each slot, the value of the greatest ballot.
 //!
 //! An acceptor that has compacted slots which the candidate needs does not promise, because its report would
 //! lack chosen values. It answers [`Body::Compacted`], and the candidate may find that it holds those values
@@ -170,13 +170,13 @@ impl<R: Rules> Paxos<R> {
 
     /// Handles the reply that `from` has compacted all slots up to `base`, which are therefore chosen.
     ///
-    /// This node commits the slots among them that it holds under the ballot of `base` or a greater one. The
-    /// leader of such a ballot knew the chosen value, and proposed no other.
+    /// This node commits those slots as far as it holds them, without a hole, under the ballot of `base` or a
+    /// greater one. The leader of such a ballot knew the chosen value, and proposed no other.
     ///
     /// That matters after a restart: the node may hold the chosen entries without knowing that they are
     /// chosen. If no other node can lead, this reply is its only way to find out.
     ///
-    /// Nothing is committed across a gap of [`REBUILD_GAP`] slots.
+    /// Nothing is committed if `base` is [`REBUILD_GAP`] or more slots ahead: the group was then rebuilt.
     pub(crate) fn on_compacted(&mut self, from: NodeId, base: LogId, out: Out) {
         let mut upto = self.node.commit;
         let is_same_log = base.index.0.saturating_sub(upto.0) < REBUILD_GAP;
@@ -242,8 +242,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Campaigns in place of `from`, which cannot lead under this ballot because this node has compacted
-    /// slots that it needs. `from` is asked for a promise too, even if it is not a voter in the membership
+    /// Campaigns in place of `from`, which cannot lead under this ballot because it needs slots that this
+    /// node has compacted. `from` is asked for a promise too, even if it is not a voter in the membership
     /// known here.
     ///
     /// This node declines if it knows that it was removed. `since` is the slot of the membership in which
@@ -306,7 +306,8 @@ impl<R: Rules> Paxos<R> {
     }
 
     /// Returns the entries to propose after phase 1, under this node's ballot: the value found for each slot,
-    /// or a no-op. Returns `None` if there are more than [`WINDOW`] holes, which no correct acceptor leaves.
+    /// or a no-op. Returns `None` if more than [`WINDOW`] slots are empty, which cannot happen if the
+    /// acceptors are correct.
     fn to_propose(&self, values: &BTreeMap<Index, Entry>) -> Option<Vec<Entry>> {
         let last = values.last_key_value().map_or(Index(0), |(index, _)| *index).max(self.slots.last().index);
         let held = self.slots.range(self.node.commit.next(), last).count() as u64 + values.len() as u64;

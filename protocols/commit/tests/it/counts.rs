@@ -1,6 +1,6 @@
-//! Compares the numbers of messages and rounds with the textbook. With n participants, two-phase commit takes
-//! 4n messages (BHG §7.4 counts 3n, without the acknowledgement that lets the coordinator forget), and
-//! three-phase commit takes 6n.
+//! Compares the numbers of messages and rounds with those in the textbook. With n participants, two-phase
+//! commit takes 4n messages (BHG §7.4 counts 3n, without the acknowledgement that lets the coordinator
+//! forget), and three-phase commit takes 6n.
 
 use crate::common::store::work;
 use crate::common::world::World;

@@ -1,5 +1,5 @@
-//! The lock table compared with a simple model, which stores all locks and checks every pair; and wait-die
-//! compared with its definition.
+//! Compares the lock table with a simple model, which stores all locks and checks every pair. Also checks
+//! wait-die against its definition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +50,8 @@ fn keys() -> impl Iterator<Item = Bytes> {
     pairs.flat_map(move |(x, y)| letters().map(move |z| Bytes::from([x, y, z].concat())))
 }
 
-/// Returns true if a span contains this key, by the definition.
+/// Returns true if a span contains this key. This is the model's own test, which does not use
+/// `Span::overlaps`.
 fn has(span: &Span, key: &Bytes) -> bool {
     match span {
         Span::Key(own) => own == key,

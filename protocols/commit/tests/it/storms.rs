@@ -2,15 +2,15 @@
 //! AC1 to AC3 (see the crate's documentation) hold after every step; afterwards every transaction is decided
 //! (AC5), and the result is serializable and the same at all replicas.
 //!
-//! `COMMIT_SEEDS=n` runs n storms of each kind. The storms have found these bugs, all in three-phase commit
-//! and none a wrong decision:
+//! `COMMIT_SEEDS=n` runs n storms of each kind. The storms have found the following bugs. All were in
+//! three-phase commit, and none caused a wrong decision:
 //!
 //! * Each repeated PreCommit postponed the participant's own attempt, even when the coordinator did not
 //!   receive the answers, or the participant had joined a later attempt.
 //! * A participant needed for a majority had not voted, and could not answer because the transaction was
 //!   below its floor. The coordinator could have answered, but was not asked.
-//! * Participants that had committed among themselves forgot the transaction below their floor before the
-//!   coordinator knew.
+//! * Participants that had committed without the coordinator forgot the transaction when their floor rose,
+//!   before the coordinator knew of the commit.
 //! * A decision to abort a transaction that had a `Ready` record and was below the floor was remembered for
 //!   ever.
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_commit::{Evaluation, Resource, Span, Timestamp, TxnId, Work};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 
-/// All versions of all keys, the latest last.
+/// A store that keeps all versions of every key, from the oldest to the latest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
     pub keys: BTreeMap<String, Vec<(Timestamp, String)>>,
@@ -61,7 +61,7 @@ fn text(payload: &Bytes) -> &str {
     std::str::from_utf8(payload).expect("payloads are text")
 }
 
-/// Returns the work of a payload, with its locks.
+/// Builds the `Work` for a payload: the payload itself, and the keys and ranges that must be locked for it.
 pub fn work(payload: &str) -> Work {
     let mut work = Work { payload: bytes(payload), ..Work::default() };
     for (_, op) in ops(payload) {
@@ -86,7 +86,7 @@ impl Store {
         self.keys.get(key).and_then(|versions| versions.last()).map_or("-", |(_, value)| value)
     }
 
-    /// Returns the results of reads.
+    /// Executes the reads of a payload and returns their results as text. `value` looks up a key.
     fn answer(&self, payload: &str, value: impl Fn(&str) -> String) -> String {
         let mut answers = Vec::new();
         for (_, op) in ops(payload) {

@@ -163,7 +163,7 @@ impl<R: Rules> Storm<R> {
             return Ok(());
         }
         if !losses {
-            // Deliver each link's messages in order.
+            // Without message faults nothing may be reordered, so deliver the oldest message.
             return self.world.deliver(0);
         }
         let which = self.random.below(self.world.net.len() as u64) as usize;
@@ -223,8 +223,8 @@ impl<R: Rules> Storm<R> {
         Ok(())
     }
 
-    /// Makes a random replica the driver of its site. Sometimes the previous driver is not told, so two
-    /// drive.
+    /// Makes a random replica the driver of its site. Sometimes the previous driver is not told, so that two
+    /// replicas drive at once.
     fn drive(&mut self, failures: bool) -> Result<(), String> {
         let id = self.any_site();
         let at = self.random.below(self.weather.replicas as u64) as usize;
@@ -239,7 +239,8 @@ impl<R: Rules> Storm<R> {
         self.world.step(id, at, Event::Drive(true))
     }
 
-    /// Injects a rare event: a clock jumps, the floor rises, or a replica is restored from a snapshot.
+    /// Injects a rare event: a clock jumps, a new epoch begins, the floor rises, or a replica is restored
+    /// from a snapshot.
     fn odd(&mut self) -> Result<(), String> {
         let id = self.any_site();
         match self.random.below(4) {

@@ -1,8 +1,9 @@
 //! A small simulator of sites, driven by scripts or at random. A message stays in the network until it is
 //! delivered, a crash loses the records that are not durable yet, and time advances only by ticks.
 //!
-//! A site is a [`SiteHost`]: a permanent log, and replicas that apply it. A process is a site with one
-//! replica; a group has several, of which any may drive, even two at once.
+//! A site is a [`SiteHost`]: a permanent log, and replicas that apply it. A site with one replica models a
+//! single process. A site with several models a group: any of its replicas may be the driver, even two at
+//! once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
