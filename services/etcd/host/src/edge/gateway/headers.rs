@@ -5,7 +5,7 @@
 //! | `Authorization` | `authorization`: the token |
 //! | `Grpc-Metadata-K` | `k` |
 //! | `Grpc-Timeout` | `grpc-timeout` |
-//! | (always added) | `grpcgateway-accept`: marks gateway calls, for which a certificate does not name the user |
+//! | (always added) | `grpcgateway-accept`: marks the call, so that no certificate counts as its user |
 
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use tonic::Status;
