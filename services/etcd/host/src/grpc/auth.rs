@@ -1,10 +1,11 @@
 //! The Auth service: manages users and roles, and issues tokens in exchange for passwords.
 //!
 //! Changes are commands; the state machine checks them and the caller's right to make them. Queries are
-//! answered from the state, once that is confirmed to be current.
+//! answered from the state, once the state is confirmed to be current.
 //!
-//! In a [closed](crate::keyspace::users) keyspace, `Authenticate` concerns the cluster's users. The calls
-//! that manage users concern the keyspace's own, and need the cluster's role `root`.
+//! In a [closed](crate::keyspace::users) keyspace, `Authenticate` checks the password against the cluster's
+//! users. The calls that manage users still act on the keyspace's own users, and require the cluster's role
+//! `root`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use tonic::{Request, Response, Status, async_trait};
 use super::admission::{Caller, Service};
 use crate::keyspace::authenticator::random_letters;
 
-/// The maximum number of attempts to authenticate while the password is being changed.
+/// The maximum number of attempts in one login. A login starts over if the password changes during the check.
 const MAX_ATTEMPTS: usize = 5;
 
 /// How long a login to a closed keyspace waits for a majority of that keyspace to confirm that the local
@@ -86,7 +87,7 @@ impl Caller<'_> {
                     let header = Some(self.answering().header(revision));
                     return Ok((header, String::from_utf8_lossy(&token.0).into_owned()));
                 }
-                // The password has changed since it was compared.
+                // The password has changed since it was checked, so try again.
                 Err(Error::AuthRevisionOld) => {}
                 Err(error) => return Err(error.into()),
                 Ok(_) => break,
@@ -98,9 +99,9 @@ impl Caller<'_> {
     /// Like [`authenticate`](Self::authenticate), but a closed keyspace checks the password against the users
     /// of the default keyspace.
     ///
-    /// That also works while the closed keyspace has no majority, so that an operator can read and back up a
-    /// surviving replica. The token grants nothing by itself: each call checks it against the users that the
-    /// keyspace requires at that moment.
+    /// The login also works while the closed keyspace has no majority, so that an operator can read and back
+    /// up a surviving replica. The token grants nothing by itself: each call checks it against the users that
+    /// the keyspace requires at that moment.
     async fn log_in(&mut self, name: &str, password: &str) -> Result<(Header, String), ApiError> {
         let group = self.as_node();
         let deadline = group.replica.deadline(Some(CONFIRM_TIMEOUT));
@@ -114,7 +115,8 @@ impl Caller<'_> {
         let default = Service::new(Arc::clone(group.closed_by().ok_or(ApiError::AuthNotEnabled)?));
         match default.resume(self.admission().clone()).authenticate(name, password).await {
             Ok((_, token)) => Ok((Some(self.answering().header(self.revision())), token)),
-            // The keyspace may have got users of its own, which this replica does not know yet.
+            // This replica may be stale, and the keyspace may have its own users by now. So the password may
+            // be right after all: report a timeout instead.
             Err(ApiError::AuthFailed) if is_unconfirmed => Err(ApiError::Timeout),
             Err(error) => Err(error),
         }

@@ -76,7 +76,8 @@ pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64,
                 own.map_or(revision.main <= state.compact_revision(), |own| own == *record)
             }),
             Load::Finish(loaded) => {
-                // The keyspace may lack records only if the snapshot was taken during a compaction.
+                // Records of the snapshot may be missing from the keyspace only if the snapshot was taken
+                // during a compaction, which may have removed them since.
                 let was_compacting = loaded.finished_compaction < loaded.compact_revision;
                 (was_compacting || !is_any_absent) && is_unchanged_since(&state, &loaded)
             }

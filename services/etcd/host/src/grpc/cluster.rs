@@ -1,12 +1,13 @@
-//! Cluster: the members, and changing them.
+//! The Cluster service: lists and changes the members.
 //!
 //! A change goes through the log like any command and is answered once it is in force (see
 //! [`members`](crate::keyspace::members)). The cluster's health is checked first, in etcd's order: this
-//! module checks that enough members are connected, and then the members table checks that enough have
-//! started. Before a member is removed, a [guard](super::guards) checks the other groups, and the volumes
-//! make sure that they can do without the member's blocks.
+//! module checks that enough members are connected, and then the table of members checks that enough have
+//! started. Before a member is removed, a [guard](super::guards) checks that the removal is safe for the
+//! other groups, and the volumes make sure that they can do without the member's copies of blocks.
 //!
-//! The members of a keyspace are those of the cluster, and only the default keyspace changes them.
+//! Every keyspace reports the cluster's members as its own. Only a call to the default keyspace can change
+//! them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,8 +69,8 @@ fn own_port(group: &KeyspaceReplica) -> u16 {
 }
 
 /// Removes a member. Returns the remaining members and, if known, the number of blocks left without a copy.
-/// The future must run to completion even if the client has gone. The member that is being removed accepts no
-/// blocks until its removal is completed or cancelled.
+/// The future must run to completion even if the client has gone, because the member accepts no blocks until
+/// its removal is completed or cancelled.
 async fn remove(
     group: Arc<KeyspaceReplica>,
     volumes: Volumes,
@@ -108,7 +109,7 @@ impl Caller<'_> {
     /// The call is addressed to a keyspace other than the default one.
     fn check_change(&self, id: u64) -> Result<(), ApiError> {
         match self.check_cluster() {
-            // As in etcd, report first that the member does not exist.
+            // As in etcd, the error for an unknown member takes precedence.
             Err(_) if self.members().get(id).is_none() => Err(ApiError::MemberNotFound),
             checked => checked,
         }
@@ -197,7 +198,8 @@ impl pb::cluster_server::Cluster for Service {
         caller.as_node().check_remove(id)?;
         let group = Arc::clone(caller.as_node());
         caller.renew_deadline();
-        // Skip the guard if the member has a group's only replica: the directory refuses that itself.
+        // Skip the guard if the member has a group's only replica: the directory itself refuses such a
+        // removal.
         let skips_guard = is_forced || group.cluster.directory().depends_on(id);
         caller.guard(Guard::Removal, skips_guard, |survey| survey.against_removal(id)).await?;
         let access = group.cluster.volumes().ok_or(ApiError::Stopped)?;

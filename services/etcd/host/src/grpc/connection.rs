@@ -1,4 +1,4 @@
-//! Passes the information about a client's connection on with its requests.
+//! Attaches information about a client's connection to the client's requests.
 
 use std::sync::Arc;
 

@@ -49,7 +49,8 @@ pub struct Served {
 }
 
 impl Consistency {
-    /// Returns the level that a call requests, or `None` if etcd's own request fields decide.
+    /// Returns the level that a call requests, or `None` if it names no level. Then etcd's request field
+    /// `serializable` decides.
     ///
     /// # Errors
     /// There is no such level.

@@ -1,6 +1,7 @@
 //! Extracts a caller's credentials from a call's metadata and its connection.
 //!
-//! Clients send their token as `token`, HTTP clients as `authorization`. Either may begin with `Bearer `.
+//! gRPC clients send their token in the header `token`, HTTP clients in `authorization`. Either may begin
+//! with `Bearer `.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::authenticator::Credentials;
 use quorate_node::ports::ConnectionInfo;
 
-/// How long a call waits for the entry that issued its token.
+/// How long a call waits for this member to apply the log entry that issued the call's token.
 const EARLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn token(headers: &HeaderMap) -> Option<&HeaderValue> {
@@ -41,7 +42,8 @@ pub fn of<'a>(headers: &'a HeaderMap, extensions: &'a Extensions) -> Credentials
     }
 }
 
-/// Identifies the caller of a stream, again for each message: tokens expire, and rights can be revoked.
+/// The credentials of a stream's caller. They are kept so that the caller can be identified again for each
+/// message, because tokens expire and rights can be revoked.
 #[derive(Clone)]
 pub struct StreamCredentials {
     token: Option<HeaderValue>,
@@ -66,13 +68,13 @@ impl StreamCredentials {
     }
 }
 
-/// Returns the keyspace that issues the tokens for this one.
+/// Returns the keyspace that issues tokens for `group`: the default one if `group` is closed, else `group`.
 fn issuer(group: &KeyspaceReplica) -> &KeyspaceReplica {
     group.closed_by().map_or(group, |default| default)
 }
 
 /// Returns the index of the log entry that issued the call's token, if this member has yet to apply it. The
-/// call must then wait for that entry; [`routes`](super::routes) does so.
+/// call must then wait for that entry, in the middleware that [`routes`](super::routes) installs.
 pub fn early_entry(group: &KeyspaceReplica, headers: &HeaderMap) -> Option<u64> {
     let group = issuer(group);
     if !group.authenticator.is_enabled() {

@@ -29,7 +29,7 @@ const MAX_ANSWERS: usize = 64;
 type Answers = Sender<Result<pb::LeaderResponse, Status>>;
 
 impl Caller<'_> {
-    /// Changes the value of a candidate. Returns the revision.
+    /// Changes the value of a candidate's key. Returns the revision of the write.
     async fn proclaim(&self, leader: &pb::LeaderKey, value: bytes::Bytes) -> Result<i64, Status> {
         let put = Put { key: leader.key.clone(), value, lease: leader.lease, ..Put::default() };
         let compare = vec![created_at(&leader.key, leader.rev)];

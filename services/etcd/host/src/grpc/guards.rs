@@ -1,7 +1,7 @@
 //! Refuses commands that the [guards](quorate_group::cluster::guards) find unsafe, and says why.
 //!
 //! A client overrides a guard with the metadata `quorate-force: true`. It is metadata and not a request
-//! field, because one of the guarded requests is a message that etcd defines.
+//! field, because one of the guarded requests is a message that etcd defines, to which no field can be added.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,7 +32,7 @@ impl Caller<'_> {
     /// groups for which the command is unsafe.
     ///
     /// # Errors
-    /// There are such groups, or the directory cannot be read linearizably.
+    /// The command is unsafe for some group, or the directory cannot be read linearizably.
     pub async fn guard(
         &self,
         guard: Guard,

@@ -1,5 +1,5 @@
-//! gRPC's health checks. As in etcd there is one service, without a name: the member. The checks need neither
-//! a leader nor a user.
+//! gRPC's health checks. As in etcd, only the service with the empty name can be checked; it stands for the
+//! whole member. The checks need neither a leader nor authentication.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Keyspaces: creates and deletes keyspaces (separate etcd stores within the cluster), and reports where
-//! their replicas are. Served by the default keyspace only, apart from [loading a snapshot](super::load).
+//! The Keyspaces service: creates and deletes keyspaces (separate etcd stores within the cluster), and
+//! reports where their replicas are. Served by the default keyspace only, apart from [loading a
+//! snapshot](super::load).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -140,7 +141,7 @@ impl Caller<'_> {
         }
     }
 
-    /// Waits until a keyspace has a leader and this member serves it.
+    /// Waits until a new keyspace has a leader, and this member can route calls to the keyspace.
     async fn wait_for_leader(&self, created: pb::Keyspace) -> Result<pb::Keyspace, ApiError> {
         let is_served =
             || self.keyspaces().route(&created.name).is_some_and(|route| route.id() == created.id);

@@ -159,7 +159,7 @@ impl pb::kv_server::Kv for Service {
     }
 }
 
-/// Splits an answer into messages. Header, count and `more` are in the last.
+/// Splits an answer into messages. Only the last message carries `header`, `count` and `more`.
 fn chunks(answer: pb::RangeResponse) -> Vec<pb::RangeStreamResponse> {
     let pb::RangeResponse { header, kvs, more, count } = answer;
     let mut parts = vec![pb::RangeResponse::default()];

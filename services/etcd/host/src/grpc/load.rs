@@ -28,19 +28,19 @@ use crate::keyspace::KeyspaceReplica;
 
 pub type LoadStream = ReceiverStream<Result<pb::KeyspaceLoadResponse, Status>>;
 
-/// The maximum number of unread answers. A slow client may miss some progress messages.
+/// The maximum number of unread answers. Beyond it, progress messages are dropped.
 const MAX_UNREAD: usize = 16;
 
 /// A client that sends nothing for this long counts as gone.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The longest pause between two commands.
+/// The longest pause between two proposals of a load.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// Limits the number of snapshots received at the same time; others wait.
 static RECEIVING: Semaphore = Semaphore::const_new(4);
 
-/// How far a snapshot file may exceed the size limit derived from the quota, to allow for its free pages.
+/// A snapshot file may be twice as large as the quota, plus this many bytes to allow for its free pages.
 const MAX_FREE_BYTES: u64 = 64 << 20;
 
 /// The parts of a snapshot file.
@@ -61,7 +61,7 @@ struct Loading {
     records: u64,
 }
 
-/// Returns a command without records. It discards the data of an unfinished load.
+/// Returns a load command without records. Applying it discards the data of any unfinished load.
 fn nothing() -> Load {
     Load::Records { after: Revision::default(), records: Vec::new() }
 }

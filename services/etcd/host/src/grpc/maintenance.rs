@@ -98,7 +98,7 @@ impl Caller<'_> {
         Ok(maintenance.alarms.keys().filter(is_asked).map(Into::into).collect())
     }
 
-    /// Raises or clears an alarm. Returns the alarm, unless it was to be cleared and was not active.
+    /// Raises or clears an alarm. Returns the alarm, or an empty list when asked to clear an inactive alarm.
     async fn change_alarm(&self, alarm: Alarm, raise: bool) -> Result<Vec<pb::AlarmMember>, ApiError> {
         let change = AlarmChange { alarm, raise, automatic: false };
         let was_active = match self.propose(&Command::Alarm(change)).await?.outcome? {

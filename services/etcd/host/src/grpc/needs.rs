@@ -1,7 +1,7 @@
 //! The rights that a caller needs for each RPC while authentication is on.
 //!
-//! [`admission`](super::admission) checks them before a service sees the request. A request type without a
-//! row does not compile. The rows are etcd's as of release 3.7.
+//! [`admission`](super::admission) checks them before a service sees the request. Each request type needs a
+//! row in the table below, or its handler does not compile. The rights are the same as in etcd 3.7.
 
 use quorate_api::ApiError;
 use quorate_api::proto::{self, etcdserverpb as pb};
@@ -87,7 +87,8 @@ impl Protected for pb::AlarmRequest {
     }
 }
 
-/// A stream outlives changes of users and roles, so each of its messages is checked.
+/// Users and roles can change while a stream is open. So admission requires nothing, and each message is
+/// checked when it is executed.
 impl<T> Protected for Streaming<T> {
     fn need(&self) -> Need {
         Need::Keys

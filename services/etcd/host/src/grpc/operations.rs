@@ -1,4 +1,4 @@
-//! Operations: the status of the whole cluster, its number of replicas, and recovery.
+//! The Operations service: the status of the whole cluster, the number of replicas, and recovery.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use tonic::{Request, Response, Status, async_trait};
 use super::admission::Service;
 use super::guards::{Guard, is_forced};
 
-/// How long the status waits for a linearizable read. After that it uses this member's directory, which may
-/// be stale, so that it works without a quorum.
+/// How long a status call waits for a linearizable read. After that, the call uses this member's possibly
+/// stale copy of the directory, so that the status is available without a quorum.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The fewest replicas with which a group survives the loss of a member.

@@ -2,11 +2,11 @@
 //!
 //! A waiter is a key `<name>/<lease in hexadecimal>` that is attached to its lease. The one with the smallest
 //! creation revision holds the lock, or leads. Every other waiter waits until the key before its own is
-//! deleted, so that a release wakes one waiter and not all. etcd's client libraries make the same queues out
-//! of `Txn`, `Range` and `Watch`, and interoperate with these.
+//! deleted, so that a release wakes one waiter and not all. etcd's client libraries build the same queues out
+//! of `Txn`, `Range` and `Watch`, so their waiters can share a queue with the waiters of this module.
 //!
-//! Every request is made with the rights of the RPC's caller, through the same functions as that caller's own
-//! requests. A caller that disconnects while it waits loses its place.
+//! This module reads and writes keys with the rights of the RPC's caller, as if the caller had sent those
+//! requests itself. A caller that disconnects while it waits loses its place.
 //!
 //! Source: etcd's `client/v3/concurrency` (`mutex.go`, `election.go`, `key.go`) and
 //! `server/etcdserver/api/v3lock`, `v3election`.
@@ -29,7 +29,7 @@ use super::operation::{KvResponse, Read};
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::watch_stream::WatchStream;
 
-/// The time to live of the lease granted to a caller that has none. It is never renewed.
+/// The time to live of the lease that is granted if the caller names no lease. That lease is never renewed.
 const LEASE_TTL_SECONDS: i64 = 60;
 
 /// Converts an error of a lock or election call to a status, usually `Unknown`: etcd's services return the
@@ -37,7 +37,7 @@ const LEASE_TTL_SECONDS: i64 = 60;
 pub fn without_code(error: ApiError) -> Status {
     match error.code() {
         Code::DeadlineExceeded | Code::Cancelled => error.status(),
-        // The member is stopping: its clients must try another.
+        // The member is stopping. Keep the code, so that the client tries another member.
         _ if error == ApiError::Stopped => error.status(),
         _ => Status::unknown(error.text()),
     }
@@ -194,7 +194,7 @@ impl Caller<'_> {
         Ok((revision, outcome?))
     }
 
-    /// Returns the first record of a range, and the revision.
+    /// Reads a range linearizably. Returns the revision of the read, and the first record found.
     pub async fn find(&self, range: Range) -> Result<(i64, Option<mvccpb::KeyValue>), ApiError> {
         validate_range(&range)?;
         self.confirm_read().await?;
