@@ -4,9 +4,9 @@ use std::process::{Command, Stdio};
 
 use crate::tree::root;
 
-/// Prefixes of the variables in which Cargo describes this program's own package. They are removed for nested
-/// calls of Cargo: some build scripts watch them, so alternating between `cargo xtask` and plain `cargo`
-/// would rebuild libraries each time.
+/// Prefixes of the variables in which Cargo describes this program's own package. These variables are removed
+/// for nested calls of Cargo. Some build scripts watch them, so alternating between `cargo xtask` and plain
+/// `cargo` would otherwise rebuild libraries each time.
 const OWN: [&str; 2] = ["CARGO_PKG_", "CARGO_MANIFEST_"];
 
 /// Returns a command that runs Cargo with these arguments at the workspace's root.

@@ -119,8 +119,7 @@ impl pb::backups_server::Backups for Backups {
             caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
             caller.await_closing().await;
         }
-        // Never lower the number of replicas of existing groups: only `quorate replicas` checks that it is
-        // safe.
+        // Never lower the number of replicas of existing groups: only `quorate replicas` guards that change.
         let is_safe = directory.is_empty() || replicas >= directory.default_replicas();
         if replicas > 0 && directory.chosen_replicas().is_none() && is_safe {
             let change = Command::Keyspace(DirectoryChange::DefaultReplicas(replicas));

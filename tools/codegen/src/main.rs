@@ -1,10 +1,11 @@
 //! Generates Rust code from etcd's protobuf files: `cargo xtask codegen`.
 //!
 //! The generated code is committed, so that building the workspace needs no generator: `services/etcd/api`
-//! has no build script. `protox` parses the `.proto` files in Rust (no `protoc`), `prost` writes the
-//! messages, and [`services`] the methods. Every `bytes` field becomes [`Bytes`](https://docs.rs/bytes),
-//! which shares the buffer a message arrived in instead of copying keys and values out of it. The files'
-//! descriptors are written beside them, for the JSON gateway and for gRPC reflection.
+//! has no build script. `protox` parses the `.proto` files in Rust (no `protoc`), `prost` generates the
+//! message types, and [`services`] generates the code of the gRPC methods. Every `bytes` field becomes
+//! [`Bytes`](https://docs.rs/bytes), which shares the buffer a message arrived in instead of copying keys and
+//! values out of it. The descriptors of the `.proto` files are written beside the generated code, for the
+//! JSON gateway and for gRPC reflection.
 //!
 //! `--check` generates into a temporary directory, and compares the result with the committed code. It fails
 //! if that code was edited by hand, or was not generated again after a `.proto` file or the generator

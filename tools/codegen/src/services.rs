@@ -1,5 +1,6 @@
-//! Writes what `services/etcd/api/src/rpc.rs` needs of each service: the method of each request type, the
-//! trait that the server implements, and the table that maps a method's name to its handler.
+//! Generates the code that `services/etcd/api/src/rpc.rs` needs for each gRPC service: the mapping from each
+//! request type to its method, the trait that the server implements, and the table that maps a method's name
+//! to its handler.
 
 use std::sync::mpsc::Sender;
 

@@ -118,7 +118,7 @@ fn with_survivors(state: &mut State<Store>, own: u64, others: &BTreeSet<u64>) ->
     let mut meta = state.meta().clone();
     let ids = meta.members.iter().map(|member| member.id);
     let lost: BTreeSet<u64> = ids.filter(|id| *id != own && !others.contains(id)).collect();
-    // This member may be a learner, so promote it. If it already votes, the change fails harmlessly.
+    // This member may be a learner, so promote it. If it already votes, this fails harmlessly.
     let _ = Arc::make_mut(&mut meta.members).change(&MemberChange::Promote { id: own, strict: false });
     meta.members = Arc::new(meta.members.without(&lost).expect("this member votes"));
     Arc::make_mut(meta.directory.get_or_insert_default()).recover(&Recovery { lost, ..Recovery::default() });

@@ -32,7 +32,7 @@ pub fn for_clients(config: &Config, listeners: &[Listener]) -> Result<ClientTls,
         }
         return Ok(ClientTls::default());
     }
-    // Metrics ports get no warning: they are often meant to be public, and reveal no data.
+    // Warn of client ports without TLS. Metrics ports are exempt: they are often public, and reveal no data.
     let data = config.listen_client_urls.iter().chain(&config.listen_client_http_urls);
     if let Some(url) = data.into_iter().find(|url| !url.is_secure()) {
         tracing::warn!(%url, "clients are served in the clear, too: a client at this port needs no certificate");

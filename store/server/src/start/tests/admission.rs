@@ -1,4 +1,4 @@
-//! Every RPC of the proto files passes the admission check, and is implemented.
+//! Tests that every RPC of the proto files goes through the admission check, and is implemented.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::{config, free_ports};
 use crate::start::running::Node;
 use quorate_etcd_host::grpc;
 
-/// Returns all RPCs but gRPC's own, as (service, method).
+/// Returns all RPCs as (service, method), except those of gRPC's standard services (`grpc.*`).
 pub(super) fn rpcs() -> Vec<(String, String)> {
     let methods = Schema::get().methods().iter().filter(|method| !method.service.starts_with("grpc."));
     methods.map(|method| (method.service.clone(), method.name.clone())).collect()
@@ -65,7 +65,7 @@ fn no_rpc_is_unimplemented() {
     }
     for (service, method) in &rpcs() {
         let mut routes = grpc::routes(group);
-        // Some calls would wait for ever.
+        // Set a timeout of 300 ms, because some calls would otherwise wait for ever.
         let call = call(service, method, ("grpc-timeout", "300m"));
         let response = node.node.runtime.block_on(routes.call(call)).expect("infallible");
         let (code, text) = status(&response);

@@ -1,9 +1,9 @@
-//! Another kind of group, by the recipe in `docs/develop/changing.md`: a log of records that are numbered as
-//! they are appended.
+//! Tests that a new kind of group can be added by the recipe in `docs/develop/changing.md`. The kind is a log
+//! of records that are numbered as they are appended.
 //!
-//! This file is the whole kind, with a port, a call between members, a worker and a metric. Real members
-//! order, store, place and move it. In their table of kinds it takes the place of buckets, so that it needs
-//! no variant of [`GroupKind`].
+//! This file implements the whole kind, with a port, a call between members, a worker and a metric. Real
+//! members replicate, store, place and move a group of this kind. In their table of kinds, the new kind takes
+//! the place of buckets, so that it needs no new variant of [`GroupKind`].
 
 use std::io::{BufRead, Write};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -70,7 +70,7 @@ impl Kind for Records {
     type State = State<Store>;
     type Command = Append;
     type Input = ();
-    /// A request, and the offset of its record.
+    /// The id of the request, and the offset at which its record was appended.
     type Output = (Origin, u64);
 
     fn decode(entry: Bytes, _: u32) -> Result<Append, Malformed> {
@@ -266,8 +266,8 @@ impl Frontend for RecordsService {
 
 // The test.
 
-/// Appends a record through a member's port, retrying while the append has certainly failed.
-/// Returns the answer.
+/// Appends a record through a member's port, and retries as long as the answer says that the record was
+/// certainly not appended. Returns the answer.
 fn append(member: usize) -> String {
     let mut answer = String::new();
     wait_until("the record is refused", || {
@@ -305,7 +305,7 @@ fn another_kind_is_served_replicated_moved_and_restarted() {
         write_quorum: 0,
         groups: vec![(NAME.into(), vec![old.id()])],
     });
-    // The second member has no replica, and calls the first.
+    // The second member has no replica, so it forwards its record to the first member.
     assert_eq!([append(0), append(1)], ["Ok(0)", "Ok(1)"]);
     wait_for_metric(&old, "records_here 2");
     wait_for_metric(&new, "records_here -1");

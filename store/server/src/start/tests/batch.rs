@@ -72,7 +72,7 @@ impl Client {
         assert!(self.batch.call(method, context, message, reply).is_none(), "the message is well-formed");
     }
 
-    /// Returns the next answer.
+    /// Runs the batch until a call is answered. Returns the call's number and its answer.
     fn answer(&mut self) -> (usize, CallResult) {
         let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
@@ -107,7 +107,7 @@ fn txn(success: Vec<pb::request_op::Request>) -> pb::TxnRequest {
 }
 
 /// Returns requests of every kind, valid and invalid. They are independent: no request affects the answer to
-/// another, except for its revisions.
+/// another, except for the revisions in that answer.
 fn requests() -> Vec<(Method, Bytes)> {
     use pb::request_op::Request::{RequestPut, RequestRange};
     let ranges = [
@@ -241,7 +241,7 @@ fn a_client_that_does_not_read_is_answered_later() {
 #[test]
 fn deadlines_and_cancellation_end_waiting() {
     let directory = tempfile::tempdir().expect("a directory");
-    // There is no leader, so only timeouts answer the calls.
+    // There is no leader, so a call is answered only when it times out.
     let node = node(directory.path(), 2);
     let group = &node.first();
     let mut client = Client::new(group);

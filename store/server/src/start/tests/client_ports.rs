@@ -63,7 +63,7 @@ fn running_calls_finish_before_the_ports_are_closed() {
         let (mut client, ended) = connect(port).await;
         let (idle, idle_ended) = connect(port).await;
         let (response, mut stream, rest) = begin_put(&mut client);
-        // Calls are sent in order, so once this one is answered, the member has seen the start of the put.
+        // Calls are sent in order, so once the next call is answered, the member has seen the put's start.
         assert_eq!(get_version(&mut client).await.expect("an answer"), StatusCode::OK);
         let closed = tokio::spawn(async move { ports.close(TIMEOUT).await });
         idle_ended.await.expect("no panic").expect("a graceful end");
@@ -88,8 +88,8 @@ fn running_calls_finish_before_the_ports_are_closed() {
     node.shutdown();
 }
 
-/// Returns true for a graceful GOAWAY. A call that fails like this was not processed, and can be made
-/// elsewhere.
+/// Returns true for a graceful GOAWAY. A call that fails like this was not processed, and can safely be
+/// retried at another member.
 fn is_gone_away(error: &h2::Error) -> bool {
     error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR)
 }

@@ -54,7 +54,7 @@ fn damage(config: &Config) {
     });
     let Record::Put(first) = &mut records[0].1 else { panic!("there was no put") };
     first.value = "other".into();
-    // Records can only be appended, so remove them all from the changed one on, and insert them again.
+    // Records can only be appended, so remove the changed record and all later ones, then reinsert them.
     let revisions: Vec<Revision> = records.iter().map(|(revision, _)| *revision).collect();
     store.remove(&revisions);
     store.checkpoint(true).expect("a disk");

@@ -1,4 +1,4 @@
-//! Committed entries that a member cannot read.
+//! Tests what a member does with a committed entry that it cannot decode.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use quorate_node::stop_signal::StopReason;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns a command as a later release might write it, with a tag that this release does not know. The tag
-/// follows the version byte, and the request's origin and number, which take 8 bytes each.
+/// is at offset 17, after the version byte and the request's origin and number (8 bytes each).
 fn unknown_command() -> Bytes {
     let known = quorate_keyspace::request::encode_request(3, 1, 1, &Command::Compact { revision: 1 })
         .expect("a command");
@@ -27,15 +27,15 @@ fn unknown_command() -> Bytes {
     bytes.into()
 }
 
-/// Returns a transaction across keyspaces whose operations are unknown.
+/// Returns the record of a cross-keyspace transaction whose operations this release cannot decode.
 fn unknown_operations() -> Bytes {
     let txn = TxnId { epoch: 1, coordinator: SiteId(1), number: 1 };
     let work = Work { payload: unknown_command(), ..Work::default() };
     quorate_group::commits::encode_record(&Record::Local { txn, age: Age(1), work, ts: Timestamp(1) })
 }
 
-/// Appends an entry to the log of a stopped member. As the cluster's only member, it will find the entry
-/// committed.
+/// Appends an entry to the log of a stopped member. The member is the only one in its cluster, so it commits
+/// the entry when it restarts.
 fn append(config: &Config, kind: EntryKind, data: Bytes) {
     let found = bootstrap(config, "raft").expect("it has run");
     let Opened { mut wal, groups, .. } = data_dir::open(config, "raft", found).expect("a directory");

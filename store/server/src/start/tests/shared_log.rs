@@ -1,7 +1,7 @@
 //! Two keyspaces on each of three members, over one log and one connection for each pair of members.
 //!
-//! Each member is a process of its own, so that it can be killed: this test binary, started again with
-//! [`NODE`] set. It takes commands on its standard input, and exits when that is closed.
+//! Each member is a process of its own, so that it can be killed. The process is this test binary, started
+//! again with [`NODE`] set. It takes commands on its standard input, and exits when the input is closed.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

@@ -150,8 +150,8 @@ fn every_rpc_refuses_who_may_not_call_it() {
     for (service, method) in all.iter().filter(|(_, method)| !is_listed(&FOR_ALL, method)) {
         assert_eq!(single.call(service, method, &user), INVALID, "{service}/{method} with an expired token");
     }
-    // The same calls are not refused for root, so the refusals above were caused by the caller,
-    // not the message.
+    // The same calls are not refused for root, so the refusals above were due to the caller's credentials,
+    // not to the content of the requests.
     let root = single.token("root");
     for (service, method) in all.iter().filter(|(_, method)| method != "AuthDisable") {
         let answer = single.call(service, method, &root);

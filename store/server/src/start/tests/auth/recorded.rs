@@ -1,8 +1,8 @@
 //! Compares Quorate's answers to a sequence of requests with the recorded answers of etcd 3.5.1.
 //!
-//! Each line of `recorded.txt` is a request and its answer: the store's revision and what else the response
-//! says, or code and text of the error. [`NEWER`] lists where a later release of etcd, which Quorate follows,
-//! answers differently.
+//! Each line of `recorded.txt` is a request and its answer. The answer is either the store's revision and a
+//! summary of the response, or the code and text of the error. [`NEWER`] lists where a later release of etcd,
+//! which Quorate follows, answers differently.
 
 use std::fmt::Write;
 
@@ -65,7 +65,7 @@ struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    /// Records an answer, as `describe` sums it up.
+    /// Runs a call, and records its answer under `label`. `describe` summarizes a successful response.
     fn note<T>(
         &mut self,
         label: &str,
