@@ -48,7 +48,7 @@ bugs! {
     VoteWithoutLeader: "vote-without-leader", RAFT,
         "a textbook version of Raft §5.2",
         "two leaders in one term";
-    /// An entry of an earlier term is committed by counting its replicas.
+    /// An entry of an earlier term is committed as soon as a majority stores it.
     CommitOldTermByCounting: "commit-old-term-by-counting", RAFT,
         "Raft §5.4.2 and fig. 8",
         "a committed entry is overwritten";
@@ -101,7 +101,7 @@ bugs! {
     EpochAckedEarly: "epoch-acked-early", ZAB,
         "Zab §V, phase 1: acceptedEpoch is persistent",
         "a leader without committed entries";
-    /// currentEpoch is durable before the history of that epoch.
+    /// A node makes `currentEpoch` durable before the history that belongs to that epoch.
     EpochBeforeHistory: "epoch-before-history", ZAB,
         "ZOOKEEPER-4643",
         "a leader without committed entries";
@@ -149,7 +149,7 @@ bugs! {
     LeaseKeptOnTransfer: "lease-kept-on-transfer", ANY,
         "Raft dissertation §6.4.1",
         "a stale read";
-    /// A restarted voter votes although the leader's lease relies on its promise.
+    /// A restarted voter votes at once, although the leader's lease relies on its promise not to vote.
     VoteUnderLease: "vote-after-restart-under-lease", ANY,
         "Raft dissertation §6.4.1",
         "a stale read";
@@ -263,7 +263,7 @@ bugs! {
     RestsThroughReset: "rests-through-reset", ANY,
         "docs/etcd/keyspaces.md: quiescence",
         "a dead leader is not replaced";
-    /// A quiescent group does not wake for a member that campaigns.
+    /// A quiescent group does not wake up when one of its members campaigns.
     RestsThroughCampaign: "rests-through-campaign", ANY,
         "docs/etcd/keyspaces.md: quiescence",
         "a member stays without a leader";
@@ -311,8 +311,8 @@ bugs! {
     LocksReleasedEarly: "locks-released-early", ATOMIC,
         "BHG §7.1: strict two-phase locking",
         "two conflicting transactions commit";
-    /// A transaction prepares at or below the closed timestamp, although only later timestamps may still be
-    /// used.
+    /// A transaction prepares at or below the site's closed timestamp, the time up to which the site has
+    /// promised to prepare nothing more.
     BelowClosed: "below-closed", ATOMIC,
         "docs/learn/commit.md: closed timestamps",
         "a snapshot with half of a transaction";
@@ -333,7 +333,7 @@ bugs! {
     ThirdRoundRollsBack: "third-round-rolls-back", THREE_PHASE,
         "a textbook version of Skeen 1981 §5",
         "a transaction that others committed is aborted";
-    /// A participant joins an earlier termination attempt after a later one.
+    /// A participant joins a termination attempt although it has already joined a later one.
     AttemptJoinedLate: "attempt-joined-late", THREE_PHASE,
         "Keidar and Dolev 1998 §4",
         "two attempts decide differently";
@@ -345,7 +345,7 @@ bugs! {
     UnheardPointer: "unheard-pointer", CHORD,
         "Stoica and others 2001, fig. 7, stabilize; Zave 2017",
         "a member without a live successor";
-    /// A node joins with a single successor.
+    /// A joining node knows only one successor, instead of a whole successor list.
     OriginalJoin: "original-join", CHORD,
         "Stoica and others 2001, fig. 7, join; Zave 2017",
         "a member without a live successor";
@@ -406,8 +406,8 @@ bugs! {
 }
 
 impl Plant {
-    /// Returns true if the core's own invariants would detect the bug at once. They are skipped for such a
-    /// bug, to show that the other checks find it too.
+    /// Returns true if the core's own invariants would detect the bug at once. The invariants are not checked
+    /// for such a bug, to show that the other checks find it too.
     pub fn violates_core_invariant(self) -> bool {
         matches!(
             self,
@@ -415,12 +415,14 @@ impl Plant {
         )
     }
 
-    /// Returns true if only a world of operations can have the bug. These bugs are adjacent in the table.
+    /// Returns true if the bug can occur only in a world of operations, in which an operator gives random
+    /// commands. These bugs must stay adjacent in the table.
     pub fn needs_operations(self) -> bool {
         (Plant::GuardSeesDefaultOnly..=Plant::RecoveredFromStaleReplica).contains(&self)
     }
 
-    /// Returns true if only a world with keyspaces can have the bug. These bugs are adjacent in the table.
+    /// Returns true if the bug can occur only in a world with keyspaces. These bugs must stay adjacent in the
+    /// table.
     pub fn needs_keyspaces(self) -> bool {
         (Plant::LockOvertaken..=Plant::RestsThroughCampaign).contains(&self)
     }

@@ -39,8 +39,8 @@ with_fault_classes!(switches);
 pub struct Allowed(BTreeSet<&'static str>);
 
 impl Allowed {
-    /// Parses a comma-separated list of classes and groups, `all` or `none`. The error is the first unknown
-    /// word.
+    /// Parses a comma-separated list of classes and groups, `all` or `none`. On failure, returns the first
+    /// unknown word.
     pub fn parse(list: &str) -> Result<Self, String> {
         let mut allowed = BTreeSet::new();
         for word in list.split(',').map(str::trim).filter(|word| !word.is_empty() && *word != "none") {

@@ -7,8 +7,8 @@ use super::swarm::{FASTEST_PERMILLE, Ring, Swarm, Timing};
 use crate::draw::one_of;
 use crate::faults::{FaultClass, Faults};
 
-/// Fault classes that violate the assumptions of Zave's theorem. Only rough runs, which do not check her
-/// invariant, have them.
+/// Fault classes that violate the assumptions of Zave's theorem. They occur only in rough runs, which do not
+/// check the theorem's invariant.
 const ROUGH: [FaultClass; 6] = [
     FaultClass::Partition,
     FaultClass::OneWay,
@@ -50,7 +50,7 @@ pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
     faults.every_us = swarm.tick_us * random.between(8, 80);
     faults.down_us = swarm.tick_us * one_of(random, &[2, 20, 200]);
     GENTLE.into_iter().for_each(|class| copy(&mut faults, class));
-    // These runs are about members that crash or leave, so those two classes get weights of their own.
+    // Chord runs mainly test members that crash or leave, so the weights of these classes are drawn anew.
     faults.set(FaultClass::Crash, random.between(2, 12));
     faults.set(FaultClass::Change, random.between(0, 8));
     if !ring.gentle {

@@ -1,9 +1,9 @@
 //! The settings that only runs of atomic commit have.
 //!
-//! A run has a few sites that are groups, or up to fifty that are single processes. A single process has no
-//! other replica to take over, and its disk never loses what it has acknowledged: these runs show how the
-//! other sites fare while it is down. Like any group, such a site needs up to an election timeout after a
-//! restart to elect its *driver*: the leader, which runs the commit protocol.
+//! A run has either a few sites that are replicated groups, or up to fifty sites that are single processes.
+//! When a single process crashes, no replica takes over, so these runs show how the other sites fare while it
+//! is down. Its disk never loses an acknowledged write. Like any group, such a site needs up to an election
+//! timeout after a restart to elect its *driver*: the leader, which runs the commit protocol.
 
 use quorate_protocol::Random;
 

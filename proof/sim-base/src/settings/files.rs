@@ -1,7 +1,8 @@
 //! Runs of the object store: `--protocol files`.
 //!
-//! Objects have a few dozen bytes and sweeps come every second or so, so that a short run has many of both.
-//! Ticks are longer than in other runs, since the object store needs many seconds to recover.
+//! Objects have only a few dozen bytes and sweeps run about once a second, so that even a short run has many
+//! objects and many sweeps. Ticks are longer than in other runs, since the object store needs many seconds to
+//! recover.
 
 use quorate_protocol::Random;
 
@@ -14,8 +15,8 @@ pub const LATE_MS: u64 = 4_000;
 
 /// The fault classes that the world of files cannot have. Both log damage and the class `change` could lead
 /// to the removal of a member whose blocks are still needed, so only the object store's own operator changes
-/// the members. Buckets need the newest level, which rules out older releases. There are no lease reads here,
-/// so `depose` has nothing to attack.
+/// the members. Buckets need the newest cluster level, which rules out older releases. There are no lease
+/// reads here, so `depose` has nothing to attack.
 pub(super) const EXCLUDED: [FaultClass; 7] = [
     FaultClass::LostWrite,
     FaultClass::Misdirected,
@@ -26,8 +27,8 @@ pub(super) const EXCLUDED: [FaultClass; 7] = [
     FaultClass::Depose,
 ];
 
-/// General fault classes that a run of the object store treats like the classes of the group `files`: it
-/// enables each with the same probability.
+/// General fault classes that a run of the object store enables with the same probability as its own classes,
+/// those of the group `files`.
 const COMMON: [FaultClass; 5] =
     [FaultClass::Crash, FaultClass::Blackout, FaultClass::Pause, FaultClass::Partition, FaultClass::Wipe];
 

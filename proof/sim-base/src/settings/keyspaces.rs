@@ -1,7 +1,7 @@
 //! Runs with keyspaces: `--set keyspaces=3`, and `--set operations=30`.
 //!
-//! They can have every fault of a run with one group. They are short, a few dozen election timeouts, and have
-//! enough nodes for replicas to move.
+//! These runs can have every fault that a run with one group can have. They last only a few dozen election
+//! timeouts, and have enough nodes for replicas to move.
 
 use quorate_protocol::Random;
 
@@ -48,9 +48,9 @@ impl Swarm {
         swarm
     }
 
-    /// Draws the settings of a world of operations, in which an operator gives random commands. Its only
-    /// faults are members that stop or are lost, so that every group with a majority serves within a few
-    /// election timeouts.
+    /// Draws the settings of a world of operations, in which an operator gives random commands. The only
+    /// faults are that members stop or are lost. So every group that still has a majority can be expected to
+    /// serve requests within a few election timeouts.
     pub fn with_operations(random: Random, operations: usize, nodes: Option<usize>) -> Self {
         let drawn = Swarm::with_keyspaces(random, 4, nodes.or(Some(5)));
         let mut swarm = Swarm {

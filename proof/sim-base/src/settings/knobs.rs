@@ -1,6 +1,6 @@
 //! `--set`: every number that a seed draws, by name. Such a named number is called a *knob*.
 //!
-//! `--set load.clients=1,timing.disk_max_us=300` changes them, the header of a trace file lists them, and
+//! `--set load.clients=1,timing.disk_max_us=300` changes knobs, the header of a trace file lists them, and
 //! shrinking lowers them. The list is complete: [`name_all_fields`] does not compile while a field is
 //! missing, and the levels of fault classes come from their table.
 
@@ -154,8 +154,9 @@ macro_rules! knobs {
 }
 with_fault_classes!(knobs);
 
-/// A compile-time reminder: a new field of the settings does not compile until it is named here. Then also
-/// add a knob for it to the list above. `nodes` and `groups` have flags of their own instead.
+/// A compile-time reminder: a new field of the settings does not compile until it is named here. When you
+/// name a field here, also add a knob for it to the list above. `nodes` and `groups` have flags of their own
+/// instead.
 #[rustfmt::skip]
 const fn name_all_fields(swarm: &Swarm) {
     let Swarm {

@@ -98,7 +98,7 @@ impl Options {
     /// Returns the source of randomness for everything that happens during the run.
     pub fn random(&self) -> Random {
         let mut random = Random::new(self.plan.random_seed(self.seed));
-        // Skip the first fork, which is the source from which the settings are drawn.
+        // Skip the first fork of the generator: the run's settings are drawn from that fork.
         random.fork();
         random
     }

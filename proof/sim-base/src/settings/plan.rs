@@ -1,8 +1,8 @@
 //! Changes to what a seed draws: fewer fault classes, other numbers, other random choices, only some actions
 //! of the nemesis.
 //!
-//! A [`Plan`] is printed as flags of `quorate-lab sim` and parsed from them, so a run that was made smaller
-//! is repeated by one command like any other.
+//! A [`Plan`] is printed as flags of `quorate-lab sim` and parsed from them, so a shrunk run can be repeated
+//! with one command, like any other run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,18 +1,19 @@
 //! The settings that a seed draws: the size of the cluster, its speeds, its load and its faults.
 //!
-//! All of it is drawn once, before the run begins. Each fault class is on or off and, when on, mild or
-//! severe: swarm testing (Groce and others, ISSTA 2012). A run in which everything fails at once rarely gets
-//! far enough to meet a subtle bug; most bugs need two or three kinds of faults and the absence of the
-//! others.
+//! All settings are drawn once, before the run begins. Each fault class is on or off and, when on, mild or
+//! severe. This technique is called swarm testing (Groce and others, ISSTA 2012). A run in which everything
+//! fails at once rarely gets far enough to meet a subtle bug; most bugs need two or three kinds of faults and
+//! the absence of the others.
 //!
 //! Most runs are *storms*: a few seconds of dense faults. Some last a virtual hour or a day, with longer
-//! ticks and with load and faults spread over the time: there clocks drift, segments are recycled again and
-//! again, leases and leaderships live long, and faults are far apart. Idle time costs only ticks, so a day
-//! takes about a second.
+//! ticks and with load and faults spread over the whole time. In those runs clocks drift, segments are
+//! recycled again and again, leases and leaderships live long, and faults are far apart. Idle time costs only
+//! ticks, so simulating a day takes about a second.
 //!
-//! Lease reads rely on clocks. In runs with them clocks differ by as much as the configured bound and no
-//! more: they neither jump nor freeze, and a node that was paused processes the ticks that it missed before
-//! anything else. In runs where clocks jump, leases of keys may expire early, and this is not checked.
+//! Lease reads rely on clocks. In runs with lease reads, clock rates differ by as much as the configured
+//! bound and no more. Clocks then neither jump nor freeze, and a node that was paused processes the ticks
+//! that it missed before anything else. In runs where clocks jump, leases of keys may expire early, and this
+//! is not checked.
 //!
 //! Times are microseconds of virtual time.
 
@@ -55,9 +56,9 @@ pub struct Swarm {
     pub max_message_bytes: usize,
     /// See `quorate_protocol::Config`.
     pub max_inflight: usize,
-    /// Applied entries that stay in the log for followers.
+    /// The number of applied entries that stay in the log, so that followers can catch up without a snapshot.
     pub retain_entries: usize,
-    /// Entries applied between two checkpoints.
+    /// The number of entries that are applied between two checkpoints.
     pub checkpoint_every: u64,
     pub segment_bytes: u64,
     /// How many voters must accept a value; 0 for a majority. It applies only to protocols with flexible
@@ -142,7 +143,7 @@ pub struct Load {
     pub compact: bool,
     /// Whether clients use leases.
     pub leases: bool,
-    /// The maximum number of sites in one transaction on lists and registers.
+    /// In runs of atomic commit, the maximum number of sites in a transaction on list and register keys.
     pub participants: usize,
     /// The probability, in percent, that the operator moves a keyspace when it has the opportunity.
     pub move_percent: u64,
