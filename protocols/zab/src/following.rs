@@ -3,14 +3,15 @@
 //! A session's messages must be processed in order, but hosts need not deliver them in order. So early
 //! messages are held back, up to `max_inflight` messages and `max_uncommitted_bytes`; beyond that, the ones
 //! with the highest indexes are dropped. Entries are ordered by their index. The only other message whose
-//! position matters is NEWLEADER, of which a session has one. A commit index holds for the whole epoch, in
-//! whatever order it arrives.
+//! position matters is NEWLEADER, which occurs once in each session. A commit index holds for the whole
+//! epoch, in whatever order it arrives.
 //!
 //! A follower notices that a message is missing when a later one arrives early, or from a heartbeat, which
-//! says how far the leader has sent. The follower asks to be synchronised again only if nothing then arrives
-//! in order for a heartbeat interval. Its request names the last session that it has heard of. If the leader
-//! has begun a later session since, it ignores the request, because the answer is already on its way. So a
-//! request begins only one session, however often it is repeated and however long answers take.
+//! says how far the leader has sent. The follower then waits for a heartbeat interval, and asks to be
+//! synchronised again only if no message has arrived in order during that time. Its request names the last
+//! session that it has heard of. If the leader has begun a later session since, it ignores the request,
+//! because the answer is already on its way. So a request begins only one session, however often it is
+//! repeated and however long answers take.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -72,7 +73,7 @@ impl Following {
         }
     }
 
-    /// Returns a fresh state, without a session, for following the same leader in a new epoch.
+    /// Returns a fresh state, with no session yet, for following the same leader in a new epoch.
     pub fn in_new_epoch(&self) -> Self {
         Following::new(self.leader, self.vote, self.transfer)
     }

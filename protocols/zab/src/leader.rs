@@ -21,7 +21,7 @@ pub(crate) struct Leader {
     /// is durable once this write is.
     joins: Seq,
     pub has_joined: bool,
-    /// Sessions begun in this epoch.
+    /// The number of sessions begun in this epoch.
     pub sessions: u64,
 }
 
@@ -72,7 +72,8 @@ pub(crate) fn begin_session(peer: &mut Peer<Session>, number: u64, prev: Index, 
     *peer = new;
 }
 
-/// Ends the peer's session. The entries that it has acknowledged still count, until a new session begins.
+/// Ends the peer's session. The entries that the peer has acknowledged still count towards quorums, until a
+/// new session begins.
 pub(crate) fn end_session(peer: &mut Peer<Session>) {
     peer.extra.number = 0;
     peer.stalled = 0;
@@ -104,7 +105,7 @@ pub(crate) fn sent_upto(peer: &Peer<Session>) -> Index {
 
 impl Leader {
     /// Starts a leadership. `joins` is the write that holds the leader's currentEpoch, and `uncommitted` are
-    /// its entries after the commit index.
+    /// the leader's entries after the commit index.
     pub fn new<'a>(
         others: Vec<NodeId>,
         initial: Index,

@@ -15,9 +15,9 @@
 //! reorder messages. Here *sessions* provide that on top of any transport. Each synchronisation of a follower
 //! begins a session with a new number. What the leader then sends belongs to that session, ordered by log
 //! index. A follower takes only what comes next in its session, and holds back early messages (module
-//! `following`). If a message stays missing, it asks to be synchronised again, which begins a new session
-//! from where its log ends. A heartbeat says how far the leader has sent, so that the loss of the last
-//! message is noticed too.
+//! `following`). If a message stays missing, the follower asks to be synchronised again, which begins a new
+//! session from where its log ends. A heartbeat says how far the leader has sent, so that the loss of the
+//! last message is noticed too.
 //!
 //! A leader's bookkeeping is shared with the other protocols: [`quorate_protocol::leadership`].
 //!
@@ -26,9 +26,9 @@
 //! 1. The accepted epoch never decreases, a node accepts at most one leader for each epoch, and currentEpoch
 //!    never exceeds acceptedEpoch.
 //! 2. `base <= commit <= last`; an entry at or before `commit` never changes.
-//! 3. currentEpoch becomes e only when the log is the history of e's leader up to NEWLEADER: currentEpoch is
-//!    written after the entries.
-//! 4. Having begun a session with the leader of an epoch, a follower's log is a prefix of that leader's
+//! 3. A node sets currentEpoch to an epoch e only when its log holds the history of e's leader up to
+//!    NEWLEADER. To keep this true across a crash, currentEpoch is written after the entries.
+//! 4. Once a follower has begun a session with the leader of an epoch, its log is a prefix of that leader's
 //!    history, and it is not truncated again in that epoch.
 //! 5. A leader never truncates its log, and proposes nothing before its epoch e is established, that is,
 //!    before it and a quorum have durably set currentEpoch to e.

@@ -8,10 +8,10 @@
 //! configuration acknowledges the history of the old one. Joint memberships are used here because Raft and
 //! Paxos use them too.)
 //!
-//! A change of learners, which the papers call observers, takes one entry. A leader that inherits a joint
-//! membership leaves it as soon as an entry of its own is committed. A leader that the new membership
-//! excludes leads until that membership is committed, without counting itself in quorums, and then steps
-//! down.
+//! A change of learners (the papers call them observers) takes one entry. A leader that inherits a joint
+//! membership leaves that membership as soon as an entry of its own epoch is committed. A leader that the new
+//! membership excludes leads until that membership is committed, without counting itself in quorums, and then
+//! steps down.
 
 use quorate_protocol::{EntryKind, Membership};
 

@@ -70,8 +70,8 @@ pub enum Body {
         /// The last session the follower has heard of in this epoch; 0 for none.
         heard: u64,
     },
-    /// Begins a session: the logs agree up to `prev`. The follower truncates what is after it (TRUNC);
-    /// missing entries follow (DIFF).
+    /// Begins a session: the logs agree up to `prev`. The follower truncates its log after `prev` (TRUNC),
+    /// and later messages bring the entries that it lacks (DIFF).
     Sync {
         session: u64,
         prev: LogId,

@@ -3,15 +3,16 @@
 //! [`quorate_protocol::lease`]. The following is specific to this protocol:
 //!
 //! * The paper's reads are local and may be stale. Here a read waits for a round of heartbeats that began
-//!   after the read arrived. A quorum answers that it has accepted no later epoch. Every later epoch needs
-//!   one of those voters, so none was established before the read arrived.
+//!   after the read arrived. A quorum answers that it has accepted no later epoch. A later epoch would need
+//!   the acceptance of at least one of those voters, so no later epoch was established before the read
+//!   arrived.
 //! * A voter that answers a heartbeat promises to accept no other node's epoch, and to elect no other node,
 //!   for an election timeout. [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not
 //!   tick at the same instant, and by the configured bound on clock drift. If clocks drift more, reads can be
 //!   stale. That is why leases are off unless configured.
 //! * The promise has two exceptions. A voter joins an election that the leader itself requested, because that
 //!   leader has revoked its lease. And it accepts an epoch that a quorum has accepted already, because that
-//!   quorum's promises must have ended, and the lease with them.
+//!   quorum could accept the epoch only after its promises had ended, so the lease is over.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 
@@ -36,7 +37,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Handles a read on the leader. `read` names the requesting node, possibly the leader, and its token.
+    /// Handles a read on the leader. `read` is the requesting node (possibly the leader) and the read's
+    /// token.
     fn read_for(&mut self, read: (NodeId, u64), out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leading(leader) = &mut self.state else { return };

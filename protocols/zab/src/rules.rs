@@ -1,9 +1,9 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate from the core for two reasons: each is written next to the sentence of the paper it
+//! They are separate from the core for two reasons. Each is written next to the sentence of the paper it
 //! implements, and a simulator can run the same core with one rule broken, to prove that its checkers notice.
-//! Production runs [`Paper`], which overrides nothing. Rules that were once broken in ZooKeeper cite its
-//! issue.
+//! Production runs [`Paper`], which overrides nothing. If ZooKeeper once broke a rule, the rule's comment
+//! cites the ZooKeeper issue.
 
 use quorate_protocol::{Ballot, Index, Membership, Random};
 
@@ -39,8 +39,8 @@ pub trait Rules {
         true
     }
 
-    /// NEWLEADER is acknowledged when history and currentEpoch are on disk (ZOOKEEPER-4646, 4785): a quorum
-    /// of these acknowledgements commits the history.
+    /// A follower acknowledges NEWLEADER only when the history and currentEpoch are on disk (ZOOKEEPER-4646,
+    /// 4785), because a quorum of these acknowledgements commits the history.
     fn acknowledges_when_durable() -> bool {
         true
     }
@@ -66,15 +66,15 @@ pub trait Rules {
         quorum
     }
 
-    /// Returns the commit index that a follower may adopt from its leader. It is capped at `matched`, up to
-    /// which their logs agree.
+    /// Returns the commit index that a follower may adopt from its leader. It is capped at `matched`, the
+    /// index up to which their logs agree.
     fn follower_commit(commit: Index, matched: Index) -> Index {
         commit.min(matched)
     }
 
     /// Returns whether a replica whose disk has lost entries votes as if it still had them, and does not
-    /// campaign. A quorum that committed those entries may have included it (Alagappan and others,
-    /// "Protocol-Aware Recovery", FAST 2018).
+    /// campaign. This is necessary because the replica may have been part of the quorum that committed those
+    /// entries (Alagappan and others, "Protocol-Aware Recovery", FAST 2018).
     fn counts_lost_entries() -> bool {
         true
     }
@@ -85,8 +85,9 @@ pub trait Rules {
         committed == current
     }
 
-    /// A leader confirms with a quorum that it has not been deposed before it serves a read. ZooKeeper's
-    /// reads do not, and may be stale; a client that needs a fresh read calls its `sync` first.
+    /// A leader confirms with a quorum that it has not been deposed before it serves a read. ZooKeeper skips
+    /// this check, so its reads may be stale; a client that needs a fresh read calls ZooKeeper's `sync`
+    /// first.
     fn read_needs_quorum() -> bool {
         true
     }
@@ -117,7 +118,8 @@ pub trait Rules {
         true
     }
 
-    /// Returns the membership between `current` and `target`: joint, so that quorums of both are needed.
+    /// Returns the intermediate membership on the way from `current` to `target`. It is joint, so that
+    /// quorums of both are needed.
     fn enter_joint(current: &Membership, target: &Membership) -> Membership {
         current.enter_joint(target)
     }
@@ -129,7 +131,7 @@ pub trait Rules {
     }
 
     /// Returns whether a node asks for votes (phase 0) before it asks others to accept its epoch. Safety does
-    /// not depend on it: the election is an oracle that may err.
+    /// not depend on this rule, because the later phases detect a wrong result of the election.
     fn pre_vote() -> bool {
         true
     }

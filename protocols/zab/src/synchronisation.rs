@@ -27,7 +27,7 @@ use crate::rules::Rules;
 // The leader's side.
 impl<R: Rules> Zab<R> {
     /// Begins phase 2 once a quorum has accepted the epoch: synchronises the followers with the leader's
-    /// history. `ends` has each follower's last entry that may agree with it.
+    /// history. `ends` has each follower's last entry that may agree with that history.
     pub(crate) fn lead(&mut self, ends: BTreeMap<NodeId, LogId>, out: Out) {
         self.node.elapsed = 0;
         self.joined = self.promised;
@@ -92,8 +92,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Records whether a snapshot was delivered. If it was not, it is made again when the peer next asks to
-    /// be synchronised.
+    /// Records whether a snapshot was delivered. If it was not, a new snapshot is made when the peer next
+    /// asks to be synchronised.
     pub(crate) fn snapshot_sent(&mut self, to: NodeId, delivered: bool) {
         let RoleState::Leading(leader) = &mut self.state else { return };
         let Some(peer) = leader.peers.get_mut(&to) else { return };

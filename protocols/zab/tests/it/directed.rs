@@ -249,8 +249,8 @@ fn last_write(effects: &Effects<Message>, before: u64) -> u64 {
     before + effects.iter().filter(|effect| matches!(effect, Effect::Write { .. })).count() as u64
 }
 
-/// Returns node 3 as the leader of epoch 3, established with node 1, and the number of writes that it has
-/// requested.
+/// Returns node 3 as the leader of epoch 3, which it has established with node 1 as its follower, and the
+/// number of writes that it has requested.
 fn leader() -> (Zab, u64) {
     let mut zab = follower::<Paper>(&[1, 1, 2], 2);
     let mut effects = Vec::new();
@@ -293,7 +293,8 @@ fn replies_about_other_sessions_and_nonexistent_entries_are_dropped() {
     assert_eq!(zab.check(), Ok(()));
 }
 
-/// Returns a random message that is nearly plausible, so that it gets past the first checks.
+/// Returns a random message. Its numbers are usually small, like real ones, so that it gets past the node's
+/// first checks.
 fn anything(random: &mut Random) -> Message {
     let far = random.percent(5);
     let mut number = |most: u64| if far { random.next_u64() } else { random.below(most) };

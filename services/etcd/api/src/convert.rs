@@ -1,8 +1,9 @@
-//! Converts messages to commands, and results to messages.
+//! Converts etcd's protobuf requests to commands, and results to protobuf responses.
 //!
 //! Requests are converted with `From` and `TryFrom` ([`request`]), since they are self-contained. Responses
 //! are built by plain functions ([`response`]), since they also contain the answering member and the
-//! revision: see [`Answering`]. [`watch`] and [`lease`] have the rules of those two services.
+//! revision: see [`Answering`]. [`watch`] and [`lease`] hold the rules for requests to the Watch and Lease
+//! services.
 //!
 //! Only values that commands cannot represent are checked here: unknown enum numbers. The state machine
 //! checks everything else (empty keys, duplicate keys, missing leases).

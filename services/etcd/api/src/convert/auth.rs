@@ -8,8 +8,8 @@ use authpb::permission::Type;
 impl TryFrom<authpb::Permission> for Permission {
     type Error = Error;
 
-    /// Converts a permission, and refuses an unknown type. etcd stores such a permission, which
-    /// then permits nothing.
+    /// Converts a permission, and refuses an unknown type. This differs from etcd, which stores such a
+    /// permission, although it permits nothing.
     fn try_from(permission: authpb::Permission) -> Result<Permission, Error> {
         let kind = match Type::try_from(permission.perm_type) {
             Ok(Type::Read) => PermissionKind::Read,

@@ -1,8 +1,8 @@
 //! Converts request messages into the state machine's commands.
 //!
-//! Source: the field comments of etcd's `rpc.proto`, and for transactions the observed rules of
-//! `applyCompare`: an operand that does not belong to the compared field counts as absent, that is, zero or
-//! empty.
+//! Source: the field comments of etcd's `rpc.proto`, and for transactions the observed behaviour of etcd's
+//! function `applyCompare`: an operand that does not belong to the compared field counts as absent, that is,
+//! zero or empty.
 
 use bytes::Bytes;
 use quorate_kv::{
