@@ -5,7 +5,7 @@
 //! | consensus | `checks` |
 //! | keyspaces | `store`, `rights` |
 //! | nothing is committed that was not chosen | `chosen_first` |
-//! | what a log must have after a restart | `log_recovery` |
+//! | what a log must contain after a restart | `log_recovery` |
 //! | atomic commit, and how long sites are in doubt | `commit`, `doubts` |
 //! | statistics, failures | `report` |
 //!
@@ -23,7 +23,7 @@
 //! | ReplicaKept: no node removes a replica that is a voter | at every removal |
 //! | LogWorks: the log accepts every write unless its disk has failed | at every write |
 //! | SnapshotImage, Wire: everything that arrives decodes to what was sent | at every message |
-//! | KeysFollow, LookupCorrect, LookupAnswered: `quorate_sim_nodes::chord`; LookupOnce: no lookup has two results | during recovery; always |
+//! | KeysFollow, LookupCorrect, LookupAnswered: see `quorate_sim_nodes::chord`; LookupOnce: no lookup has two results | during recovery; LookupOnce always |
 //! | Liveness: the cluster recovers within a bounded time | during recovery |
 //! | NoPanic: no assertion fails. BoundedWork: messages do not cause ever more messages | always |
 

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! A message is drawn when it arrives or, if it never does, when it is sent. `┃` is a node that believes that
-//! it is the leader, `╎` a paused node; a node that is down has no line. Background messages are left out. Of
-//! the early part of a long run, only elections and faults are shown.
+//! it is the leader, `╎` a paused node; a node that is down has no line. Background messages, such as
+//! heartbeats, are left out. Of the early part of a long run, only elections and faults are shown.
 
 use std::fmt::Write;
 
@@ -120,7 +120,7 @@ fn choose(weights: &[Weight], limit: usize) -> Vec<bool> {
 
 fn weight(event: &TraceEvent) -> Weight {
     match event {
-        // The message is drawn when it arrives.
+        // A message that will arrive is drawn at its `Receive` event instead.
         TraceEvent::Send { delivery: Delivery::Arrives(_), .. } => Weight::None,
         TraceEvent::Send { label, .. } | TraceEvent::Receive { label, .. } => match label {
             Some(label) if label.background => Weight::None,

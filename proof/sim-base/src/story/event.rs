@@ -1,7 +1,8 @@
 //! Everything that can happen in a run. Transcripts, trace files and diagrams are made of these events.
 //!
-//! Nodes are numbered from 1, as by their ids; clients and watchers from 0. A message gets a number when it
-//! is sent and keeps it until it arrives, so a diagram can connect both ends of an arrow.
+//! Nodes are identified by their ids, which start at 1; clients and watchers are numbered from 0. A message
+//! gets a number when it is sent and keeps it until it arrives, so a diagram can connect both ends of an
+//! arrow.
 
 use std::fmt;
 
@@ -19,7 +20,8 @@ pub struct TraceEntry {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// The message will arrive at these times, unless the link is cut or the node is down by then.
+    /// The message will arrive at these times (several if it is duplicated), unless the link is cut or the
+    /// receiver is down by then.
     Arrives(Vec<u64>),
     /// The network loses the message.
     Lost,
@@ -63,7 +65,7 @@ pub enum TraceEvent {
         to: u64,
         why: &'static str,
     },
-    /// The role, the round or the leader that a node follows has changed.
+    /// A node's role, its round or its leader has changed.
     Role {
         node: u64,
         role: Role,

@@ -1,8 +1,8 @@
-//! Trace files: JSON lines, one for each event, between a header and an end.
+//! Trace files: JSON lines. There is a header line, one line for each event, and a final line with the
+//! result.
 //!
 //! `docs/develop/trace.md` describes the format. A change of the format increments [`FORMAT_VERSION`].
-//! Numbers that may exceed 2^53, the greatest that every JSON reader represents exactly, are written as
-//! strings.
+//! Numbers that may exceed 2^53 are written as strings, because some JSON readers would round them.
 
 use std::io::{self, Write};
 

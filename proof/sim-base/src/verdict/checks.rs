@@ -1,14 +1,14 @@
 //! The observers of the replicas in a run. They see all nodes at once, and check the properties of consensus.
 //!
-//! Each property is implemented in a file of its own in `quorate-checker`; here they receive their events.
-//! During the run: ElectionSafety, LeaderCompleteness, CommittedStable, StateHash, PromiseKept,
-//! OneValuePerBallot, ChosenStays, ChosenFirst, and the invariants of every core; for protocols with dense
-//! logs also LogMatching, Integrity, LocalPrimaryOrder and GlobalPrimaryOrder. The observers of the data are
-//! in [`super::store`]. This module also checks:
+//! Each property is implemented in a file of its own in `quorate-checker`; this module passes the run's
+//! events to these checkers. The following are checked during the run: ElectionSafety, LeaderCompleteness,
+//! CommittedStable, StateHash, PromiseKept, OneValuePerBallot, ChosenStays, ChosenFirst, and the invariants
+//! of every core; for protocols with dense logs also LogMatching, Integrity, LocalPrimaryOrder and
+//! GlobalPrimaryOrder. The observers of the data are in [`super::store`]. This module also checks:
 //!
 //! | property | |
 //! |---|---|
-//! | TransferBeforeRemoval | a leader tries a transfer before it removes itself, if a successor responds |
+//! | TransferBeforeRemoval | if another voter responds, a leader tries to transfer its leadership before it removes itself |
 //! | ReplicaKept | no node removes a replica that votes in its group |
 //!
 //! Where the ballot of an entry can be replaced in place (`Caps::sparse_log`), entries are compared without
@@ -152,7 +152,7 @@ impl Checks {
         }
     }
 
-    /// Registers the next node as a member of this group.
+    /// Registers a new node, which gets the next index, as a member of `group`.
     pub fn add_node(&mut self, group: usize) {
         self.group_of.push(group);
     }
@@ -186,7 +186,7 @@ impl Checks {
         }
     }
 
-    /// Returns a unique timestamp for the history of requests.
+    /// Returns the next value of a logical clock, which orders the requests and replies in the history.
     pub fn next_timestamp(&mut self) -> u64 {
         self.last_timestamp += 1;
         self.last_timestamp
@@ -267,7 +267,7 @@ impl Checks {
         self.restarted(id, found);
     }
 
-    /// Records that all writes of a node up to this one are durable.
+    /// Records that all writes of a node up to `upto` are durable.
     pub fn durable(&mut self, ReplicaId { log, node }: ReplicaId, upto: Seq) {
         self.group(log).chosen_first.durable(node, upto);
     }
@@ -343,7 +343,7 @@ impl Checks {
         }
     }
 
-    /// Records and compares the digest of a node's state at an applied index.
+    /// Records the digest of a node's state at an applied index, and compares it with that of other replicas.
     pub fn state_hash(&mut self, ReplicaId { log, node }: ReplicaId, index: u64, hash: u64) {
         let verdict = self.group(log).hashes.observe(node, index, hash);
         self.check(verdict);

@@ -17,8 +17,8 @@
 //! In a dense log, an acceptance must also have the ballot of the committed entry. ChosenStays checks that a
 //! chosen value is never replaced.
 //!
-//! The quorum is that of the membership in force at the node that commits. A node whose disk fails later has
-//! accepted the value nevertheless, so acceptances are never taken back.
+//! The quorum is that of the membership in force at the node that commits. An acceptance still counts if the
+//! node's disk fails later.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -52,7 +52,7 @@ impl ChosenFirst {
         }
     }
 
-    /// Records that all writes of a node up to this one are durable.
+    /// Records that all writes of a node up to `upto` are durable.
     pub fn durable(&mut self, node: u64, upto: Seq) {
         let waiting = self.under_way.entry(node).or_default();
         let mut accepted = Vec::new();
@@ -62,8 +62,8 @@ impl ChosenFirst {
         self.accept(node, accepted);
     }
 
-    /// Records that a node has restarted and recovered this state. It may contain writes that reached the
-    /// disk although their completion was never reported.
+    /// Records that a node has restarted and recovered the state `found`, which may contain writes that
+    /// reached the disk although their completion was never reported.
     pub fn restarted(&mut self, node: u64, found: &Recovered, digest: impl Fn(&Entry) -> u64) {
         self.under_way.remove(&node);
         self.accept(node, found.entries.iter().map(|entry| accepted_of(entry, &digest)).collect());

@@ -1,11 +1,12 @@
 //! The properties of atomic commit, checked as records are applied, and how long sites are in doubt.
 //!
 //! A vote or a decision counts from the moment at which the first replica of its site applies the record,
-//! because by then the record is durable in the log of the site. Each replica reports it, and reports it
-//! again after a restart.
+//! because by then the record is durable in the log of the site. These checks see the same record several
+//! times: every replica reports it, and does so again after a restart.
 //!
-//! For AC5 (termination), everything counts as repaired once the faults have ended and each site has a
-//! driver, which is its leader. The time that a group takes to elect a leader is not a property of atomic
+//! The termination property (AC5 in Bernstein, Hadzilacos and Goodman) requires a decision once all failures
+//! are repaired. Here they count as repaired once the faults have ended and each site has a driver: a leader
+//! that runs the commit protocol. The time that a group takes to elect a leader is not a property of atomic
 //! commit; only the deadline of the whole recovery limits it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,8 +99,8 @@ impl CommitChecks {
         checks
     }
 
-    /// Records that a user of the lab has injected a fault into a run that had none. This turns off AC4 (no
-    /// abort without a cause), which holds only without failures.
+    /// Records that a user of the lab's web page has injected a fault into a run that had none. This turns
+    /// off AC4 (no abort without a cause), which holds only without failures.
     pub fn run_has_faults(&mut self) {
         self.faultless = false;
         self.non_triviality.failed();

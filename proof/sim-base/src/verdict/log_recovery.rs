@@ -1,8 +1,8 @@
 //! Property **LogRecovery**: a node that restarts recovers everything that was durable, or its log reports
 //! that it has lost entries to damage.
 //!
-//! * The promise is the durable one or a later one: the last write may have reached the disk before its
-//!   completion was reported. The same holds for what Zab calls currentEpoch.
+//! * The recovered promise is the last one known to be durable, or a later one: the last write may have
+//!   reached the disk before its completion was reported. The same holds for what Zab calls currentEpoch.
 //! * A dense log ends at or after the last durable entry, in the order of (round, index), or it reports that
 //!   it has lost the entries up to that one.
 //! * A sparse log (Paxos) still has every durable slot, under the same ballot or a later one, unless the slot
@@ -57,13 +57,13 @@ impl PendingWrites {
         self.changes.push_back((seq, change));
     }
 
-    /// Records where a dense log ends after the step that made the latest writes.
+    /// Records where a dense log ends after a step of the core. That end is noted on all writes of the step.
     pub fn log_ends_at(&mut self, held: LogId) {
         let new = self.changes.iter_mut().rev().take_while(|(_, change)| change.held.is_none());
         new.for_each(|(_, change)| change.held = Some(held));
     }
 
-    /// Records that all writes up to this one are durable.
+    /// Records that all writes up to `upto` are durable, and applies their changes to `durable`.
     pub fn durable(&mut self, upto: Seq, durable: &mut DurableLog) {
         while let Some((_, change)) = self.changes.pop_front_if(|(seq, _)| *seq <= upto) {
             (durable.promised, durable.joined) = change.meta.unwrap_or((durable.promised, durable.joined));
@@ -95,7 +95,7 @@ pub fn last_entry(found: &Recovered) -> LogId {
 }
 
 impl DurableLog {
-    /// Returns the id of the last entry.
+    /// Returns the id of the last entry that the log has held, even if damage has destroyed it since.
     pub fn ends_at(&self) -> LogId {
         self.held
     }

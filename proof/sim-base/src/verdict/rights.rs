@@ -1,8 +1,8 @@
 //! Property **Rights**: a user's request is carried out if and only if the user has the permissions for it at
 //! that point of the log.
 //!
-//! The model is as naive as can be: one restricted user, and the set of keys that its role may read and
-//! write.
+//! The model is as simple as possible: it has one restricted user, and the set of keys that its role may read
+//! and write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ struct Model {
 /// The observer of one keyspace.
 #[derive(Default)]
 pub struct Rights {
-    /// The permission models, by the log index from which each holds.
+    /// The history of the permissions. Each version is stored under the log index at which it took effect.
     models: BTreeMap<u64, Model>,
     /// The guest's proposals, each identified by its origin and its number.
     of_guest: BTreeSet<(u64, u64)>,

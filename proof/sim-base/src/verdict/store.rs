@@ -2,13 +2,13 @@
 //! first replica that applied it. StateHash and CommittedStable ensure that all other replicas made the same
 //! changes.
 //!
-//! These are checked besides the properties of `quorate-checker`:
+//! Besides the properties of `quorate-checker`, this module checks the following:
 //!
 //! | property | |
 //! |---|---|
 //! | LeaseNotEarly | no lease is revoked before it expires on the fastest clock |
 //! | Quota | a replica proposes no put that would exceed the quota, and none during a `NOSPACE` alarm |
-//! | Atomicity | a transaction writes in all its keyspaces or in none; in all if its client saw it succeed |
+//! | Atomicity | a transaction writes in all its keyspaces or in none, and in all if its client saw success |
 //! | CommitVisible | a later request for one of the transaction's keys sees its effect |
 
 use std::collections::BTreeMap;
@@ -40,12 +40,12 @@ pub struct History {
     leases: BTreeMap<LeaseId, u64>,
 }
 
-/// A transaction that puts one value under one key of several keyspaces.
+/// A transaction that puts the same key and value into several keyspaces.
 pub struct Transaction {
     pub groups: Vec<GroupId>,
     pub key: Bytes,
     pub value: Bytes,
-    /// The time at which the client was told that the transaction committed its puts.
+    /// The timestamp at which the client was told that the transaction had committed its puts.
     pub told: Option<u64>,
 }
 
