@@ -125,8 +125,8 @@ pub(crate) fn read_leases(database: &mut Database) -> Result<Vec<(LeaseId, i64)>
     Ok(leases)
 }
 
-/// Reads the alarms. They name members of the old cluster, so no member of the new one clears them: an
-/// operator has to.
+/// Reads the alarms. They name members of the old cluster, and are imported as not automatic (`false`), so
+/// only an operator can clear them.
 fn read_alarms(database: &mut Database) -> Result<Option<Maintenance>, SnapshotError> {
     let mut all = Maintenance::default();
     database.visit_named("alarm", "an alarm is malformed", &mut |key, _| {

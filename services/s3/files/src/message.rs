@@ -86,7 +86,7 @@ pub enum Response {
     Clock {
         wall_ms: u64,
     },
-    /// Bucket ids, each with its creation time since the Unix epoch.
+    /// Bucket ids, each with its creation time in milliseconds since the Unix epoch.
     Dates(Vec<(u32, u64)>),
     Health(Health),
 }

@@ -26,8 +26,9 @@ pub struct List {
     pub after_version: Option<VersionId>,
     /// The maximum number of entries and folders together, capped at [`MAX_PAGE`](crate::MAX_PAGE).
     pub limit: u32,
-    /// The revision of the first page, so that all pages show one moment; 0 for the current revision. If the
-    /// revision has been compacted, the current one is used: S3's clients cannot handle a token that expires.
+    /// The revision to read at; 0 for the current one. Later pages pass the revision of the first page, so
+    /// that all pages show one moment. If the revision has been compacted, the current one is used: S3's
+    /// clients cannot handle a token that expires.
     pub revision: i64,
 }
 

@@ -1,4 +1,4 @@
-//! A connection to the S3 port: HTTP/1, on the object store's threads.
+//! Serves the connections to the S3 port with HTTP/1, on the object store's threads.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use quorate_node::ports::{Accepted, Frontend};
 use quorate_node::{NodeContext, Task};
 use tokio::runtime::Handle;
 
-/// How long a connection may be idle, or take for the headers of a request. Longer than the SDKs keep idle
-/// connections, so that they do not send a request on one that is being closed.
+/// How long a connection may be idle, or take to send the headers of a request. This is longer than the SDKs
+/// keep idle connections, so that they do not send a request on a connection that the member is closing.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The maximum size of the first line and the headers of a request, which any client can make the member
@@ -22,7 +22,8 @@ const HEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_HEAD_BYTES: usize = 32 << 10;
 
 /// The maximum number of unsent bytes that the kernel buffers for a client. By default it buffers megabytes.
-/// While a slow client reads those, the member can write nothing, and would take the client for stalled.
+/// While a slow client drains such a buffer, the member can write nothing, and would wrongly conclude that
+/// the client has stalled.
 const MAX_UNSENT_BYTES: u32 = 512 << 10;
 
 /// The maximum number of connections without a verified signature. Each can make the member hold about

@@ -1,4 +1,4 @@
-//! The member as the [`BucketHost`] of its object store.
+//! Implements [`BucketHost`], which gives the object store access to the replicas of buckets.
 
 use std::sync::Arc;
 

@@ -2,10 +2,10 @@
 //!
 //! The first rule that applies decides:
 //! 1. The root key may do everything.
-//! 2. Keys with `admin`, and no others, may read, write and delete the policy, whatever it says. So a policy
+//! 2. Only keys with the grant `admin` may read, write and delete the policy, whatever it says. So a policy
 //!    that locks everybody out can still be replaced.
-//! 3. What the bucket's policy denies is denied.
-//! 4. What a grant or the policy allows is allowed.
+//! 3. An action that the bucket's policy denies is denied.
+//! 4. An action that the key's grant for the bucket or the policy allows is allowed.
 //!
 //! The same effect can often be requested under several action names, and a grant allows all of them. So a
 //! denial must cover the other names, too:
@@ -13,9 +13,9 @@
 //! | a denial of | also refuses |
 //! |---|---|
 //! | an action on an object | that action on its null version and on its current version, named by their ids |
-//! | `DeleteObjectVersion` | a delete or a rename that leaves no version behind: one while versioning is not enabled |
+//! | `DeleteObjectVersion` | a delete or a rename while versioning is not enabled, since it leaves no version behind |
 //! | `ListBucket` | the listing of versions |
-//! | `GetObjectTagging`, `PutObjectTagging` | a copy or a rename that takes tags along |
+//! | `GetObjectTagging`, `PutObjectTagging` | a copy or a rename that carries the object's tags over |
 
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -84,8 +84,7 @@ impl Gate {
     }
 
     pub async fn rights<'a>(&'a self, caller: Caller<'_>, bucket: &'a str) -> S3Result<Rights<'a>> {
-        // This also blocks access to the store's own buckets, whose names begin with a dot and so
-        // are invalid.
+        // This also blocks access to the store's own buckets, because a leading dot makes a name invalid.
         if !is_bucket_name(bucket) {
             return Err(s3_error!(InvalidBucketName, "{bucket:?} is not the name of a bucket"));
         }
@@ -194,7 +193,7 @@ impl Rights<'_> {
         match (self.check_not_denied(action, on), version) {
             (Ok(()), _) => Ok(Condition::Always),
             (Err(denial), VersionId::Null) => Err(denial),
-            // Boxed, so that the future of a read stays small.
+            // This rarely needed future is boxed, so that it does not enlarge the future of every read.
             (Err(denial), VersionId::Number(number)) => {
                 Box::pin(self.while_noncurrent(key, number)).await?.ok_or(denial)
             }
@@ -248,9 +247,9 @@ impl Rights<'_> {
         }
     }
 
-    /// Fails unless the caller has at least the grant `least` on this bucket, or the policy
-    /// allows it some action that needs such a grant. This is a preliminary check, for requests
-    /// whose body says which rights they need.
+    /// Fails unless the caller has at least the grant `least` on this bucket, or the policy allows it some
+    /// action that needs such a grant. This is a preliminary check, for requests whose exact rights can be
+    /// checked only after their body has been read.
     pub fn check_any(&self, least: Access) -> S3Result<()> {
         let id = self.key.as_ref().map(|key| key.id.as_str());
         if self.access() >= Some(least) || self.policy.as_ref().is_some_and(|it| it.has_allowance(id, least))
@@ -304,7 +303,7 @@ impl Rights<'_> {
     }
 }
 
-/// The gate, behind the interfaces that `s3s` calls.
+/// Adapts the gate to the traits through which `s3s` looks up secret keys and checks access.
 pub struct Hooks(pub Arc<Gate>);
 
 #[async_trait::async_trait]
@@ -316,7 +315,7 @@ impl S3Auth for Hooks {
 
 #[async_trait::async_trait]
 impl s3s::access::S3Access for Hooks {
-    /// Lets requests without a signature pass, too: each operation asks for its own rights.
+    /// Lets requests without a signature pass, too: each operation checks the caller's rights itself.
     async fn check(&self, request: &mut s3s::access::S3AccessContext<'_>) -> S3Result<()> {
         let (caller, operation) = (request.credentials().cloned(), request.s3_op().name().to_owned());
         unguarded(pin!(admit(&self.0, caller.as_ref(), &operation, request.extensions_mut()))).await

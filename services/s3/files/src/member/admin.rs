@@ -10,9 +10,9 @@ use crate::command::Command;
 use crate::error::Error;
 
 impl ObjectStore {
-    /// Applies the lifecycle rules, and sweeps every bucket now. Garbage is removed only when it is two
-    /// epochs old, so it takes two calls to remove all garbage that exists now. Uploads and downloads that
-    /// last across both calls may fail.
+    /// Applies the lifecycle rules, and sweeps every bucket now. A blob is not removed until two epochs after
+    /// its upload began, so it takes two calls to remove all garbage that exists now. Uploads and downloads
+    /// that last across both calls may fail.
     ///
     /// # Errors
     /// A bucket does not answer.

@@ -51,7 +51,8 @@ impl World {
 pub struct Cluster(Arc<Mutex<World>>);
 
 impl Cluster {
-    /// Creates a cluster with a member for each clock, and the bucket `b` on all of them.
+    /// Creates a cluster with a member for each clock offset in `ahead_ms`, and the bucket `b` on all
+    /// members.
     pub fn new(ahead_ms: &[i64]) -> Self {
         let ahead_ms: BTreeMap<u64, i64> = (1..).zip(ahead_ms.iter().copied()).collect();
         let replicas: Vec<u64> = ahead_ms.keys().copied().collect();
@@ -159,7 +160,7 @@ impl Host for Process {
         world.queries += 1;
         let replicas = world.replicas(bucket);
         // A bucket with replicas on all members answers even if most members are down. This lets a test read
-        // the bucket while the clock check has no majority.
+        // the bucket while too few members are up to confirm the time.
         let is_stuck = replicas.len() < world.ahead_ms.len()
             && 2 * replicas.iter().filter(|member| world.down.contains(member)).count() > replicas.len();
         if is_stuck { Box::pin(pending()) } else { at_once(world.buckets[&bucket].query(query)) }

@@ -150,8 +150,8 @@ fn null_versions_that_come_and_go_while_the_index_is_built_are_found() {
     };
     for step in 0.. {
         let outcome = apply(&mut state, Command::BuildIndexes);
-        // Alternately add and remove a null version (a delete marker) of two keys. The key `a` lies in the
-        // part that the index has covered, and `z` in the part that it covers last.
+        // Alternately add and remove a null version (a delete marker) of two keys. The index is built in key
+        // order, so it already covers the key `a`, and reaches `z` last.
         for key in ["a", "z"] {
             let version = (step % 2 == 1).then_some(VersionId::Null);
             apply(&mut state, Command::DeleteEach(vec![delete(key, version)]));

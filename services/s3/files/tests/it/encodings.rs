@@ -1,4 +1,4 @@
-//! The encodings of what buckets store and members exchange do not change.
+//! Tests that the encodings of the buckets' records and of the messages between members do not change.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -17,7 +17,7 @@ fn check<T: Encode + Decode + Debug>(name: &str, samples: impl IntoIterator<Item
     encodings::check(&format!("tests/encodings/{name}-level-5.txt"), &form, samples);
 }
 
-/// Returns commands in an order in which they can be applied, so that they leave every kind of record.
+/// Returns commands that, when applied in this order, leave every kind of record in the bucket.
 fn commands() -> Vec<Command> {
     let (key, pairs) = (|| String::from("k"), || vec![("n".to_owned(), "v".to_owned())]);
     let checksum = Some(Checksum { algorithm: "CRC32".into(), value: "AAAAAA==".into() });

@@ -1,4 +1,4 @@
-//! Lifecycle rules delete nothing because of a stale listing or a wrong clock.
+//! Tests that neither a stale listing nor a wrong clock makes lifecycle rules delete something wrongly.
 
 use quorate_files::{
     Answer, Attributes, Candidate, Command, Condition, Content, Delete, Error, List, MAX_PAGE, NewObject,
@@ -212,8 +212,8 @@ fn wrong_clocks_of_a_minority_expire_nothing_early_whoever_writes_and_sweeps() {
                 cluster.world().down.extend(down);
                 assert_eq!(cluster.sweep(sweeper), Ok(()));
                 assert_eq!((cluster.versions().len(), cluster.uploads()), (1, 1), "{case}");
-                // With three members that all run, expiry must happen on day 7. In the other cases a wrong
-                // clock may delay it by up to a year.
+                // If the cluster has three members and none is down, expiry must happen on day 7. In the
+                // other cases a wrong clock may delay it by up to a year.
                 cluster.pass_days(if clocks.len() == 3 && down.is_empty() { 1 } else { 366 });
                 assert_eq!(cluster.sweep(sweeper), Ok(()));
                 assert_eq!((cluster.versions().len(), cluster.uploads()), (0, 0), "{case}");

@@ -119,8 +119,8 @@ fn poll<T>(future: impl Future<Output = T>) -> Poll<T> {
     std::pin::pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// Tests a rule of `member/moves.rs` in `quorate-volumes`. Without it, two members could both remove a block,
-/// each because the other has confirmed that it has a copy.
+/// Tests a rule of `member/moves.rs` in `quorate-volumes`. Without the rule, two members could both remove a
+/// block, each because the other has confirmed that it has a copy.
 #[test]
 fn a_member_confirms_no_block_that_it_is_about_to_remove() {
     let host = Arc::new(Script::default());

@@ -132,8 +132,8 @@ impl Model {
     }
 }
 
-/// Returns a name from a small alphabet, so that keys collide. It includes the least and the greatest
-/// character.
+/// Returns a name from a small alphabet, so that keys collide. The alphabet includes the lowest and the
+/// highest character.
 fn name(random: &mut Random, least: u64, most: u64) -> String {
     (0..random.between(least, most))
         .map(|_| ['a', 'a', '/', '/', '\0', char::MAX][random.below(6) as usize])

@@ -1,5 +1,5 @@
-//! Members with their background tasks and their disks, in one thread and in virtual time. Consensus is one
-//! shared state, and disks are maps.
+//! A test cluster that runs its members' background tasks in one thread and in virtual time. Instead of
+//! running consensus, the members share one copy of each group's state. Their disks are in-memory maps.
 //!
 //! The simulator checks that nothing is lost under random faults. These scripted tests check what one given
 //! fault costs, and how it is reported.
@@ -20,7 +20,7 @@ const STEP_MS: u64 = 5;
 /// The time after which a call fails without an answer.
 const CALL_TIMEOUT_MS: u64 = 12_000;
 
-/// Tasks, each with its member.
+/// Tasks, each with the id of the member that runs it.
 type Tasks = Vec<(u64, Task<'static, ()>)>;
 
 pub const OPTIONS: Options = Options {
@@ -58,7 +58,7 @@ pub struct World {
     pub now_ms: u64,
     pub level: u32,
     pub machines: BTreeMap<u64, Machine>,
-    /// Buckets without a majority.
+    /// The ids of the buckets that do not answer, as if they had lost their majority.
     pub silent: BTreeSet<u32>,
     /// The number of queries that buckets have received. Each is linearizable, so it would wake a real group.
     pub queries: u64,
@@ -148,7 +148,7 @@ impl Cluster {
         self.run(self.sleep(ms));
     }
 
-    /// Lets the members work until a future has ended.
+    /// Runs the members' tasks until `future` has completed.
     pub fn run<T>(&self, future: impl Future<Output = T>) -> T {
         let (mut future, context) = (std::pin::pin!(future), &mut Context::from_waker(Waker::noop()));
         for _ in 0..600_000 / STEP_MS {

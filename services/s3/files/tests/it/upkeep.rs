@@ -1,4 +1,5 @@
-//! Tests the cost of repair, sweep, scrub and moves, and that nothing blocks them.
+//! Tests the cost of repair, sweep, scrub and moves, and that faults and restarts do not keep them from
+//! finishing.
 
 use std::collections::BTreeSet;
 
