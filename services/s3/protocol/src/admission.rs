@@ -2,12 +2,13 @@
 //!
 //! A request is admitted once `s3s` has verified its signature, and before its body is read. It takes leases
 //! (reservations in a memory budget) for the most memory that it will hold, and keeps them until its answer
-//! is written to the connection. Small requests need none: the bound on connections covers them.
+//! is written to the connection. Small requests need no lease: the limit on the number of connections already
+//! bounds their memory.
 //!
 //! | request | budget | size of the lease |
 //! |---|---|---|
-//! | with XML or JSON | bodies | its length, several times: it is parsed, made a command, and answered |
-//! | a form | bodies, blocks | its length, plus what an upload takes |
+//! | with XML or JSON | bodies | a multiple of the body's length, for the parsed document, the command and the answer |
+//! | a form (a browser's POST upload) | bodies, blocks | the body's length, plus the lease of an upload |
 //! | a listing | bodies | an estimate, and then the length of its answer |
 //! | an upload, a copy | blocks | the blocks in flight |
 //! | a download | blocks | the blocks that it reads ahead, or one small piece if memory is short |
@@ -33,7 +34,7 @@ pub const SMALL_BYTES: usize = 16 << 10;
 /// The memory that an upload reserves for one signed `aws-chunked` chunk. SDKs send no larger chunks.
 pub const USUAL_CHUNK_BYTES: usize = 1 << 20;
 
-/// The most that the HTTP library reads from a connection at a time.
+/// The maximum number of bytes that the HTTP library reads from a connection at a time.
 const READ_BYTES: usize = 512 << 10;
 
 const DOCUMENT_COPIES: usize = 4;
@@ -71,7 +72,8 @@ pub struct Demand {
     pub has_signed_chunks: bool,
 }
 
-/// Bytes with a guard, such as a lease, that is dropped only once the connection has written them.
+/// Bytes that own a guard, such as a lease. The guard is dropped only once the connection has written the
+/// bytes.
 struct Guarded<T> {
     bytes: Bytes,
     _guard: T,
@@ -151,7 +153,7 @@ impl Ticket {
         if bytes == 0 {
             return Ok(None);
         }
-        // Boxed, so that the future of a small request stays small.
+        // Box the wait, so that it does not enlarge the future of a small request, which never gets here.
         Box::pin(budget.acquire(self.client(), bytes)).await.map(Some).map_err(slow_down)
     }
 

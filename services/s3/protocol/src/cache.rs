@@ -2,9 +2,9 @@
 //! write of the store.
 //!
 //! Invariants:
-//! 1. A value is served only if its read began less than [`LIFETIME`] ago. So a change holds at every member
-//!    after that time.
-//! 2. A read that began before a call of [`Cache::forget`] is not kept. So a change holds at once at the
+//! 1. A value is served only if its read began less than [`LIFETIME`] ago. So every member sees a change
+//!    after that time at the latest.
+//! 2. A read that began before a call of [`Cache::forget`] is not cached. So a change is seen at once by the
 //!    member that made it.
 
 use std::collections::HashMap;
@@ -20,7 +20,7 @@ pub struct Cache<T>(Mutex<State<T>>);
 
 struct State<T> {
     entries: HashMap<String, (Instant, T)>,
-    /// Counts the calls of `forget`.
+    /// Counts the calls of `forget`. A value is not cached if this count changed while it was being read.
     generation: u64,
 }
 

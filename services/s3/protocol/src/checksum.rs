@@ -13,7 +13,8 @@ use s3s::{S3Result, s3_error};
 
 use crate::text::{from_hex, header, hex, set_header};
 
-/// How the checksum of a multipart upload is made: of all its bytes, or of the checksums of its parts.
+/// The checksum types of a multipart upload: the checksum is computed over all its bytes (`FULL_OBJECT`), or
+/// over the checksums of its parts (`COMPOSITE`).
 pub const FULL_OBJECT: &str = "FULL_OBJECT";
 pub const COMPOSITE: &str = "COMPOSITE";
 
@@ -148,7 +149,7 @@ impl Hasher {
     }
 }
 
-/// Computes the ETag of an object that is stored in one piece.
+/// Computes the ETag of an object that is not uploaded in parts.
 #[derive(Default)]
 pub struct ETagHasher(Md5);
 

@@ -51,8 +51,9 @@ pub const OF_COPY: Names = [
     "x-amz-copy-source-if-modified-since",
 ];
 
-/// Returns false if the client has this version already. An ETag takes precedence over a date, and an invalid
-/// date is ignored.
+/// Evaluates the conditional headers of a read. Returns false if `If-None-Match` or `If-Modified-Since` shows
+/// that the client already has this version. An ETag takes precedence over a date, and an invalid date is
+/// ignored.
 ///
 /// # Errors
 /// `If-Match` or `If-Unmodified-Since` does not hold.

@@ -1,4 +1,4 @@
-//! The errors of the object store, as S3's codes.
+//! Maps the errors of the object store to S3's error codes.
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, StatusCode};

@@ -6,7 +6,8 @@ use std::fmt;
 
 use serde_core::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// Fails if a JSON object has duplicate keys. Only the keys of the objects being parsed are kept in memory.
+/// Fails if a JSON object has duplicate keys. No document is built in memory: only the keys of the objects
+/// that are still being parsed are kept.
 pub fn check_unique_names(text: &[u8]) -> Result<(), serde_json::Error> {
     serde_json::from_slice(text).map(|Unique| ())
 }

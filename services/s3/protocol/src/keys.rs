@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::cache::Cache;
 
-/// The bucket that has the access keys.
+/// The bucket that stores the access keys.
 pub const BUCKET: &str = ".keys";
 
 const MAX_GRANTS: usize = 100;
@@ -88,7 +88,8 @@ impl Grant {
 
     fn is_valid(&self) -> bool {
         match self.bucket.strip_suffix('*') {
-            // A prefix is valid if some bucket name begins with it.
+            // A prefix is valid if it can be extended to a valid bucket name, which has at least 3
+            // characters.
             Some(prefix) => [prefix, &format!("{prefix}a"), &format!("{prefix}aaa")]
                 .into_iter()
                 .any(s3s::path::check_bucket_name),

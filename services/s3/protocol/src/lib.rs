@@ -6,11 +6,11 @@
 //! | module | does |
 //! |---|---|
 //! | `service` | receives every request; answers CORS preflights and adds CORS headers, using `cors` |
-//! | `request` | before any signature is verified: refuses what is not supported, and bounds the body |
+//! | `request` | before any signature is verified: refuses unsupported requests, and limits the size of the body |
 //! | `admission` | once the signature is verified: bounds what the request holds in memory |
 //! | `access` | decides with `keys` and `policy` what the caller may do |
-//! | `xml` | reads a document whole, or refuses it |
-//! | `operations` | one command or query of a bucket for each request, wherever that is possible |
+//! | `xml` | parses an XML body, and refuses it rather than ignore any part of it |
+//! | `operations` | turns each request into a single command or query of a bucket, where possible |
 //!
 //! Invariants:
 //! 1. An operation gets a bucket only from `access`, by naming an action that the caller may perform.

@@ -1,4 +1,4 @@
-//! S3's operations, each as commands and queries of a bucket.
+//! Implements S3's operations with the commands and queries of a bucket.
 //!
 //! | module | has |
 //! |---|---|
@@ -120,8 +120,8 @@ impl Operations {
             }
             Some((Kind::Rename, target)) => Box::pin(call.rename(&target)).await,
             Some((Kind::Transaction, target)) => Box::pin(call.transaction(&target, body)).await,
-            // A form is first sent here without its file, only to have its signature verified and
-            // be admitted.
+            // A POST form first passes through here without its file, only so that its signature is verified
+            // and the request is admitted. Nothing is stored on that pass.
             Some((Kind::Form, _)) => Ok(S3Response::new(Body::empty())),
             Some((Kind::Other, _)) | None => Err(s3_error!(InternalError, "the request has no route")),
         }

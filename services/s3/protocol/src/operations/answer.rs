@@ -1,4 +1,4 @@
-//! Answers of the operations that `s3s` does not route.
+//! Builds the answers of the operations that this crate routes itself, instead of leaving them to `s3s`.
 
 use s3s::xml::Serialize;
 use s3s::{Body, S3Response, S3Result};

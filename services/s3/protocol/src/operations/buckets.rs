@@ -21,7 +21,7 @@ use crate::xml::schema::NewBucket;
 const MAX_DOCUMENT_BYTES: usize = 64 << 10;
 
 impl Call<'_> {
-    /// Returns the bucket, after checking an action on the bucket itself.
+    /// Checks that the caller may perform `action` on the bucket itself, and returns the bucket.
     pub(super) async fn bucket(&self, action: Action, name: &str) -> S3Result<Bucket> {
         self.gate.open(self.caller(), action, name, Resource::Bucket).await
     }

@@ -1,5 +1,6 @@
-//! An operation with its checks. The checks verify that the state which was read to prepare the operation is
-//! unchanged. Checks and operation run as one command, so no other change can come between them.
+//! Runs an operation together with checks. Preparing the operation has read some state, and the checks verify
+//! that this state is unchanged. Checks and operation run as one command, so no other change can come between
+//! them.
 
 use quorate_files::{Bucket, Changed, Command, Error, Operation, Outcome};
 use s3s::{S3Result, s3_error};

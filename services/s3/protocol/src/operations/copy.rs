@@ -33,9 +33,9 @@ use crate::error::{OrS3, from_files};
 use crate::request::Target;
 use crate::text::{header, parse_version, timestamp, version_text};
 
-/// How long a copy may run before the server sends the status 200 to keep the connection alive. The headers
-/// of the result are lost from then on. So the delay is longer with versioning, where a header carries the
-/// new version's id. Most SDKs wait for 30 s or more.
+/// How long a copy may run before the server sends the status 200 to keep the connection alive. The result's
+/// headers can no longer be sent after that. So the delay is longer with versioning, where a header carries
+/// the new version's id. Most SDKs wait for 30 s or more.
 const SILENCE: Duration = Duration::from_secs(2);
 const SILENCE_WITH_VERSIONING: Duration = Duration::from_secs(20);
 
@@ -70,9 +70,9 @@ struct Plan {
     key: String,
     attributes: Attributes,
     condition: Condition,
-    /// The check that the tags are unchanged, only for a copy of an object onto itself. Such a copy
-    /// depends on the tags that it has read: they determine both the tags that it writes and the
-    /// rights that it needs.
+    /// The check that the tags are unchanged. It is set only for a copy of an object onto itself. Such a copy
+    /// depends on the tags that it has read: they determine both the tags that it writes and the rights that
+    /// it needs.
     tags_check: Option<Operation>,
     /// Hashes the bytes while they are copied. It is `None` if the copy shares the content of its source, so
     /// that no bytes are transferred.

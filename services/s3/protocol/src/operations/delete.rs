@@ -67,7 +67,8 @@ impl Call<'_> {
         })
     }
 
-    /// Serves `DeleteObjects`. The schema limits the objects in `named`, so they fit into one command.
+    /// Serves `DeleteObjects`. The XML schema limits the number of objects in `named`, so they fit into one
+    /// command.
     pub async fn delete_objects(&self, bucket: &str, named: dto::Delete) -> S3Result<DeleteObjectsOutput> {
         let rights = self.gate.rights(self.caller(), bucket).await?;
         let (mut deletes, mut permitted, mut results) = (Vec::new(), Vec::new(), Vec::new());
@@ -108,7 +109,7 @@ async fn prepare(rights: &Rights<'_>, object: &ObjectIdentifier) -> S3Result<(De
     let condition = match &object.e_tag {
         None => Condition::Always,
         Some(ETag::Strong(etag)) => if_match(etag),
-        // A weak ETag matches nothing, as in a header.
+        // A weak ETag matches nothing, as in the header `If-Match`.
         Some(ETag::Weak(_)) => Condition::Matches(Vec::new()),
     };
     let delete =

@@ -41,8 +41,8 @@ impl Pieces {
     }
 }
 
-/// Returns the body of a download. Waits for the first bytes, so that an object which cannot be read gets an
-/// error and not a broken 200.
+/// Returns the body of a download. Waits for the first bytes, so that an unreadable object yields an error
+/// status, not the status 200 with a truncated body.
 pub async fn body(
     bucket: &Bucket,
     content: &Content,

@@ -1,6 +1,6 @@
-//! The answer to a copy that takes long. Clients give up on a silent connection, so, as in S3, the status 200
-//! is sent before the result is known. Spaces follow, and then the result or `<Error>`, which SDKs check for.
-//! The headers of the result are lost.
+//! Keeps the connection alive during a slow copy. Clients give up on a silent connection, so, as in S3, the
+//! status 200 is sent before the result is known. Spaces follow, and then the result or `<Error>`, which SDKs
+//! check for. The result's headers cannot be sent, because the response has already begun.
 //!
 //! Once the status is sent, the answer's body drives the future of the copy. So the copy stops if the client
 //! disconnects.

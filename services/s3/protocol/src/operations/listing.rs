@@ -84,8 +84,9 @@ impl Encoding {
 }
 
 /// A page of ListObjectVersions. Versions and delete markers must form one sequence, by key and then newest
-/// first: clients treat that as the history of each key, and delete accordingly. The type in `s3s` has a
-/// separate list for each, so it is used only for the other fields (`head`).
+/// first: clients treat that as the history of each key, and decide from it which versions to delete. The
+/// type in `s3s` has separate lists for versions and markers, so it is used only for the other fields
+/// (`head`).
 struct VersionsPage {
     head: ListObjectVersionsOutput,
     entries: Vec<(String, Entry)>,

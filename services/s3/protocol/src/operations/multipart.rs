@@ -324,7 +324,8 @@ fn choose<'a>(uploaded: &'a [Part], named: &mut [CompletedPart]) -> S3Result<Vec
     named.iter_mut().map(find).collect()
 }
 
-/// Checks the sizes, and the client's claims about the whole object. Returns the checksum of the object.
+/// Checks the sizes of the parts and of the object, and the client's claims about the whole object. Returns
+/// the checksum of the object.
 fn check_whole(
     upload: &Upload,
     parts: &[&Part],

@@ -1,4 +1,5 @@
-//! GetObject, HeadObject and GetObjectAttributes: one query, and then the blocks.
+//! GetObject, HeadObject and GetObjectAttributes: each reads the object's record with one query, and
+//! GetObject then reads its blocks.
 
 use std::ops::Range;
 
@@ -23,7 +24,7 @@ use crate::text::{header, http_date, parse_version, set_header, timestamp, versi
 pub struct Found {
     pub bucket: Bucket,
     pub object: Object,
-    /// The version id for the answer. The null version is named only if it was requested.
+    /// The version id for the answer. For the null version, it is set only if the request named that version.
     pub version_id: Option<String>,
     /// If the object has tags that the caller may not read, the error with which reading them is refused.
     pub tags_refusal: Option<S3Error>,
@@ -51,7 +52,7 @@ pub async fn find(rights: &Rights<'_>, action: Action, key: &str, version: Optio
         Err(error @ (Error::NoSuchKey | Error::NoSuchVersion)) => from_files(error),
         Err(error) => return Err(from_files(error)),
     };
-    // As in S3, only callers who may list a bucket learn which keys it lacks.
+    // As in S3, only callers who may list a bucket learn that a key does not exist. Others are denied.
     rights.check(Action::ListBucket, Resource::Bucket)?;
     Err(error)
 }
@@ -203,7 +204,7 @@ impl Call<'_> {
     }
 }
 
-/// Converts a checksum for `GetObjectAttributes`, where S3 omits the number of parts.
+/// Converts a checksum for `GetObjectAttributes`, where S3 omits the suffix `-N` with the number of parts.
 fn describe_checksum(checksum: &quorate_files::Checksum) -> dto::Checksum {
     let checksum_type = Some(dto::ChecksumType::from_static(kind_of(checksum)));
     let mut described = dto::Checksum { checksum_type, ..Default::default() };

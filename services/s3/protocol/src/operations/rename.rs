@@ -1,8 +1,8 @@
 //! RenameObject, which S3 has for directory buckets. Here every bucket has it, and it also renames folders.
 //!
-//! The command decides all conditions. A `+` in the source's name can mean a space or a literal plus. If it
-//! was taken for a plus, and a single object is renamed, the command also checks that no object exists under
-//! the name with spaces in place of `+`.
+//! All conditions are evaluated when the command is applied. A `+` in the source's name can mean a space or a
+//! literal plus. If it was taken for a plus, and a single object is renamed, the command also checks that no
+//! object exists under the name with spaces in place of `+`.
 
 use quorate_files::{Bucket, Condition, Error, Operation};
 use s3s::{Body, S3Response, S3Result, s3_error};

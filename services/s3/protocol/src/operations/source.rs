@@ -1,9 +1,9 @@
-//! Which object a header names as the source of a copy or a rename.
+//! Decides which object a header names as the source of a copy or a rename.
 //!
 //! S3 reads `+` in that header as a space, and clients such as s5cmd rely on it. Other clients send a key's
 //! plus unescaped. So the name with spaces is preferred, and the literal name is used only if it alone
-//! exists; a rename is refused if both exist. The caller's rights do not affect the choice: they are checked
-//! afterwards, for the chosen name.
+//! exists; a rename is refused if both exist. Unless the caller may read neither name, its rights do not
+//! affect the choice: they are checked afterwards, for the chosen name.
 
 use quorate_files::{Bucket, Error, List, VersionId};
 use s3s::S3Result;
@@ -18,8 +18,8 @@ pub fn with_spaces(header: &str) -> String {
     header.replace('+', "%20")
 }
 
-/// A source name with `+` has two *readings*: one with spaces, and the literal one. This says under which of
-/// them an object or a folder exists.
+/// A source name with `+` has two *readings*: one with spaces, and the literal one. This enum says under
+/// which of the two names an object or a folder exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Readings {
     /// Only the name with spaces exists. This is also the result if neither name exists, if both names are
