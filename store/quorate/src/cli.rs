@@ -1,8 +1,8 @@
 //! The command line of `quorate`.
 //!
-//! `serve` is special: it takes etcd's flags in etcd's syntax ([`crate::flags`]). So does the whole binary if
-//! it is called `etcd`, for scripts that expect that name. All other commands are parsed by clap, which
-//! [`etcdctl_compat`] adapts to the command lines that etcdctl accepts.
+//! `serve` is special: it takes etcd's flags in etcd's syntax ([`crate::flags`]). If the binary is invoked
+//! under the name `etcd`, it acts as `serve`, for scripts that expect that name. All other commands are
+//! parsed by clap, which [`etcdctl_compat`] adapts to the command lines that etcdctl accepts.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -89,7 +89,7 @@ pub(crate) fn main() -> ExitCode {
             print!("{}", version());
             return ExitCode::SUCCESS;
         }
-        // `serve` is not parsed by clap, which treats dashes differently from Go.
+        // `serve` is not parsed by clap, because etcd's flags may have one dash or two, as is usual in Go.
         Some("serve") => return serve(line.into_iter().skip(2)).into(),
         _ => {}
     }

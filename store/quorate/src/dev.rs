@@ -3,9 +3,9 @@
 //! The members are the same as with `quorate serve`: each has its own log and state on disk and talks to the
 //! others over TCP; only the process is shared. Member i (from 0) serves clients on the client port plus
 //! `10 * i`, peers on the port after that, and [`s3`] on a third port. Without `--data-dir` the data lives in
-//! a new temporary directory that is removed at the end. With `--tls`, certificates are created there, and
-//! the members accept no connection without one. With a [`command`], the cluster stops when the command
-//! exits.
+//! a new temporary directory that is removed at the end. With `--tls`, certificates are created in the data
+//! directory, and the members accept no connection without a client certificate. With a [`command`], the
+//! cluster stops when the command exits.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -222,7 +222,7 @@ impl Dev {
         })
     }
 
-    /// Returns the variables by which a command finds this cluster.
+    /// Returns the environment variables by which a command finds this cluster.
     fn variables(&self, nodes: &[(Config, Node)], certificates: Option<&Certificates>) -> command::Variables {
         let urls: Vec<String> =
             nodes.iter().map(|(config, _)| config.advertise_client_urls[0].to_string()).collect();

@@ -187,8 +187,7 @@ impl Following {
             };
             match ended {
                 Err(error) if may_pass(&error) => {
-                    // Report an outage only once: stay silent unless a revision was copied since the last
-                    // report.
+                    // Report an outage once. Report again only if a revision was copied since then.
                     let at = Some(*applied.borrow());
                     if std::mem::replace(&mut lost_at, at) != at {
                         say(&format!("{error}; trying until it works"));

@@ -79,7 +79,8 @@ pub struct Defrag {
 }
 
 impl Defrag {
-    /// Defragments the servers one at a time, because some servers do not answer meanwhile.
+    /// Defragments the servers one at a time, because a server may not answer requests while it is being
+    /// defragmented.
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         if let Some(directory) = self.data_dir {
             return Err(ClientError::Input(format!(

@@ -1,4 +1,4 @@
-//! Members by their names: in arguments, and in what commands print.
+//! Translates between the names and ids of members, for arguments and for output.
 
 use std::convert::Infallible;
 use std::str::FromStr;
@@ -43,13 +43,14 @@ impl Names {
         Ok(answer.members.into_iter().map(|member| (member.id, member.name)).collect())
     }
 
-    /// Lists the members for a table. The other formats are read by scripts, and keep showing ids.
+    /// Reads the names if the output is a table. For the other formats it returns no names, because scripts
+    /// read those formats and expect ids.
     pub(super) async fn for_table(context: &Context) -> Result<Names, ClientError> {
         if context.output.is_table() { Names::read(context).await } else { Ok(Names::default()) }
     }
 
-    /// Returns the id of a member. A text such as `a` can be both an id and a name: it is an id if a member
-    /// has that id, or if none has that name. So an unknown id is left for the server to check.
+    /// Returns the id of a member. A text such as `a` can be both an id and a name: it is taken as an id if a
+    /// member has that id, or if no member has that name. So an unknown id is left for the server to check.
     pub(super) fn resolve(&self, MemberArgument(text): &MemberArgument) -> Result<u64, ClientError> {
         let named = self.0.iter().filter(|(_, name)| !name.is_empty() && name == text);
         let named: Vec<u64> = named.map(|(id, _)| *id).collect();

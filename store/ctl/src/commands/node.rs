@@ -106,7 +106,7 @@ async fn set(
 }
 
 /// Waits until all replicas and blocks have left a member. That takes longer the more data the member has, so
-/// it gives up only if the move stalls.
+/// without `--command-timeout` this function gives up only if the move stalls.
 async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, ClientError> {
     let context = &context.without_end();
     let (mut progress, mut last, mut changed) = (Progress::default(), String::new(), Instant::now());
@@ -129,8 +129,8 @@ async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, Client
     }
 }
 
-/// Describes the object data left on a member, and the blocks that the others lack. The text is empty if
-/// there are none, or if they are unknown.
+/// Describes the object data left on a member, and the number of blocks that members still have to fetch. The
+/// text is empty if both are zero or unknown.
 async fn blocks_left(context: &Context, id: u64) -> String {
     let status = context.client.read(&pb::FilesStatusRequest {}).await.unwrap_or_default();
     let own = status.members.iter().find(|member| member.id == id).and_then(|member| member.report);
@@ -151,7 +151,8 @@ fn done(context: &Context, node: &pb::Node, what: &str) -> Result<(), ClientErro
 async fn show(context: &Context) -> Result<(), ClientError> {
     let (nodes, keyspaces) = (list(context).await?, keyspace::list(context).await?);
     let leads = |node: &pb::Node| keyspaces.iter().filter(|keyspace| keyspace.leader == node.id).count();
-    // If the cluster's status is unavailable, as with an earlier release, the columns from it show a dash.
+    // If the cluster's status is unavailable, as with an earlier release, the columns that depend on it show
+    // a dash.
     let members = cluster::status(context).await.unwrap_or_default().members;
     let health = |node: &pb::Node| members.iter().find(|member| member.id == node.id);
     let row = |node: &pb::Node| {
@@ -187,8 +188,8 @@ async fn show(context: &Context) -> Result<(), ClientError> {
     context.output.show_rows(&json, &columns, &rows, |row| with_commas(&row[..7]))
 }
 
-/// Returns a member's state, and the used and free space of one of its disks. That is the disk of the data
-/// directory or the disk of the blocks, whichever has less free space.
+/// Returns a member's state, and the used and free space of either its data directory's disk or its blocks'
+/// disk, whichever has less free space.
 fn state_and_space(member: &pb::MemberHealth) -> [String; 3] {
     let disk = member.data_disk.into_iter().chain(member.files_disk).min_by_key(|disk| disk.free_bytes);
     let bytes = |read: fn(pb::DiskSpace) -> u64| disk.map_or("-".into(), |disk| files::bytes(read(disk)));

@@ -94,7 +94,7 @@ impl Output {
     }
 }
 
-/// Formats a row as etcdctl does in most places.
+/// Joins the cells of a row with commas, as most commands of etcdctl do.
 pub(super) fn with_commas(row: &[String]) -> String {
     row.join(", ")
 }
@@ -138,7 +138,8 @@ pub(super) fn size(bytes: i64) -> String {
     if value < 10.0 { format!("{value:.1} {unit}") } else { format!("{value:.0} {unit}") }
 }
 
-/// Formats bytes as a quoted string of Go's syntax, as etcdctl passes them to commands.
+/// Formats bytes as a quoted string in Go's syntax. etcdctl uses this form in the format `fields`, and in the
+/// environment of a command that `watch` runs.
 pub(super) fn quoted(bytes: &[u8]) -> String {
     let mut out = String::from("\"");
     for chunk in bytes.utf8_chunks() {

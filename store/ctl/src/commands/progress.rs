@@ -1,5 +1,5 @@
-//! The progress of long work, on standard error: one line that is rewritten on a terminal, and elsewhere an
-//! occasional line.
+//! Shows the progress of a long operation on standard error. On a terminal, one line is rewritten in place.
+//! Otherwise a new line is printed every few seconds.
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};

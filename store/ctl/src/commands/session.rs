@@ -3,8 +3,8 @@
 //!
 //! Source: the package `concurrency` of etcd's Go client. A candidate for NAME puts the key
 //! `NAME/<lease, hexadecimal>` with its lease. The candidate with the smallest create revision has the lock;
-//! each other one waits for the deletion of the key before its own. When a session ends or stops renewing its
-//! lease, its key is gone.
+//! every other candidate waits for the deletion of the key that was created just before its own. The key is
+//! deleted when the session ends or its lease expires.
 //!
 //! The revision of an acquisition is the store's revision when the lock was seen to be free. It rises from
 //! holder to holder, so it can be used as a fencing token, also among different clients.

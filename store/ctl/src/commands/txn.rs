@@ -123,7 +123,7 @@ fn read(input: &mut dyn BufRead, prompts: bool) -> Result<Parts, ClientError> {
     Ok(parts)
 }
 
-/// Reads lines up to an empty one, or the end.
+/// Reads lines up to an empty line or the end of the input.
 fn part(input: &mut dyn BufRead) -> Result<Vec<String>, ClientError> {
     let mut lines = Vec::new();
     loop {
@@ -224,7 +224,7 @@ mod tests {
             panic!("{request:?}");
         };
         assert_eq!((put.value.as_ref(), put.lease), (&b"b c"[..], 0x1f));
-        // The end of the input ends every part.
+        // The input may end early: the remaining parts are then empty.
         assert_eq!(parse("\nget a").expect("a transaction").success.len(), 1);
         assert_eq!(parse("").expect("an empty one"), pb::TxnRequest::default());
     }

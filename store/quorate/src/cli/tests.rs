@@ -133,7 +133,8 @@ fn the_help_of_a_command_is_about_it() {
     assert!(help("quorate --help").contains("--cacert"));
 }
 
-/// Returns the rows of the table in `docs/etcd/command-line.md`: a command of etcdctl, and ours.
+/// Returns the rows of the table in `docs/etcd/command-line.md`: each has a command of etcdctl and Quorate's
+/// counterpart.
 fn table() -> Vec<(&'static str, &'static str)> {
     let page = include_str!("../../../../docs/etcd/command-line.md");
     let rows = page.lines().skip_while(|line| !line.starts_with("| etcdctl |")).skip(2);
@@ -197,7 +198,7 @@ fn commands(help: &str) -> Vec<&str> {
     names.map(str::trim).filter(|name| !name.is_empty() && *name != "help").collect()
 }
 
-/// Returns the name of a flag, and its letter if it has one.
+/// Returns the name of a flag, and its one-letter short form if it has one.
 fn flag(line: &str) -> Option<(&str, Option<char>)> {
     let (before, flag) = line.split_once("--")?;
     let end = flag.find(|c: char| c != '-' && !c.is_ascii_alphanumeric())?;

@@ -78,8 +78,8 @@ impl<'a> Cluster<'a> {
         self.endings.within(time).and_then(|end| self.resume_after(end))
     }
 
-    /// Stops a member that was removed from the cluster, while the others continue. Returns `end` if it is
-    /// not a removal, or if no member is left.
+    /// If `end` says that a member was removed from the cluster, stops only that member. Returns `None` if
+    /// the cluster keeps running. Returns `end` if it is not a removal, or if no member is left.
     fn resume_after(&mut self, end: End) -> Option<End> {
         let End::Removed { member, .. } = &end else { return Some(end) };
         let removed = self.nodes.iter().position(|(config, _)| config.name == *member);
@@ -104,18 +104,18 @@ impl<'a> Cluster<'a> {
         });
     }
 
-    /// Abandons the members without a graceful stop, because nothing more may be written. The threads end
-    /// with the process.
+    /// Abandons the members without a graceful stop, because after a fatal error nothing more may be written.
+    /// The threads end with the process.
     pub(super) fn abandon(self) {
         self.nodes.into_iter().for_each(|(_, node)| std::mem::forget(node));
     }
 }
 
-/// Checks all ports before the first member writes anything.
+/// Checks that all ports are free, before the first member writes anything.
 fn check_ports(configs: &[Config]) -> Result<(), String> {
     let clients = configs.iter().flat_map(|config| [&config.listen_client_urls, &config.listen_peer_urls]);
     let s3 = configs.iter().flat_map(|config| &config.files.listen_s3_urls);
-    // The listeners are kept open, because the ports of two members can collide too.
+    // Keep each listener open until the end, so that a collision between two of these ports is found too.
     let mut open = Vec::new();
     for (url, flag) in clients.flatten().map(|url| (url, "client-port")).chain(s3.map(|url| (url, "s3-port")))
     {

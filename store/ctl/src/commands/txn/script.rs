@@ -1,7 +1,8 @@
-//! The language of `txn`: comparisons such as `mod("key") > "7"`, and lines of words.
+//! The language of `txn`: comparisons such as `mod("key") > "7"`, and the splitting of operations such as
+//! `put a "b c"` into words.
 //!
-//! Source: etcdctl's documentation, and what it accepts. Quoted strings have Go's syntax, so keys and values
-//! may be any bytes.
+//! Source: etcdctl's documentation, and the input that etcdctl accepts in practice. Quoted strings have Go's
+//! syntax, so keys and values may be any bytes.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;

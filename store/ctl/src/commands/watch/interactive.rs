@@ -1,5 +1,5 @@
-//! `quorate watch --interactive`: several watches, requested on standard input. It ends with the input, as
-//! etcdctl does.
+//! `quorate watch --interactive`: several watches, requested on standard input. As in etcdctl, the command
+//! exits at the end of the input.
 
 use std::ffi::OsString;
 use std::io::BufRead;
@@ -37,7 +37,7 @@ pub(super) async fn run(context: &Context) -> Result<(), ClientError> {
         let line = tokio::select! {
             line = lines.recv() => line,
             Some(ended) = watches.join_next() => {
-                // The other watches continue.
+                // If a watch has failed, only print its error: the other watches continue.
                 if let Err(error) = ended.unwrap_or_else(|error| Err(ClientError::Input(error.to_string()))) {
                     eprintln!("quorate: {error}");
                 }
