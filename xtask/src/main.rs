@@ -2,9 +2,9 @@
 //!
 //! | command | reads or writes | what |
 //! |---|---|---|
-//! | `verify` | reads | the rules of this project that no compiler knows: [`verify`] |
+//! | `verify` | reads | checks the project's rules that the compiler cannot enforce: [`verify`] |
 //! | `test` | builds | all tests, of this workspace and of `compute/`: [`test`] |
-//! | `fix` | writes | formats, generates, lowers the ratchet: [`fix`] |
+//! | `fix` | writes | formats and generates code, lowers the size exceptions: [`fix`] |
 //! | `codegen` | writes, or reads with `--check` | Rust code generated from etcd's protobuf files: [`codegen`] |
 //! | `flags` | writes | `docs/operate/flags.md`; a test of `store/quorate` fails if it is outdated |
 //! | `fuzz` | writes below `target/` | runs a fuzzer on the decoders: [`fuzz`] |

@@ -5,8 +5,8 @@
 //! | `quorate-VERSION-ARCH-linux.tar.gz` | a tree to unpack into `/usr/local` |
 //! | `quorate_VERSION_ARCH.deb` | the same tree in `/usr`, with the scripts and settings of `packaging/debian` |
 //!
-//! Man pages, completions and the list of licences are made here, from the binary and from what is linked
-//! into it. Nothing needs a network once Cargo has fetched the libraries.
+//! Man pages, completions and the list of licences are generated here, from the binary and the libraries
+//! linked into it. Nothing needs a network once Cargo has fetched the libraries.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -107,7 +107,7 @@ fn copy_pages(source: &Path, destination: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Packs the tree into an archive, after pointing its systemd units to `/usr/local`, where it is unpacked.
+/// Packs the tree into an archive, after pointing its systemd units to `/usr/local`, the install prefix.
 fn archive(output: &Path, name: &str) -> Result<(), String> {
     let units = output.join(name).join("lib/systemd/system");
     for unit in ["quorate.service", "quorate-backup.service"] {

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! `tuples` counts, in the whole tree, the statements that bind several values at once, such as
-//! `let (a, b) = (x, y);`. Their limit is 0: each value has a `let` of its own.
+//! `let (a, b) = (x, y);`. Their limit is 0, because each value should have a `let` of its own.
 //!
 //! `verify` demands that every item above a limit is in the table with its exact size. It reports an unlisted
 //! item that is too large, and a listed one that has grown. It also reports one that has shrunk, until `fix`

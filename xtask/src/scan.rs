@@ -1,13 +1,14 @@
 //! Just enough of Rust's grammar to tell code from comments and literals, and to find functions.
 //!
-//! A parser would know more and cost more: these checks need to know that a brace in a string is not a brace
-//! and that a word in a comment is not a call. [`Source`] classifies every byte as code, comment or literal;
-//! each check then searches one of these kinds with the others blanked out.
+//! A full parser is not needed: the checks of `verify` only have to know that a brace in a string does not
+//! open a block, and that a word in a comment is not a call. [`Source`] classifies every byte as code,
+//! comment or literal; each check then searches either the code or the comments, with the rest blanked out.
 //!
 //! Source: the Rust reference, chapters "Comments" and "Tokens" (string, raw string, byte string, C string
 //! and character literals; lifetimes).
 //!
-//! Caveat: macros are read as if they were ordinary code, which is right for braces (they must balance).
+//! Caveat: macros are read as if they were ordinary code, which is safe for matching braces, because braces
+//! must balance in macros too.
 
 use std::ops::Range;
 

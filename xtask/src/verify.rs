@@ -1,4 +1,4 @@
-//! `cargo xtask verify`: the rules of this project that no compiler knows.
+//! `cargo xtask verify`: checks the project's rules that the compiler cannot enforce.
 //!
 //! | rule | module |
 //! |---|---|
@@ -6,17 +6,18 @@
 //! | the platform knows no service, and no service knows another | [`layers`] |
 //! | crates stay small | [`crate_size`] |
 //! | files and folders inside a crate import each other in layers, not in circles | [`imports`] |
-//! | files and functions stay small; exceptions, and the number of tuple bindings, only shrink | [`ratchet`] |
+//! | files and functions stay small; the listed exceptions and the number of tuple bindings may only shrink |
+//! [`ratchet`] |
 //! | every module opens with a doc comment; no unfinished code | [`style`] |
 //! | no doc comment only repeats a name | [`comments`] |
 //! | comments and documents are at most 110 columns wide | [`width`] |
 //! | the code and the documents use the field's terms | [`vocabulary`] |
 //! | nothing names a path of one particular machine, or a host that is not on a list | [`words`] |
 //! | links, paths and commands named in documents exist | [`documents`] |
-//! | generated code is as generated | [`codegen`] |
+//! | committed generated code matches the generator's output | [`codegen`] |
 //!
 //! The command writes nothing. Each finding gives its location, the problem and the remedy. Every check has a
-//! test that plants what the check looks for.
+//! test that feeds it a violation.
 
 mod comments;
 mod crate_size;

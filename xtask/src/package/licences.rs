@@ -2,8 +2,9 @@
 //! packages include them.
 //!
 //! The libraries are those that `cargo tree` lists, without build-time dependencies. Their licence texts come
-//! from the sources that Cargo has unpacked, and equal texts are listed once. A library without a text gets
-//! that of another library from the same repository, or else the standard terms if its licence is MIT.
+//! from the sources that Cargo has unpacked, and equal texts are listed once. If a library has no licence
+//! file, the text of another library from the same repository is used. Failing that, an MIT-licensed library
+//! gets the standard MIT terms.
 
 use std::collections::BTreeMap;
 use std::fs;

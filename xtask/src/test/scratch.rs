@@ -1,7 +1,7 @@
 //! The directory for the tests' data: in memory if the machine has room there, otherwise on the disk.
 //!
 //! On a shared disk an fsync can take longer than an election timeout. No cluster can then meet the tests'
-//! expectations, such as that no request fails. If `TMPDIR` is set, it is always used.
+//! expectations, such as that no request fails. If `TMPDIR` is set, the directory is always created there.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! No doc comment only repeats the name of its item.
+//! Checks that no doc comment merely repeats the name of its item.
 //!
 //! The check reports one-line comments whose words all occur in the item's name, articles and prepositions
 //! aside. A comment should say what the name does not, or be left out. The derive macros of `clap` print

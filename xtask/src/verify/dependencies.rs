@@ -1,16 +1,16 @@
 //! Checks that crates depend on each other in one direction, that pure crates are pure, and that only the
 //! files listed in [`PROTOCOLS`] use the crates of Raft, Paxos and Zab.
 //!
-//! [`EDGES`] defines the architecture, so review a new edge as a change of the architecture.
-//! Dev-dependencies are not in the table: only [`super::layers`] restricts them. The workspace's manifest
-//! declares each version once.
+//! [`EDGES`] defines the architecture, so review a new edge as a change of the architecture. Dev-dependencies
+//! are not in the table: only [`super::layers`] restricts them. The version of each dependency must be
+//! declared only in the workspace's manifest.
 
 use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};
 use crate::tree::{Package, Tree};
 
-/// The allowed dependencies of each crate. `golden` and `harness` are test support: no part of the product
-/// lists them.
+/// The allowed dependencies of each crate. `golden` and `harness` only support tests, so no crate of the
+/// product may depend on them.
 const EDGES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("synod", &["protocol"]),

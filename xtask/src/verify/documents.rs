@@ -4,9 +4,9 @@
 //! folder of this workspace; commands of the binaries and of `cargo xtask`, in backticks and in code blocks.
 //! In Rust files: paths in backticks in comments. `ARCHITECTURE.md` must list every crate.
 //!
-//! Caveats: of Markdown, only fenced blocks, code spans, inline links and `#` headings are read. Only the
-//! first word of a command is checked, not its flags. The changelog may name paths and commands that are
-//! gone.
+//! Caveats: the only Markdown syntax that is recognized is fenced blocks, code spans, inline links and `#`
+//! headings. Only the first subcommand of a command line is checked, not its flags. The changelog may name
+//! paths and commands that are gone.
 
 use crate::COMMANDS;
 use crate::finding::Finding;
@@ -191,8 +191,8 @@ impl Commands {
         used.map(|word| Finding::new(path, part.line, what(word), "name an existing one")).collect()
     }
 
-    /// If `words` begin with a call of one of our binaries, directly or through `cargo`, returns its
-    /// subcommand if that does not exist.
+    /// Returns the subcommand in `words` if it does not exist. Returns `None` if it exists, or if `words` do
+    /// not begin with a call of one of our binaries, directly or through `cargo`.
     fn unknown<'a>(&self, words: &[&'a str]) -> Option<&'a str> {
         let (first, rest) = words.split_first()?;
         let [quorate, lab, compute] = &self.verbs;

@@ -4,11 +4,12 @@
 //! form no cycle at all. In the largest crates, the folders are ordered in [`LAYERS`], and no folder may
 //! import a higher one.
 //!
-//! An import is a path that begins with `crate` or `super`, in a `use` declaration or in the code. It leads
-//! to the file that defines the item: re-exports are followed. Paths into a module's own children, and paths
-//! in tests, do not count as imports.
+//! An import is a path that begins with `crate` or `super`, in a `use` declaration or in the code. It counts
+//! as an import of the file that defines the item, so re-exports are followed. Paths into a module's own
+//! children, and paths in tests, do not count as imports.
 //!
-//! Caveats: a glob import leads to the named module only, and macros are read as ordinary code.
+//! Caveats: a glob import counts only as an import of the module that it names, and macros are read as
+//! ordinary code.
 
 mod paths;
 

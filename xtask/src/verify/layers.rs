@@ -1,4 +1,4 @@
-//! The platform knows no service, and no service knows another.
+//! Checks that the platform depends on no service, and that no service depends on another.
 //!
 //! | a crate in | may not depend on a crate in |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Every module opens with a doc comment (its *essay*), and no unfinished code is left in.
+//! Checks that every module opens with a doc comment (its *essay*), and that no unfinished code is left.
 
 use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};

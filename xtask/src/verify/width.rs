@@ -1,6 +1,7 @@
 //! Comments and the prose of documents must keep to the code's line width. rustfmt does not check them.
 //!
-//! Table rows and code blocks cannot be wrapped, and are exempt. So is a line that is a single word or link.
+//! Table rows and code blocks cannot be wrapped, and are exempt. A line with a single word or link is also
+//! exempt.
 
 use crate::finding::Finding;
 use crate::scan::Source;

@@ -1,9 +1,9 @@
-//! Nothing in the tree names a path of one particular machine, or a host that is not on a list.
+//! Checks that nothing in the tree names a path of one particular machine, or a host that is not in `HOSTS`.
 //!
 //! An absolute path in a comment, a document or a script must begin with a directory that every system has,
 //! or be one of our HTTP routes or examples. A link is worth keeping only if its host will still exist in
-//! years, so hosts are listed here one by one. Hosts that cannot be real (loopback, `example.org`, names
-//! without a dot, addresses) are allowed, because tests and examples need them.
+//! years, so hosts are listed here one by one. Hosts that do not name a public site (loopback, `example.org`,
+//! names without a dot, IP addresses) are allowed, because tests and examples need them.
 
 use crate::finding::Finding;
 use crate::scan::Source;

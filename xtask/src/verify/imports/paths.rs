@@ -2,7 +2,7 @@
 //!
 //! Source: the Rust reference, chapters "Paths" and "Use declarations".
 //!
-//! Caveat: `super` in an inline module other than `tests` is read as if it stood outside of it.
+//! Caveat: `super` in an inline module other than `tests` is resolved as if it stood at the file's top level.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,7 +32,7 @@ pub struct Modules<'a>(BTreeMap<Path, Module<'a>>);
 struct Use {
     at: usize,
     path: Path,
-    /// The name under which a `use` declaration imports the item; `None` for a path outside of one.
+    /// The name under which a `use` declaration imports the item; `None` if the path is not in a `use`.
     name: Option<String>,
 }
 
