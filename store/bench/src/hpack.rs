@@ -115,7 +115,7 @@ pub(crate) fn read(mut block: &[u8]) -> Option<Trailers> {
             }
             0x40.. => 6,
             0x20.. => {
-                integer(&mut block, 5)?; // A size update for the dynamic table, which is not used.
+                integer(&mut block, 5)?; // The new size of a table that is not used.
                 continue;
             }
             _ => 4,
