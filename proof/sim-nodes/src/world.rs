@@ -6,12 +6,12 @@
 //!
 //! | world | file |
 //! |---|---|
-//! | one group that serves a store, and on request keyspaces on the same nodes | `consensus` |
+//! | one group that serves a store, optionally with further keyspaces on the same nodes | `consensus` |
 //! | several groups or single processes that commit transactions together | `commit` |
 //! | keyspaces under an operator's random commands | `operations` |
 //!
-//! The world of files is built on a cluster too, in `quorate-sim-files`. The nodes of [`crate::chord`] have a
-//! world of their own.
+//! The world of files (the object store) is built on a cluster too, in `quorate-sim-files`. The nodes of
+//! [`crate::chord`] have a world of their own.
 
 pub mod cluster;
 pub mod commit;

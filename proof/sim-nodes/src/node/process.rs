@@ -2,7 +2,7 @@
 //! and synced one frame at a time.
 //!
 //! After an error of the log the process may neither do nor send anything more: [`Process::failed`] is set,
-//! and the node ends it.
+//! and the node ends the process.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -44,7 +44,7 @@ pub enum Mail {
     NeedsTarget,
     /// The members or the directory have changed.
     ClusterChanged,
-    /// [`DIRECTORY_READ`] has ended.
+    /// The linearizable read with the id [`DIRECTORY_READ`] has been confirmed or has failed.
     ReadDone {
         is_confirmed: bool,
     },
@@ -131,8 +131,8 @@ impl Process {
         Now { monotonic_ms: us / 1000, wall_us: self.started_us + us }
     }
 
-    /// Returns a number that is unique across incarnations, because an entry or a chunk of one incarnation
-    /// may arrive in the next.
+    /// Returns a new number, for example for a proposal or a snapshot stream. It is unique across the node's
+    /// incarnations, because an entry or a chunk from one incarnation may arrive during the next.
     pub fn next_number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
@@ -202,8 +202,8 @@ impl Process {
         self.in_flight.is_some()
     }
 
-    /// Performs the periodic work on the log: seals it when it is idle, prepares the next segment, scrubs a
-    /// part.
+    /// Performs the periodic work on the log: seals the log if it is idle, and sometimes prepares the next
+    /// segment or scrubs a part of the log.
     pub fn maintain_log(&mut self, env: &mut Env) {
         if self.failed {
             return;
@@ -226,8 +226,8 @@ impl Process {
         }
     }
 
-    /// Scrubs a part of the log. Finding damage on a node that the nemesis has not damaged is a violation.
-    /// After a finding the process may be restarted, as an operator would do.
+    /// Scrubs a part of the log. Finding damage on a node that the nemesis has not damaged is a violation. If
+    /// damage is found, the process is sometimes restarted, as an operator would restart it.
     fn scrub(&mut self, env: &mut Env) {
         let bytes = env.random.host.between(1, env.swarm.segment_bytes);
         let found = match self.wal.scrub(bytes) {
@@ -243,7 +243,8 @@ impl Process {
         self.failed |= !found.is_empty() && self.unconfirmed_frames == 0 && env.random.host.percent(50);
     }
 
-    /// Records in the log that it may now hold data of this cluster level, so that older releases refuse it.
+    /// Marks the log as possibly holding data of this cluster level, so that older releases refuse to open
+    /// it.
     pub fn raise_level(&mut self, level: u32, env: &mut Env) {
         if level > self.wal.level() {
             let raised = self.wal.raise_level(level);
@@ -252,7 +253,7 @@ impl Process {
     }
 
     /// Marks the process as failed if the log has returned an error. An error without an injected disk fault
-    /// violates LogWorks.
+    /// violates the property LogWorks.
     fn check_log(&mut self, result: Result<(), WalError>, env: &mut Env) {
         if let Err(error) = result {
             self.failed = true;

@@ -50,8 +50,8 @@ pub struct Replica<C: Consensus> {
 }
 
 impl<C: Consensus> Replica<C> {
-    /// Starts with the group's checkpoint and what was recovered from the log. With `leads_first`, the
-    /// replica should be the first leader of a new group.
+    /// Starts a replica from the group's checkpoint and the data recovered from the log. If `leads_first` is
+    /// true, the replica tries to become the first leader of a new group.
     pub fn start(found: Recovered, leads_first: bool, cx: &mut Cx<'_>) -> Self {
         let checkpoint = cx.process.durable.checkpoints.entry(cx.group).or_default().clone();
         let meta = checkpoint.meta();
@@ -232,7 +232,7 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
-    /// Queues committed entries. They are applied after a while.
+    /// Queues committed entries. A later event applies them, which simulates the time that applying takes.
     fn committed(&mut self, entries: Vec<Entry>, cx: &mut Cx<'_>) {
         let status = self.status();
         for entry in &entries {
@@ -278,8 +278,8 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
-    /// Rebuilds a group that has lost its majority: makes this replica its only voter. No frame of the log
-    /// may be in progress.
+    /// Rebuilds a group that has lost its majority: makes this replica its only voter. Must not be called
+    /// while a frame of the log is being synced.
     pub fn rebuild(&mut self, index: Index, cx: &mut Cx<'_>) {
         self.apply(cx);
         let entries = self.orderer.rebuild(index, cx.env.random.host.fork());

@@ -1,4 +1,5 @@
-//! A replica's state machine with its clients, whatever its kind.
+//! What all kinds share: the interface between a replica and its `Service`, which runs the state machine and
+//! serves its clients.
 
 use std::any::Any;
 

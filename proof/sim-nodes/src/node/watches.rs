@@ -8,7 +8,7 @@ use crate::base::env::Env;
 use crate::base::event::{Connection, NodeEvent};
 use crate::plant::{self, Plant};
 
-/// The number of messages that may be sent to a watcher before it has consumed them.
+/// The maximum number of messages that have been sent to a watcher but not consumed by it yet.
 const STREAM_CAPACITY: usize = 4;
 
 pub struct Watches {

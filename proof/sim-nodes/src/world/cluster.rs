@@ -23,10 +23,10 @@ use crate::story::trace::Trace;
 /// See the [module](self).
 pub struct Cluster<C: Consensus> {
     pub base: Base<Node<C>>,
-    /// The operator of each group.
+    /// The operator of each site.
     pub operators: Vec<Operator>,
     pub recovery: Recovery,
-    /// The applied index of the first group at which the operator last read the directory.
+    /// The first group's applied index at the time when the operator last read the directory.
     pub directory_index: u64,
 }
 
@@ -92,7 +92,8 @@ impl<C: Consensus> Cluster<C> {
         Cluster { base: Base { env, nodes }, operators, recovery: Recovery::default(), directory_index: 0 }
     }
 
-    /// Schedules the start of all nodes, of the nemesis and of the operators, and the end of the faults.
+    /// Schedules the start of all nodes, of the nemesis (which injects the faults) and of the operators, and
+    /// the end of the faults.
     pub fn start(&mut self) {
         for place in 0..self.base.nodes.len() {
             let delay = self.base.env.random.host.below(50_000);
@@ -146,7 +147,7 @@ impl<C: Consensus> Cluster<C> {
         self.base.schedule_next_fault();
     }
 
-    /// Returns the nodes of a group that are up.
+    /// Returns the running processes of the site with the number `group`.
     pub fn hosts(&self, group: usize) -> impl Iterator<Item = &Host<C>> {
         let env = &self.base.env;
         let members = self.base.nodes.iter().filter(move |node| env.group_of(node.place) == group);

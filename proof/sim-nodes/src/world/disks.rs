@@ -73,7 +73,7 @@ impl<C: Consensus> Cluster<C> {
     }
 }
 
-/// Disks that are full or slow for a while.
+/// Faults that make a disk full or slow for a while.
 impl<C: Consensus> Cluster<C> {
     fn draw_duration_us(&self, random: &mut Random) -> u64 {
         let election_us = self.base.env.swarm.election_us();
@@ -104,7 +104,7 @@ impl<C: Consensus> Cluster<C> {
     }
 }
 
-/// Damage to what a disk holds.
+/// Faults that damage the data on a disk.
 impl<C: Consensus> Cluster<C> {
     /// Returns true if the disk of this node may be damaged now. No more voters may be damaged at a time than
     /// the others can compensate for; with majority quorums, that is a minority.
@@ -115,7 +115,7 @@ impl<C: Consensus> Cluster<C> {
         let settled = self.settled_membership(group).filter(|_| self.operators[group].is_done());
         let Some(settled) = settled else { return false };
         let voters = settled.voters().nodes();
-        // Voters that are about to be removed do not count.
+        // Voters that are about to be removed cannot compensate for damage, so they are left out.
         let max = max_damaged(&settled, self.pending_removals(group));
         voters.contains(&self.base.nodes[node].id())
             && !self.base.nodes[node].is_lost()
@@ -187,7 +187,8 @@ impl<C: Consensus> Cluster<C> {
         self.base.env.schedule(wait, Event::Nemesis(FaultAction::DamageLog { victim, holders, random }));
     }
 
-    /// Performs the second step of [`Self::prepare_damage`].
+    /// Performs the second step of [`Self::prepare_damage`]: damages the recent entries of `victim`, cuts off
+    /// the other nodes that hold these entries (`holders`), and restarts `victim`.
     pub(super) fn damage_log(&mut self, victim: usize, holders: &[usize], mut random: Random) {
         if self.flip_bit(victim, true, &mut random) {
             self.base.env.stats.count(Fault::Partition);

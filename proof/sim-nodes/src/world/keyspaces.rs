@@ -1,9 +1,9 @@
 //! The operator of keyspaces: creates, deletes and moves them, drains nodes, sets quotas, and changes the
 //! permissions of users.
 //!
-//! It does so at any moment, also in the middle of a move. But it preserves redundancy, as the manual asks:
-//! it moves nothing while a disk is damaged or the cluster is below level 5, and it removes a member only if
-//! the member's keyspaces keep their quorums.
+//! The operator may act at any moment, even in the middle of a move. But it preserves redundancy, as the
+//! manual asks: it moves nothing while a disk is damaged or the cluster is below level 5 (which gives moves
+//! their generations), and it removes a member only if the member's keyspaces keep their quorums.
 
 use std::sync::Arc;
 

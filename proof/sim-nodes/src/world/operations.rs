@@ -1,6 +1,6 @@
 //! The world of operations: members stop and lose their disks, and an operator gives random commands, none of
-//! them forced. Only the product's guards (its checks that a command is safe) and its recovery plan keep the
-//! operator from doing harm.
+//! them with `--force`. Only the product's guards (its checks that a command is safe) and its recovery plan
+//! keep the operator from doing harm.
 //!
 //! After most steps the world waits, and then runs a *probe*: it records which groups *serve*, that is,
 //! accept writes. A group that has lost its majority for good is *rebuilt* from one surviving replica.
@@ -58,7 +58,7 @@ pub struct OperationsWorld<C: Consensus> {
     wait_rounds: u64,
     /// The groups that served at the last probe. The set is cleared when a member fails.
     must_serve: BTreeSet<GroupId>,
-    /// The groups that were assessed as serving when the probe began.
+    /// The groups that the status reported as serving when the probe began.
     said_to_serve: BTreeSet<GroupId>,
     /// The groups that had a replica on a lost disk. `given_up` has the groups that a recovery plan has
     /// declared lost.

@@ -43,7 +43,7 @@ pub struct Operator {
     permanent_learners: BTreeSet<NodeId>,
     /// Changes that the members table does not show yet.
     pub(super) wanted: Vec<MemberChange>,
-    /// New nodes that are to replace old voters in one step.
+    /// A pending exchange of voters: the new nodes, and the old voters that they will replace in one step.
     exchange: Option<(Vec<NodeId>, Vec<NodeId>)>,
 }
 
@@ -54,7 +54,7 @@ impl Operator {
     }
 
     /// Returns the state with which all founding members start. With `is_published`, the members already have
-    /// client URLs in it. A member needs these to be given replicas of keyspaces.
+    /// client URLs in that state. A member needs client URLs to be given replicas of keyspaces.
     pub fn initial_state(&self, write_quorum: u32, is_published: bool) -> MemoryStorage {
         let voters: Vec<NodeId> = self.founders.clone().map(node_id).collect();
         let members = voters.iter().map(|id| Member {
@@ -133,7 +133,7 @@ impl<C: Consensus> Cluster<C> {
         leaders.get(drawn).copied()
     }
 
-    /// Returns true if the group has the membership that the operator wants, and all its members are usable.
+    /// Returns true if the group has the membership that the operator wants, and none of its members is lost.
     pub(super) fn has_wanted_membership(&self, group: usize) -> bool {
         let members = self.members_table(group);
         let usable = |id: u64| self.base.nodes.get(place_of(NodeId(id))).is_some_and(|node| !node.is_lost());
@@ -179,7 +179,7 @@ impl<C: Consensus> Cluster<C> {
         self.update_endpoints(group, &members);
     }
 
-    /// Proposes a command at a leader of `group` in `site`. Does nothing if the group has no leader there.
+    /// Proposes a command at a leader of `group` among the nodes of `site`. Does nothing if there is none.
     pub(super) fn propose(&mut self, site: usize, group: GroupId, command: &Command) {
         let Some((to, _)) = self.replicas(site, group).find(|(_, replica)| replica.role == Role::Leader)
         else {
@@ -334,7 +334,7 @@ impl<C: Consensus> Cluster<C> {
         });
     }
 
-    /// Removes a voter, often the leader, if enough other voters remain that are not damaged.
+    /// Requests the removal of a voter, often the leader, if enough undamaged voters would remain.
     fn want_removal(&mut self, group: usize, settled: &Membership, random: &mut Random) {
         let voters = settled.voters().nodes();
         let left = voters.len() - 1;

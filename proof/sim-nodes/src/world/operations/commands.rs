@@ -1,4 +1,5 @@
-//! The steps of a world of operations: faults of members, and commands with the server's guards.
+//! The steps of a world of operations: faults of members, and the operator's commands, which must pass the
+//! server's guards (safety checks).
 
 use std::collections::BTreeSet;
 
@@ -63,7 +64,7 @@ impl<C: Consensus> OperationsWorld<C> {
             roll => {
                 let member = one_of(&mut self.random, &voters);
                 self.draw_step(roll, member, &survey);
-                // Always probe after a removal (roll 7 or 8): the removed member keeps running until then.
+                // Always probe after a removal (roll 7 or 8): the removed member is not stopped before that.
                 return !(7..9).contains(&roll) && self.steps < operations && self.random.percent(35);
             }
         }

@@ -30,7 +30,7 @@ fn any_has<C: Consensus>(cluster: &Cluster<C>, group: GroupId, key: &Bytes) -> b
 }
 
 impl Writer {
-    /// Notes the writes of the last round that have been applied, and proposes the next ones.
+    /// Records which writes of the previous round have been applied, and proposes this round's writes.
     pub fn round<C: Consensus>(&mut self, cluster: &mut Cluster<C>) {
         let [last, key] = [self.rounds, self.rounds + 1].map(|round| Bytes::from(round.to_string()));
         self.rounds += 1;
