@@ -1,5 +1,6 @@
 //! The exports of the WebAssembly module. There is no binding generator: the page writes a request at the
-//! address from [`input`], calls [`answer`] and reads the result at the address from [`output`].
+//! address that [`input`] returns, calls [`answer`], and reads the result at the address that [`output`]
+//! returns.
 
 use std::cell::RefCell;
 

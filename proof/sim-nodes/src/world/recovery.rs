@@ -1,13 +1,13 @@
-//! The recovery phase, and the **Liveness** that it must show.
+//! The recovery phase, which checks the property **Liveness**.
 //!
-//! When the faults end, links are repaired, nodes start, pauses end, disks and links are quick. From then on
-//! the cluster has a bounded time to reach: a leader that all members follow; the membership that the
-//! operator wants; a successful request through every member; the same entry and the same state on all
-//! members; watchers that have received everything; no leases. A protocol that is safe because it never does
-//! anything fails here.
+//! When the faults end, links are repaired, nodes are started, pauses end, and disks and links become fast.
+//! The cluster then has a bounded time to reach these goals: a leader that all members follow; the membership
+//! that the operator wants; a successful request through every member; the same applied index and the same
+//! state on all members; watchers that have received everything; no leases. A protocol that is safe because
+//! it never does anything fails here.
 //!
 //! Keyspaces must reach the same goals, with their replicas where the directory places them. Then they must
-//! become quiescent, and replace a leader that dies even though there are no requests.
+//! become quiescent, and when a leader dies they must replace it without being woken by a request.
 
 use quorate_group::{FIRST_GROUP, GroupId};
 use quorate_protocol::{Consensus, NodeId, Role};
@@ -26,7 +26,8 @@ use crate::story::trace::record;
 /// Ticks between two checks.
 const CHECK_TICKS: u64 = 2;
 
-/// The next goal of the recovery. The discriminants of the variants are part of the trace hash.
+/// The next goal of the recovery. The discriminants go into the hash of the run's trace, so reordering the
+/// variants changes that hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     #[default]
@@ -96,8 +97,8 @@ impl<C: Consensus> Cluster<C> {
         load.stop();
         env.commit_checks.faults_ended(env.now);
         let leases_us = if env.swarm.load.leases { 8_000_000 } else { 0 };
-        // Replacing a node takes a snapshot, two membership changes and the operator's reaction time. So does
-        // moving a keyspace's replica.
+        // The bound must allow for replacing a node, which needs a snapshot, two membership changes and the
+        // operator's reaction time. Moving a keyspace's replica needs as much.
         let bound_us =
             3_000_000 + (30 + 10 * env.swarm.keyspaces as u64) * env.swarm.election_us() + leases_us;
         self.recovery = Recovery { has_begun: true, deadline: env.now + bound_us, ..Recovery::default() };
@@ -190,9 +191,9 @@ impl<C: Consensus> Cluster<C> {
             .sum()
     }
 
-    /// Returns the time that it takes to revoke all leases. If a node accepts one proposal at a time, leases
-    /// that expire together are revoked one by one: all other proposals are refused, and the leader tries
-    /// again after two seconds.
+    /// Returns the extra time to allow for revoking all leases, which is usually zero. If a node accepts one
+    /// proposal at a time, leases that expire together are revoked one by one: all other proposals are
+    /// refused, and the leader tries again after two seconds.
     fn revocation_us(&self) -> u64 {
         if self.base.env.swarm.limits.are_tight() { 2_100_000 * self.lease_count() as u64 } else { 0 }
     }
@@ -237,8 +238,8 @@ impl<C: Consensus> Cluster<C> {
         if let Some(leader) = leader.filter(|_| can_spare) {
             self.base.nodes[place_of(leader)].retire(&mut self.base.env);
         }
-        // Quiescent replicas must notice the dead leader by themselves. The balancer would also wake them, to
-        // move the dead node's replicas, so the deadline is set before it would do that.
+        // Quiescent replicas must notice the dead leader by themselves. The balancer would also wake them
+        // when it moves the dead node's replicas, so the deadline expires before the balancer acts.
         self.recovery.wake_by = self.base.env.now + self.base.env.swarm.election_us();
     }
 

@@ -19,7 +19,7 @@ pub const VISITOR: usize = 1000;
 /// The downtime of a crashed node: in effect, it stays down until the visitor starts it.
 const FOREVER_US: u64 = 1 << 50;
 
-/// A world with its node type erased.
+/// The interface of an interactive world. As a trait object, it hides the type of the world's nodes.
 pub trait Watched {
     fn advance(&mut self, until_us: u64, out: &mut Recorder<Vec<u8>>);
     fn act(&mut self, act: &Act, out: &mut Recorder<Vec<u8>>) -> bool;
@@ -90,7 +90,7 @@ fn report_node<N: Shown>(
     out: &mut Recorder<Vec<u8>>,
 ) {
     let Some(state) = node.state() else {
-        // The node's crash was already reported.
+        // The node is down. The trace has already reported its crash, so there is nothing to write.
         return *seen = Seen::default();
     };
     let begin = |kind| {

@@ -1,6 +1,7 @@
 //! The requests that a visitor can make in each kind of world.
 //!
-//! Two requests occur only here: `Transfer` with `txn`, `from`, `to` and `amount`, and `LookUp` with `key`.
+//! Two kinds of request appear only in the traces of interactive worlds: `Transfer`, with the fields `txn`,
+//! `from`, `to` and `amount`, and `LookUp`, with the field `key`.
 
 use quorate_chord::{Id, Manner, Rules};
 use quorate_commit::{Age, SiteId, TxnId};

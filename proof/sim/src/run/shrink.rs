@@ -1,10 +1,10 @@
-//! Shrinking: from a failed run to a smaller one that fails in the same way.
+//! Shrinking: given a failed run, searches for a smaller one that fails in the same way.
 //!
 //! A run has no list of inputs from which parts could be removed: everything is drawn as the run goes on, and
 //! removing one client changes the whole run. So delta debugging (Zeller and Hildebrandt, IEEE TSE 2002) is
-//! not enough. Instead simpler settings are tried with the same and with other random choices, and kept if
-//! one of these runs violates the same property. Of several such runs the one with the fewest events is kept.
-//! The steps are:
+//! not enough. Instead, simpler settings are tried, both with the original random choices and with different
+//! ones. The settings are kept if one of these runs violates the same property. Of several such runs the one
+//! with the fewest events is kept. The steps are:
 //!
 //! 1. a shorter fault phase, if the violation occurs only after the faults have ended;
 //! 2. other random choices, for a shorter run;
@@ -84,8 +84,8 @@ pub struct Shrunk {
     pub runs: u64,
 }
 
-/// Every simplification is tried with at least this many rolls: runs with the same settings and other random
-/// choices.
+/// Every simplification is tried with at least this many rolls: runs that have the same settings but
+/// different random choices.
 const MIN_ROLLS: u64 = 12;
 
 /// The budget of events for one simplification is the total budget divided by this number. A simplification
@@ -188,8 +188,9 @@ impl Search<'_> {
         is_found
     }
 
-    /// Tries simpler settings with the same and with other random choices, and returns true if one of these
-    /// runs fails. That run may have up to 50 % more events than the best one so far.
+    /// Tries simpler settings, first with the current random choices and then with different ones. Returns
+    /// true if one of these runs violates the same property. That run may have up to 50 % more events than
+    /// the best one so far.
     fn try_settings(&mut self, options: Options) -> bool {
         let max = self.original_events.min(self.size.events * 3 / 2);
         let last = self.spent + self.effort.events / SHARES;
@@ -269,8 +270,8 @@ impl Search<'_> {
         }
     }
 
-    /// Sets the knob `name` to the first of these values that is below the current one and with which the run
-    /// still fails.
+    /// Sets the numeric setting `name` to the first of these values that is below the current one and with
+    /// which the run still fails.
     fn lower(&mut self, name: &'static str, values: &[u64]) {
         let Some(knob) = knobs::named(name) else { return };
         let present = (knob.get)(&self.best.options.swarm());
@@ -290,7 +291,7 @@ impl Search<'_> {
         self.lower("chaos_us", &[200_000, 500_000, 1_000_000, 2_000_000, 4_000_000, 8_000_000]);
     }
 
-    /// Step 2: tries other random choices until this many events are spent.
+    /// Step 2: tries other random choices until these runs have used up a budget of `events` events.
     fn reroll(&mut self, events: u64) {
         let last = self.spent + events;
         let mut next = self.best.options.plan.roll + 1;
@@ -357,7 +358,7 @@ fn actions_of(options: &Options) -> BTreeSet<ActionId> {
     actions
 }
 
-/// Runs all candidates and returns their reports in the same order; fewer if the time is up.
+/// Runs the candidates and returns their reports in the same order. Starts no further run after `until`.
 fn run_all(candidates: &[Options], jobs: usize, until: Option<Instant>) -> Vec<Report> {
     let next = AtomicUsize::new(0);
     let reports = Mutex::new(Vec::new());

@@ -1,5 +1,5 @@
-//! `docs/develop/checking.md` lists exactly the fault classes of the simulator, each as its table describes
-//! it.
+//! Tests that `docs/develop/checking.md` lists exactly the fault classes of the simulator, with the same
+//! descriptions as in the code.
 
 use quorate_sim::FaultClass;
 

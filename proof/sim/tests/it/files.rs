@@ -12,8 +12,8 @@ const SEEDS: u64 = 1_000;
 /// The number of seeds that are run without a planted bug. `quorate-lab sim` runs more.
 const CORRECT: u64 = 200;
 
-/// Some planted bugs are searched for with special settings. This many seeds are run with these settings but
-/// without the bug.
+/// Some planted bugs are searched for with special settings. To show that the settings alone violate nothing,
+/// this many seeds are run with the settings but without the bug.
 const DIRECTED: u64 = 16;
 
 fn options(seed: u64) -> Options {
@@ -66,8 +66,8 @@ fn the_same_seed_is_the_same_run() {
     }
 }
 
-/// Each bug with the property that it must violate, and the seed that found it last. That seed is tried
-/// first, and all seeds only if it no longer finds the bug.
+/// Each bug with the property that it must violate, and the seed that most recently found the bug. That seed
+/// is tried first. The other seeds are searched only if it no longer finds the bug.
 const PLANTED: &[(Plant, &str, u64)] = &[
     (Plant::AckBeforeSync, "Durable", 4),
     (Plant::OneAckSuffices, "Durable", 7),
@@ -165,7 +165,7 @@ fn overlapping_moves_lose_no_block_and_fail_no_upload() {
         assert_eq!(report.failure, None);
         true
     });
-    // Two moves within one upload are rare, so the search begins at the seed that had them last.
+    // Two moves within one upload are rare, so start at the seed that most recently produced them.
     let hectic = "faults.every_us=30000,files.volumes=1,files.buckets=1,load.clients=10,\
                   timing.network_max_us=15000";
     options.plan.set(hectic).expect("settings");

@@ -40,16 +40,16 @@ fn seeds_that_found_bugs_pass() {
         // A node whose directory was behind removed a replica that had become a voter again.
         (Protocol::Raft, 5),
         // The preferred leader restarted and campaigned at once. That broke its promise to the current
-        // leader, whose read lease relied on it.
+        // leader, whose read lease relied on the promise.
         (Protocol::Paxos, 3455),
         (Protocol::Paxos, 5422),
-        // A delayed report that a move was complete was taken for the report of a later move to the same
-        // members: `platform/group/tests/moves.rs`.
+        // A delayed report that a move was complete was mistaken for the report of a later move to the same
+        // members. See `platform/group/tests/moves.rs`.
         (Protocol::Paxos, 4184),
         (Protocol::Paxos, 5580),
         (Protocol::Raft, 7460),
         // A follower's acknowledgement of NEWLEADER was lost, and the leader did not repeat NEWLEADER as long
-        // as the follower acknowledged proposals: `protocols/zab/tests/scripts/lost_ack_leader.txt`.
+        // as the follower acknowledged proposals. See `protocols/zab/tests/scripts/lost_ack_leader.txt`.
         (Protocol::Zab, 4984),
         // The recovery check waited for a leader of a keyspace that was deleted during the last failover.
         (Protocol::Paxos, 9456),

@@ -30,7 +30,7 @@ fn the_steps_do_not_matter() {
     }
 }
 
-/// Returns options under which only the visitor's acts happen.
+/// Returns options without faults, clients or watchers, so that only the test's own acts affect the world.
 fn quiet(protocol: Protocol) -> Options {
     let mut plan = Plan::default();
     plan.allow("none").expect("known");

@@ -22,8 +22,8 @@ fn no_property_is_violated() {
 }
 
 /// In this run, a group is rebuilt from one replica. Another survivor then hears that the rebuilt replica has
-/// compacted its log. It must not conclude that its own uncommitted slots were chosen: the rebuild may have
-/// dropped them.
+/// compacted its log. That survivor must not conclude that its own uncommitted slots were chosen: the rebuild
+/// may have dropped them.
 #[test]
 fn no_slot_is_committed_across_a_rebuild() {
     assert_eq!(run(&options(Protocol::Paxos, 20), None).failure, None);

@@ -1,15 +1,15 @@
 //! Every planted bug of a consensus protocol is found within a bounded number of seeds.
 //!
-//! Searching for a rare bug from seed 0 on takes minutes. So each test first tries the seeds around the one
-//! that found the bug last, and all seeds only if these no longer find it.
-//! `quorate-lab sim --plant NAME --seeds 1000` prints the first seed that does.
+//! Searching for a rare bug from seed 0 on takes minutes. So each test first tries a few seeds, starting at
+//! the one that most recently found the bug. It searches all seeds only if these no longer find the bug.
+//! `quorate-lab sim --plant NAME --seeds 1000` prints the first seed that finds it.
 
 use quorate_sim::{Failure, Options, Plan, Plant, Protocol, explore, run};
 
 /// Every bug must be found within this many seeds.
 const SEEDS: u64 = 1_000;
 
-/// How many seeds are tried first, near the one that last found the bug.
+/// How many seeds are tried first, starting at the one that most recently found the bug.
 const NEAR: u64 = 8;
 
 /// The properties violated by stale reads, and by writes that are lost or executed twice.
@@ -128,15 +128,17 @@ fn find(protocol: Protocol, plant: Plant, properties: &[&str], near: u64, set: &
     assert_eq!(sound.failure, None, "the bug is what fails");
 }
 
-/// Defines one test for each bug: protocol and bug, the properties that it violates, the seed that found it
-/// last. If a bug needs a rare combination of faults, settings make it more likely.
+/// Defines one test for each bug. Each row gives the protocol, the bug, the properties that the bug violates,
+/// and the seed that most recently found it. If a bug needs a rare combination of faults, the row adds
+/// settings that make the combination more likely.
 macro_rules! finds {
     ($($test:ident: $protocol:ident $plant:ident, $properties:expr, $near:expr $(, $set:expr)?;)*) => {
         $(#[test] fn $test() {
             find(Protocol::$protocol, Plant::$plant, $properties, $near, [$($set,)? ""][0]);
         })*
 
-        /// A bug that all consensus protocols can have needs a test with only one of them.
+        /// If a bug applies to all consensus protocols, a test with one of them suffices. Any other bug needs
+        /// a test with each protocol to which it applies.
         #[test]
         fn every_bug_has_a_test() {
             let tested = [$((Protocol::$protocol, Plant::$plant)),*];

@@ -1,14 +1,14 @@
 //! Every planted bug of atomic commit is found within a bounded number of seeds.
 //!
-//! As in `planted.rs`, each test first tries the seeds around the one that found the bug last, in small
-//! worlds.
+//! As in `planted.rs`, each test first tries a few seeds, starting at the one that most recently found the
+//! bug. All tests use small worlds.
 
 use quorate_sim::{Failure, Options, Plan, Plant, Protocol, Sites, explore, run};
 
 /// Every bug must be found within this many seeds.
 const SEEDS: u64 = 1_000;
 
-/// How many seeds are tried first, near the one that last found the bug.
+/// How many seeds are tried first, starting at the one that most recently found the bug.
 const NEAR: u64 = 8;
 
 /// The properties violated by wrong decisions.
@@ -61,8 +61,8 @@ fn find(protocol: Protocol, plant: Plant, sites: Sites, properties: &[&str], nea
 const PROCESSES: Sites = Sites::Processes;
 const GROUPS: Sites = Sites::Groups(Protocol::Raft);
 
-/// Defines one test for each bug: protocol and bug, the kind of sites, the properties that it violates, the
-/// seed that found it last.
+/// Defines one test for each bug. Each row gives the protocol, the bug, the kind of sites, the properties
+/// that the bug violates, the seed that most recently found it, and the settings.
 macro_rules! finds {
     ($($test:ident: $protocol:ident $plant:ident, $sites:expr, $properties:expr, $near:expr, $set:expr;)*) => {
         $(#[test] fn $test() {

@@ -66,14 +66,14 @@ fn time_never_goes_back_and_received_messages_were_sent() {
         kinds.insert(word(line, "kind"));
         match word(line, "kind") {
             "send" => {
-                // Skip messages without a name: they come from a later release, and so cannot be decoded.
+                // Skip messages without a name: they simulate a later release, and so cannot be decoded.
                 if let Some(name) = line["message"]["name"].as_str() {
                     read += 1;
                     assert!(name == "SnapshotChunk" || line["message"]["term"].is_u64(), "{line}");
                 }
                 sent.insert(number(line, "id"), (number(line, "node"), number(line, "to"), now, line));
             }
-            // A message without a number was corrupted.
+            // A message without an `id` was corrupted, so it has no matching `send` event.
             "receive" if line["id"].is_null() => {}
             "receive" => {
                 received += 1;

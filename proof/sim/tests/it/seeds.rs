@@ -67,7 +67,7 @@ fn seeds_that_found_bugs_pass() {
         // All nodes that knew the new membership restarted with an old state. The entries that they needed to
         // catch up were already compacted on the other nodes.
         (Protocol::Paxos, 600_561),
-        // A new leader with an old state proposed to restore a voter that had been removed since.
+        // A new leader with an old state proposed to restore a voter that had meanwhile been removed.
         (Protocol::Paxos, 601_814),
         // A log that was recovering lost entries was truncated, and then no longer reported the loss.
         (Protocol::Zab, 612_639),
