@@ -5,7 +5,8 @@
 //! `keyspace`, the id of its group. A token that is signed by another method than the configured one is
 //! refused, `none` included.
 //!
-//! `jsonwebtoken` is not used: it would build a second cryptographic library beside `ring`.
+//! The crate `jsonwebtoken` is not used, because it would pull in a second cryptographic library beside
+//! `ring`.
 
 mod signing_key;
 
@@ -73,7 +74,7 @@ impl Jwt {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let header = object(header)?;
-        // `crit` lists extensions that must be understood, and none is supported.
+        // `crit` lists extensions that a verifier must understand. None is supported, so refuse such a token.
         if header.get("alg")?.as_str()? != self.algorithm || header.get("crit").is_some() {
             return None;
         }
@@ -128,7 +129,7 @@ mod tests {
         assert_eq!(self::jwt(&directory, "other").verify(token.as_bytes(), 1_000), None, "another key");
         let others = jwt.sign(9, "u", 7, 1_000).expect("a token");
         assert_eq!(jwt.verify(others.as_bytes(), 1_000).map(|claims| claims.group), Some(9));
-        // Every changed character is noticed.
+        // Changing any one character makes the token invalid.
         for at in 0..token.len() {
             let mut forged = token.clone().into_bytes();
             forged[at] = if forged[at] == b'A' { b'B' } else { b'A' };

@@ -1,6 +1,6 @@
 //! `Maintenance.Snapshot`: streams this member's state in etcd's file format, while the member keeps serving.
 //!
-//! A thread reads a checkpoint that no longer changes, at the pace at which the client takes it.
+//! A thread reads a checkpoint that no longer changes, only as fast as the client reads the stream.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -70,7 +70,7 @@ fn send(
         Blobs { messages, runtime: &group.node.runtime, left, blob: Vec::with_capacity(BLOB_BYTES) };
     let hash = write(&view, &measured, &mut blobs)?;
     blobs.flush()?;
-    // As in etcd, the hash is a message of its own.
+    // As in etcd, the file's hash follows the data in a separate message.
     blobs.send(Bytes::copy_from_slice(&hash))?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Transactions across keyspaces, for clients. What happens between the keyspaces is in
+//! The gRPC service for transactions across keyspaces. The exchange of messages between the keyspaces is in
 //! [`keyspace::transactions`](crate::keyspace::transactions).
 
 use std::collections::BTreeSet;
@@ -34,7 +34,8 @@ struct Part {
     work: Work,
 }
 
-/// Returns true if the operation cannot fail. Nothing may fail once a transaction is decided.
+/// Returns true if the operation cannot fail. Only such operations are allowed, because every keyspace must
+/// be able to execute its part once the transaction is decided.
 fn is_allowed(op: &Op) -> bool {
     match op {
         Op::Put(Put { lease, ignore_value, ignore_lease, .. }) => {

@@ -30,8 +30,8 @@ const MAX_UNREAD: usize = 4096;
 /// How often a stream checks whether it must end.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long the response headers wait for a stream's first request. A client that sends no request before it
-/// has the headers gets them after this time.
+/// How long the server holds back the response headers while it waits for a stream's first request. The limit
+/// avoids a deadlock with a client that waits for the headers before it sends any request.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Records whether a stream's watchers were checked against the cluster's users. As in etcd, a watcher is
@@ -57,7 +57,7 @@ pub struct Responses {
     stream: WatchStream,
     unread: Arc<AtomicU64>,
     admitted: Admitted,
-    /// Ends the stream with an error.
+    /// Receives the error with which the stream must end.
     end: tokio::sync::oneshot::Receiver<Status>,
     ended: bool,
 }
@@ -114,8 +114,8 @@ impl pb::watch_server::Watch for Service {
         let mut responses =
             Responses { first: None, stream, unread: Arc::clone(&unread), admitted, end, ended: false };
         tokio::spawn(serve_requests(group, client, id, requests, unread, ender));
-        // Returning sends the headers. etcd sends them with its first response, so its clients may take them
-        // as proof that the watcher exists and will see their next write.
+        // The headers are sent on return, so await the first response before that. etcd sends both together,
+        // so a client may take the headers as proof that its watcher exists and will see its next write.
         if creates_watcher {
             responses.first = responses.next().await;
         }

@@ -1,8 +1,8 @@
 //! The keys of signed tokens.
 //!
 //! Keys come in PEM files, as `openssl` writes them: public keys as `PUBLIC KEY`, private ones as
-//! `PRIVATE KEY`, `RSA PRIVATE KEY` or `EC PRIVATE KEY`; a certificate will do for a public key. The secret
-//! of the HS methods is the whole content of its file.
+//! `PRIVATE KEY`, `RSA PRIVATE KEY` or `EC PRIVATE KEY`; a certificate is accepted in place of a public key.
+//! For the HMAC methods (`HS256` and so on), the whole content of the key file is the secret.
 
 use std::path::{Path, PathBuf};
 

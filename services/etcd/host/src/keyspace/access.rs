@@ -1,8 +1,8 @@
-//! Asks the members which keyspaces have users of their own, and whether they know that the other keyspaces
-//! are closed.
+//! Asks the members which keyspaces have users of their own. Also waits for the members to learn that the
+//! keyspaces without such users have been closed.
 //!
-//! One call to each member covers all keyspaces. It reads only atomic variables of the replicas, so it wakes
-//! no quiescent group.
+//! One call to each member covers all keyspaces. The member answers by reading only atomic variables of the
+//! replicas, so the call wakes no quiescent group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

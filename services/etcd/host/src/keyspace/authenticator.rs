@@ -1,17 +1,17 @@
 //! Identifies callers.
 //!
 //! Users, roles and permissions are part of the replicated state (`quorate_kv::Auth`), which also checks what
-//! a caller may do. This module holds what cannot be in the state: password comparison, tokens, and the names
-//! of certificates.
+//! a caller may do. This module holds what cannot be in the state: password comparison, tokens, and the user
+//! names in client certificates.
 //!
-//! | a caller has | and is |
+//! | a caller with | is identified as |
 //! |---|---|
 //! | a token (metadata `token` or `authorization`) | the user who obtained it with a password |
 //! | a verified client certificate | the user named by its common name |
 //! | neither | [`Principal::Anonymous`] |
 //!
-//! While authentication is off, all this costs one atomic load. The order and the errors are etcd's
-//! (`AuthInfoFromCtx`).
+//! While authentication is off, identifying a caller costs one atomic load. The precedence of the credentials
+//! and the errors are the same as in etcd (`AuthInfoFromCtx`).
 
 mod fair_semaphore;
 mod passwords;
@@ -85,7 +85,7 @@ impl Authenticator {
     }
 
     /// Returns the principal for the member's own requests. While authentication is off, this is the
-    /// anonymous principal, so that members of earlier releases can decode the requests.
+    /// anonymous principal, so that members that run an earlier release can decode the requests.
     pub fn own_principal(&self) -> Principal {
         if self.is_enabled() { Principal::Node } else { Principal::Anonymous }
     }

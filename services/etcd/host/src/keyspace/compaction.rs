@@ -1,9 +1,9 @@
 //! Automatic compaction.
 //!
-//! Both modes and their rules are etcd's (`docs/etcd/reference.md`, Compaction). *Periodic* keeps a span of
-//! time: the revision is sampled, and history is compacted up to the newest sample that is older than that
-//! span. *Revision* keeps a number of revisions. Only the leader proposes, and a compaction that has already
-//! happened counts as done.
+//! Both modes and their rules are etcd's (`docs/etcd/reference.md`, Compaction). The *periodic* mode keeps
+//! the history of a given span of time: it samples the revision at intervals, and compacts up to the newest
+//! sample that is older than that span. The *revision* mode keeps a given number of revisions. Only the
+//! leader proposes compactions. If the revision is already compacted, that counts as success.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

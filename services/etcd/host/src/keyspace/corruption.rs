@@ -6,7 +6,8 @@
 //! | `--experimental-initial-corrupt-check` | each member, before it serves clients | the member stops |
 //!
 //! The majority's hash counts as correct. Without a majority, the corrupt member cannot be identified: as in
-//! etcd, the alarm is raised for member 0, which stands for all, and a starting member stops.
+//! etcd, the periodic check raises the alarm for the member id 0, which stands for all members, and the
+//! initial check stops the member that runs it.
 //!
 //! Source: etcd 3.5, `server/etcdserver/corrupt.go`.
 
@@ -22,7 +23,7 @@ use tokio::time::Instant;
 
 use super::KeyspaceReplica;
 
-/// The maximum number of records hashed under one hold of the state's lock.
+/// The maximum number of records that are hashed before the state's lock is released again.
 const STEP_RECORDS: usize = 1000;
 
 /// The delay before a member that was behind is asked again.

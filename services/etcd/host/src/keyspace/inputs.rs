@@ -6,9 +6,9 @@ use tokio::sync::mpsc::UnboundedSender;
 pub enum WatchInput {
     /// Events by revision, in order.
     Events(Vec<(i64, Vec<Event>)>),
-    /// The state was replaced by a state at this revision.
+    /// The whole state was replaced, and is now at this revision.
     Jump(i64),
-    /// A stream begins; its messages go to the sender.
+    /// A stream begins; its messages are to be sent on this channel.
     Open(StreamId, UnboundedSender<WatchMessage>),
     Close(StreamId),
     Create(StreamId, WatchCreate),

@@ -75,9 +75,9 @@ impl KeyspaceReplica {
     }
 
     /// Asks the leader about a lease, and repeats the question until the answer is reliable. The member that
-    /// answers must still be the leader afterwards: a deposed leader could renew a lease that its successor
-    /// lets expire. `NotFound` is accepted only if this member's state lacks the lease too, because the
-    /// leader may just not have applied the grant yet.
+    /// answers must still be the leader afterwards, because a deposed leader could renew a lease that its
+    /// successor lets expire. `NotFound` is accepted only if this member's state lacks the lease too, because
+    /// the leader may just not have applied the grant yet.
     async fn ask_lessor(
         &self,
         id: LeaseId,

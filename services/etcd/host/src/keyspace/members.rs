@@ -1,5 +1,6 @@
-//! Changes the members table, which is replicated like any data. A request is answered once the resulting
-//! membership is in force, except that a request to add a member is answered as soon as the change has begun.
+//! Changes the table of members, which is replicated like any other data. A request is answered once the
+//! resulting membership is in force, except that a request to add a member is answered as soon as the change
+//! has begun.
 
 use std::time::{Duration, Instant};
 
@@ -81,8 +82,8 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Checks, as etcd does before a member is removed, that the remaining voters are a healthy quorum,
-    /// unless the removed member is down.
+    /// Checks, as etcd does before a member is removed, that the remaining voters are a healthy quorum. Their
+    /// health is not checked if the member to be removed is down.
     ///
     /// # Errors
     /// The remaining voters are not a healthy quorum.

@@ -1,4 +1,5 @@
-//! Proposes the changes of the alarm `NOSPACE` that a keyspace's [`Quota`](quorate_keyspace::Quota) asks for.
+//! Raises and clears the alarm `NOSPACE` through the log, whenever a keyspace's
+//! [`Quota`](quorate_keyspace::Quota) says that this is due.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -49,15 +49,15 @@ impl Passwords {
     /// Too many callers are waiting to authenticate as this user.
     pub async fn is_correct(&self, user: &str, hash: &Secret, password: &str) -> Result<bool, ApiError> {
         let Ok(hash) = String::from_utf8(hash.0.to_vec()) else { return Ok(false) };
-        // Keep only the bytes that bcrypt uses while waiting for a turn.
+        // Copy only the bytes that bcrypt uses, so that a queued call holds little memory.
         let password = password.as_bytes()[..password.len().min(MAX_BYTES)].to_vec();
         let verified = self.work(user, move || bcrypt::verify(password, &hash)).await?;
         // A malformed hash matches no password.
         Ok(verified.unwrap_or(false))
     }
 
-    /// Sleeps for as long as a comparison would take. Used for users that do not exist, so that timing does
-    /// not reveal them.
+    /// Sleeps for as long as a comparison would take. Used for users that do not exist, so that the response
+    /// time does not reveal which users exist.
     pub async fn pretend(&self) {
         // A comparison takes about 50 ms at the default cost of 10, and twice as long for each step above.
         let millis = 50.0 * 2f64.powi(self.cost as i32 - DEFAULT_COST as i32);

@@ -1,9 +1,9 @@
 //! The tokens of callers.
 //!
-//! A *simple* token is random, with the index of the log entry that issued it: `GrTaVmPuiQzMyLuv.64`. Every
-//! member knows it once it has applied that entry, and forgets it when it has not been used on that member
-//! for its time to live. A *signed* token ([`Jwt`]) names its user; it is cached so that its signature is
-//! verified once, not for every request.
+//! A *simple* token consists of random letters and the index of the log entry that issued it:
+//! `GrTaVmPuiQzMyLuv.64`. Each member learns the token by applying that entry, and forgets the token once no
+//! call to that member has used it for the token's time to live. A *signed* token ([`Jwt`]) names its user;
+//! it is cached so that its signature is verified once, not for every request.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -130,16 +130,16 @@ impl Tokens {
         Some(Principal::User { name: user, revision })
     }
 
-    /// Returns the index of the log entry that issued a simple token, as written in the token. It
-    /// is not verified.
+    /// Returns the index of the log entry that issued a simple token, as written in the token. The token is
+    /// not verified.
     pub fn issued_by(&self, token: &[u8]) -> Option<u64> {
         let Kind::Simple { .. } = self.kind else { return None };
         let digits = token.get(LETTERS..)?.strip_prefix(b".")?;
         str::from_utf8(digits).ok()?.parse().ok()
     }
 
-    /// Signs a token for a user whose password was correct at an auth revision. Returns `None` if tokens are
-    /// simple, and so are issued through the log.
+    /// Signs a token for a user whose password was correct at the auth revision `revision`. Returns `None` if
+    /// the member uses simple tokens, which are issued through the log instead.
     ///
     /// # Errors
     /// [`ApiError::TokenVerifyOnly`].
