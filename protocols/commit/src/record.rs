@@ -5,7 +5,7 @@
 //! | [`Prepare`](Record::Prepare), [`Refuse`](Record::Refuse) | participant | its vote: Yes or No |
 //! | [`Promise`](Record::Promise), [`Accept`](Record::Accept) | participant, three phases | the attempts it joined |
 //! | [`Resolve`](Record::Resolve) | participant | the decision |
-//! | [`Ready`](Record::Ready), [`Decide`](Record::Decide) | coordinator | its intent to commit; the decision |
+//! | [`Ready`](Record::Ready), [`Decide`](Record::Decide) | coordinator | its intent, then the decision |
 //! | [`Local`](Record::Local) | the only participant | vote and decision in one |
 //! | [`Forget`](Record::Forget), [`Close`](Record::Close), [`Floor`](Record::Floor) | either | |
 //!

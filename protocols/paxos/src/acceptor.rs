@@ -47,8 +47,9 @@ impl<R: Rules> Paxos<R> {
         out.push(Effect::Send { to: from, message: Message { ballot, body }, after: self.node.seq });
     }
 
-    /// Filters out the entries that this node has already accepted under the same ballot, and returns the
-    /// rest. Returns `None` if an entry contradicts a chosen value.
+    /// Returns the entries that must be stored. An entry is left out if it is already committed here, already
+    /// accepted under the same ballot, or too far ahead. Returns `None` if an entry contradicts a chosen
+    /// value.
     fn unknown(&mut self, entries: Vec<Entry>) -> Option<Vec<Entry>> {
         let mut new = entries;
         let mut contradicted = false;

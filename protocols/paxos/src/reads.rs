@@ -1,14 +1,15 @@
-//! Linearizable reads without writing to the log, and reads by lease, without a round of messages ("Paxos
-//! Made Live", §5.2: master leases). The mechanisms are shared with the other protocols:
-//! [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. The following is specific to this protocol:
+//! Linearizable reads, which write nothing to the log. A leader confirms a read with a round of heartbeats,
+//! or needs no messages at all while it has a lease ("Paxos Made Live", §5.2: master leases). The mechanisms
+//! are shared with the other protocols: [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. The
+//! following is specific to this protocol:
 //!
 //! * A round of heartbeats is confirmed by a write quorum. None of its acceptors had promised a greater
 //!   ballot when it answered, and every later leader needs a promise from one of them. So no later leader had
 //!   chosen anything before the round began.
 //! * An acceptor that answers a heartbeat refuses every other candidate for an election timeout.
 //!   [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not tick at the same instant,
-//!   and by the configured bound on clock drift. Only a campaign that the leader itself requested is not
-//!   refused, and that leader has revoked its lease.
+//!   and by the configured bound on clock drift. Acceptors make one exception, for a campaign that the leader
+//!   itself requested. That is safe, because the leader has then given up its lease.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 
@@ -31,7 +32,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Handles a read on the leader. `read` names the requesting node, possibly the leader, and its token.
+    /// Handles a read on the leader. `read` holds the requesting node, which may be the leader itself, and
+    /// the token that identifies the request.
     fn read_for(&mut self, read: (NodeId, u64), out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leader(leader) = &mut self.state else { return };

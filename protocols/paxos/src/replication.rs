@@ -1,10 +1,10 @@
 //! Phase 2, the leader's side: sending proposals to the acceptors, and finding out what is chosen.
 //!
-//! A leader sends proposals before they are on its own disk, and counts its own acceptance once they are. It
-//! counts slot by slot: a slot is chosen when a write quorum has accepted it under this ballot, whatever
-//! became of those before it. What is chosen is applied in order, so the commit index is the end of the
-//! chosen prefix. The commit index is sent with the next proposals, or in a message of its own if there are
-//! none.
+//! A leader sends proposals before they are on its own disk, but counts its own acceptance only once they are
+//! durable. It counts slot by slot: a slot is chosen when a write quorum has accepted it under this ballot,
+//! even if earlier slots are not chosen yet. Chosen values are applied in order, so the commit index is the
+//! end of the chosen prefix. The commit index is sent with the next proposals, or in a message of its own if
+//! there are none.
 //!
 //! An acceptor that is behind is sent chosen values like any other proposal, restamped with this leader's
 //! ballot. If the leader has compacted those slots, it sends a snapshot instead.
@@ -22,8 +22,8 @@ use crate::core::{Out, Paxos, RoleState};
 use crate::message::Body;
 use crate::rules::Rules;
 
-/// The maximum number of ranges, accepted out of order, that the leader remembers for a peer. Further ranges
-/// count as not accepted.
+/// A peer may accept ranges of slots out of order. The leader remembers at most this many such ranges per
+/// peer, and treats further ones as not accepted.
 const MAX_AHEAD: usize = 64;
 
 /// The maximum number of no-ops proposed at a time for a peer whose disk has lost slots beyond the end of the
@@ -59,7 +59,7 @@ impl DerefMut for Leader {
 /// What a Paxos leader tracks for each peer, in addition to the shared [`Peer`].
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Acceptor {
-    /// The peer's disk has lost slots, and it promises nothing until it has accepted them anew.
+    /// The peer's disk has lost slots. The peer promises no ballot until it has accepted those slots anew.
     pub has_lost_slots: bool,
     /// The slots that the peer has accepted beyond its first gap, as ascending, disjoint ranges.
     ahead: Vec<(Index, Index)>,
@@ -199,10 +199,10 @@ impl<R: Rules> Paxos<R> {
         if matched > last || upto > last || first > upto {
             return;
         }
-        // Two kinds of reply must not count as an acknowledgement of `matched`, which would end a probe. One
-        // has an unchanged `matched`, and names slots beyond the pending probe: it answers an earlier
-        // message, not the probe. The other has a lower `matched` than the leader has recorded: it is old, or
-        // the peer has restarted and forgotten what it acknowledged.
+        // Acknowledging `matched` ends a probe, so two kinds of reply must not count. A reply with an
+        // unchanged `matched` that names slots beyond the pending probe answers an earlier message, not the
+        // probe. A reply with a lower `matched` than the leader has recorded is old, or comes from a peer
+        // that has restarted and forgotten what it acknowledged.
         let probing = peer.is_probing();
         let elsewhere = peer.state == ProgressState::Probe { paused: true } && first > peer.next;
         let answers = matched > peer.matched || matched == peer.matched && !elsewhere;
@@ -255,8 +255,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Handles the reply to a heartbeat. With `unsure` the peer's earlier acknowledgements beyond `matched`
-    /// no longer count. `lost_upto` is the last slot that the peer's disk has lost; 0 for none.
+    /// Handles the reply to a heartbeat. If `unsure` is true, the peer's earlier acknowledgements beyond
+    /// `matched` no longer count. `lost_upto` is the last slot that the peer's disk has lost; 0 for none.
     pub(crate) fn heartbeat_reply(
         &mut self,
         from: NodeId,
@@ -332,7 +332,7 @@ impl<R: Rules> Paxos<R> {
             return false;
         }
         let (mut count, full) = self.slots.batch(next, config.max_message_bytes);
-        // Stop before the next slots that the peer has already accepted.
+        // End the batch where the next range begins that the peer has accepted out of order.
         let mut ahead = peer.extra.ahead.iter().map(|(from, _)| *from);
         if let Some(end) = ahead.find(|from| *from > next) {
             count = count.min((end - next) as usize);

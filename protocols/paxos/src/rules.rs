@@ -28,8 +28,8 @@ pub trait Rules {
         proposed >= promised
     }
 
-    /// A promise also reports what the acceptor has accepted: "the highest-numbered proposal (if any) that it
-    /// has accepted" (PMS §2.2, phase 1b), and not only what it has promised.
+    /// With its promise, an acceptor must report "the highest-numbered proposal (if any) that it has
+    /// accepted" (PMS §2.2, phase 1b).
     fn reports_accepted() -> bool {
         true
     }
@@ -48,8 +48,8 @@ pub trait Rules {
 
     /// Returns the round of a ballot to begin: "different proposers choose their numbers from disjoint sets"
     /// and each "remembers (in stable storage) the highest-numbered proposal it has tried to issue" (PMS
-    /// §2.5). `promised` is on disk, and so is every ballot begun, because its proposer promises it to itself
-    /// first; `seen` is only in memory.
+    /// §2.5). `promised` is that record on disk, because a proposer first promises each ballot to itself.
+    /// `seen`, the greatest round in any message received, is only in memory.
     ///
     /// If `seen` is far ahead of `promised`, another proposer keeps beginning rounds that this node does not
     /// promise. That proposer may begin more of them before this node campaigns. So this node skips some
@@ -120,15 +120,15 @@ pub trait Rules {
         true
     }
 
-    /// Returns the membership between `current` and `target`: joint, so that both the old and the new
-    /// configuration must agree.
+    /// Returns the intermediate membership on the way from `current` to `target`. It is joint, so that both
+    /// the old and the new voters must agree.
     fn enter_joint(current: &Membership, target: &Membership) -> Membership {
         current.enter_joint(target)
     }
 
     /// A membership is proposed only when everything before it is chosen: `last` is the last slot proposed,
-    /// `caught_up` the leader's own no-op. Otherwise a membership that was accepted far ahead in the log, but
-    /// not chosen, could reappear after later changes (see module `change`).
+    /// and `caught_up` is the slot of the leader's first no-op. Otherwise a membership that was accepted far
+    /// ahead in the log, but not chosen, could reappear after later changes (see module `change`).
     fn may_change(commit: Index, last: Index, caught_up: Index) -> bool {
         commit == last && commit >= caught_up
     }
@@ -138,7 +138,7 @@ pub trait Rules {
         true
     }
 
-    /// Returns the ticks that a node waits for a leader: random, so that two competing candidates do not
+    /// Returns a node's election timeout in ticks. It is random, so that two competing candidates do not
     /// preempt each other for ever. Safety does not depend on it.
     fn timeout(election_ticks: u32, random: &mut Random) -> u32 {
         random.between(u64::from(election_ticks), 2 * u64::from(election_ticks)) as u32

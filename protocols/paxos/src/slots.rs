@@ -1,8 +1,9 @@
 //! The accepted entries: at most one per slot, with the ballot it was last accepted under.
 //!
-//! Slots are filled in any order. Almost always the order is that of their indexes, so the entries that
-//! follow the base (the last compacted entry) without a hole are a [`Run`], as in [`quorate_protocol::Log`];
-//! entries beyond the first hole wait in a map and move to the run when the hole is filled.
+//! Slots are filled in any order. But they are almost always filled in the order of their indexes. So the
+//! entries that follow the base (the last compacted entry) without a hole are stored contiguously in a
+//! [`Run`], as in [`quorate_protocol::Log`]. Entries beyond the first hole wait in a map and move to the run
+//! when the hole is filled.
 //!
 //! # Invariants
 //!
@@ -36,7 +37,7 @@ impl Slots {
         slots
     }
 
-    /// Returns the entry before the first slot.
+    /// Returns the id of the last entry that was compacted or covered by a snapshot.
     pub fn base(&self) -> LogId {
         self.base
     }
@@ -110,7 +111,8 @@ impl Slots {
         self.run.batch(from.0.saturating_sub(self.base.index.0 + 1) as usize, max_bytes)
     }
 
-    /// Drops everything up to and including `id`, held or not; it becomes the base. Later slots stay.
+    /// Drops all entries up to and including `id`, which becomes the base even if that entry was never stored
+    /// here. Later slots stay.
     pub fn purge(&mut self, id: LogId) {
         let gone = id.index.0.saturating_sub(self.base.index.0).min(self.run.entries().len() as u64) as usize;
         self.run.purge(gone);

@@ -27,8 +27,8 @@ pub enum ClientMessage {
     },
     /// Acknowledges forwarded proposals, or says what became of them.
     ForwardReply {
-        /// The sender's last `Forward` message whose proposals the leader has accepted; its number is 0 if
-        /// there is none.
+        /// The id of the follower's last `Forward` message whose proposals the leader has accepted. The id's
+        /// number is 0 if there is no such message.
         upto: ForwardId,
         /// The leadership has ended, so no more messages will be accepted.
         is_over: bool,
@@ -36,7 +36,7 @@ pub enum ClientMessage {
 }
 
 impl ClientMessage {
-    /// How many tags these messages take in a protocol's own numbering.
+    /// The number of wire tags that each protocol must reserve for these messages.
     pub const TAGS: u8 = 4;
 
     /// Returns the message's tag, from 0 to [`TAGS`](Self::TAGS) - 1. On the wire, this number is offset by

@@ -2,9 +2,9 @@
 //!
 //! One writer and one reader serve every core, so that framing (`wire`) and the log (`wal`) are independent
 //! of the protocol. A core encodes its own messages: otherwise `wire` would depend on every core, or all
-//! messages would have to fit one shape. The writer does not copy a large value: it becomes a segment of its
-//! own for a vectored write. Small values are copied into the last segment. The reader does not copy either:
-//! a decoded value is a slice of the input buffer.
+//! messages would have to fit one shape. The writer does not copy a large value, but keeps it as a separate
+//! segment for a vectored write. Small values are copied into the last segment. The reader does not copy
+//! either: a decoded value is a slice of the input buffer.
 //!
 //! Nothing here can panic on bad input: every read is checked and returns [`Malformed`].
 //!
@@ -42,12 +42,12 @@ pub trait Decode: Sized {
     fn decode(input: &mut Reader) -> Result<Self, Malformed>;
 }
 
-/// Defines the layout of a type: its fields in order, each with a layout of its own; for an enum, first a
-/// byte that tells the variants apart.
+/// Implements `Encode` and `Decode` for a type. The listed fields are written in order, each in its own
+/// encoding. An enum begins with a tag byte that identifies the variant.
 ///
 /// | notation | meaning |
 /// |---|---|
-/// | `field <- function` | the function reads the field, to refuse what is too long, say |
+/// | `field <- function` | the function decodes the field, for example to enforce a length limit |
 /// | `field in module` | the module's `encode` and `decode` write and read the field |
 /// | `; flags a, b` | after the other fields, booleans that share a byte: [`Writer::flags`] |
 ///
@@ -74,8 +74,8 @@ pub trait Decode: Sized {
 /// assert_eq!(Reader::whole(vec![2, 7, 0, 0, 0, 0, 0, 0, 0].into()), Ok(Report::Late { by: 7 }));
 /// ```
 ///
-/// The messages of a protocol may end with `client N => Variant`: its
-/// [`ClientMessage`](crate::ClientMessage)s take the tags from `N` on.
+/// The list of variants of a protocol's message enum may end with `client N => Variant`. That variant holds
+/// the [`ClientMessage`](crate::ClientMessage)s, which take the tags from `N` on.
 #[macro_export]
 macro_rules! layout {
     (struct $Type:ident {
@@ -343,7 +343,8 @@ impl Reader {
         Ok(core::array::from_fn(|bit| byte & (1 << bit) != 0))
     }
 
-    /// Reads what [`Writer::bytes`] and [`Writer::slice`] wrote; shares the buffer.
+    /// Reads what [`Writer::bytes`] and [`Writer::slice`] wrote. The result shares the input buffer, unless
+    /// the reader was created by `Reader::copying`.
     pub fn bytes(&mut self) -> Result<Bytes, Malformed> {
         let len = self.u32()? as usize;
         if len > self.input.len() {

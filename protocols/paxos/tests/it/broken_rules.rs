@@ -64,8 +64,8 @@ broken_rules! {
         ChangesAtOnce => true,
     }
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
-        /// The lease lasts as long as the acceptors' promise, as if clocks were equal and ticks began
-        /// together.
+        /// The lease lasts a whole election timeout, with no margin for clock drift or for nodes that tick at
+        /// different instants.
         TrustsClocks => election_ticks,
     }
     fn revokes_lease_on_transfer() -> bool {
@@ -78,7 +78,7 @@ broken_rules! {
     }
 }
 
-/// The properties violated when values are lost or replaced.
+/// Parts of the error messages with which the checks report that a value was lost or replaced.
 const UNSAFE: [&str; 7] = [
     "Chosen stays",
     "ChosenSafe",

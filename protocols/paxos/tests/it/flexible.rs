@@ -31,7 +31,7 @@ fn pass(cluster: &mut Cluster<Adapter>, ticks: usize) {
     assert_eq!(cluster.violation, None);
 }
 
-/// Returns true if a command proposed at `leader` is applied there soon.
+/// Proposes a command at `leader`, and returns true if it is applied there within five ticks.
 fn serves(cluster: &mut Cluster<Adapter>, leader: NodeId) -> bool {
     let before = cluster.nodes[&leader].state.entries.len();
     cluster.propose(leader, vec!["x".into()]);
@@ -61,7 +61,7 @@ fn two_of_five_choose_with_three_down_and_four_elect_with_one_down() {
     assert!(matches!(cluster.nodes[&ONE].reads[&ReadId(1)], ReadState::Served(_)), "a read needs no more");
     crash(&mut cluster, &[2]);
     assert!(!serves(&mut cluster, ONE), "one is not two");
-    // An election needs four of the five.
+    // With a write quorum of two, an election needs four of the five nodes.
     let mut cluster = five(2);
     crash(&mut cluster, &[1, 2]);
     pass(&mut cluster, 200);
@@ -105,9 +105,9 @@ fn quorums_change_as_voters_do() {
     assert_eq!(cluster.leaders().len(), 1, "three of five elect again");
 }
 
-/// Node 1 leads until its own removal is chosen. The write quorum is 1, so only node 2 has to accept that.
-/// Nodes 3 to 5 have not heard of the removal. They lack slots that nodes 1 and 2 have compacted, so they ask
-/// node 1 to campaign. Node 1 must decline, or its ballots would preempt those of node 2 for ever.
+/// Node 1 leads until its own removal is chosen. The write quorum is 1, so only node 2 has to accept the
+/// removal. Nodes 3 to 5 have not heard of the removal. They lack slots that nodes 1 and 2 have compacted, so
+/// they ask node 1 to campaign. Node 1 must decline, or its ballots would preempt those of node 2 for ever.
 #[test]
 fn a_removed_node_does_not_campaign_in_place_of_others() {
     let mut cluster = five(1);

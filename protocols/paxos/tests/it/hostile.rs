@@ -1,5 +1,5 @@
-//! A replica survives every message that can be decoded: messages of every kind, with small, huge and
-//! intermediate numbers, are sent to a group that keeps working.
+//! Tests that no message that can be decoded makes a replica panic. The replica is sent random messages of
+//! every kind, with small, huge and intermediate numbers in their fields.
 
 use bytes::Bytes;
 use quorate_paxos::{Body, Message, Paper, Paxos};

@@ -5,11 +5,12 @@
 //!
 //! Bugs found this way so far:
 //!
-//! * An acceptor promised, restarted with a damaged disk, and continued its report: half of it was from
-//!   before the damage, half from after. A damaged acceptor must not continue a report.
-//! * A restarted node held all entries without knowing them to be chosen. It needed the promise of another
-//!   node, which had compacted those slots and was itself unable to lead. No node ever led (seed 2475). That
-//!   is why an acceptor answers `Compacted`, with the ballot of its last compacted slot.
+//! * An acceptor sent the first part of a promise's report of accepted entries, restarted with a damaged
+//!   disk, and then sent the rest, which lacked the lost entries. A damaged acceptor must not continue a
+//!   report.
+//! * A restarted node held all entries without knowing them to be chosen. To lead, it needed the promise of
+//!   another node, which had compacted those slots and was itself unable to lead. No node ever led (seed
+//!   2475). That is why an acceptor answers `Compacted`, with the ballot of its last compacted slot.
 //! * An acceptance of later slots was mistaken for the answer to a probe for an earlier gap, and everything
 //!   was sent again.
 
