@@ -1,12 +1,12 @@
 //! All errors that a client can get, with their codes and texts.
 //!
-//! gRPC has seventeen codes and etcd many more errors, so its clients distinguish them by the *text*. The Go
-//! client and Patroni compare whole strings, others search for a part. So the texts below are part of the
-//! protocol, exactly as in etcd (`docs/etcd/reference.md`, Errors).
+//! etcd has many more errors than gRPC's seventeen codes, so etcd's clients tell errors apart by their
+//! *text*. The Go client and Patroni compare whole strings, others search for a part. So the texts below are
+//! part of the protocol, exactly as in etcd (`docs/etcd/reference.md`, Errors).
 //!
 //! Two codes look like mistakes: `too many requests` and `not enough started members` arrive as `Unknown`.
-//! They are kept, because that is what etcd sends. Its table of errors lists other codes for them, but its
-//! server does not apply those.
+//! They are kept, because that is what etcd sends. etcd's table of errors lists other codes for these two,
+//! but its server does not use those codes.
 //!
 //! **Did the state change, and may the caller retry?** None of these errors changes the state, except
 //! timeouts: a write that timed out, or whose caller gave up, may still be committed later; see
@@ -19,7 +19,7 @@ use std::fmt;
 
 use tonic::{Code, Status};
 
-/// Defines the enum, its codes and its texts from one table, so that they are always complete.
+/// Defines the enum from one table, so that every error has a code and a text.
 macro_rules! errors {
     ($($(#[$doc:meta])* $name:ident: $code:ident, $text:literal;)*) => {
         /// An error for clients.
@@ -57,7 +57,7 @@ errors! {
     TooManyOps: InvalidArgument, "etcdserver: too many operations in txn request";
     /// A transaction changes a key twice.
     DuplicateKey: InvalidArgument, "etcdserver: duplicate key given in txn request";
-    /// The metadata `client-api-version` is not text.
+    /// The value of the gRPC metadata `client-api-version` is not valid text.
     InvalidClientApiVersion: InvalidArgument, "etcdserver: invalid client api version";
     /// An unknown sort order or target.
     InvalidSortOption: InvalidArgument, "etcdserver: invalid sort option";
@@ -90,12 +90,12 @@ errors! {
     /// The peer URLs given are malformed, or there is none.
     BadMemberUrls: InvalidArgument, "etcdserver: given member URLs are invalid";
     MemberNotFound: NotFound, "etcdserver: member not found";
-    /// A voter cannot be promoted.
+    /// The member to be promoted is already a voter.
     NotLearner: FailedPrecondition, "etcdserver: can only promote a learner member";
     /// The learner is too far behind to be promoted.
     LearnerNotReady: FailedPrecondition,
         "etcdserver: can only promote a learner member which is in sync with leader";
-    /// There are as many learners as allowed.
+    /// The cluster already has the maximum number of learners.
     TooManyLearners: FailedPrecondition, "etcdserver: too many learner members in cluster";
     /// The peer belongs to another cluster.
     ClusterIdMismatch: FailedPrecondition, "etcdserver: cluster ID mismatch";
@@ -117,11 +117,12 @@ errors! {
     RoleNameEmpty: InvalidArgument, "etcdserver: role name is empty";
     RoleNotFound: FailedPrecondition, "etcdserver: role name not found";
     RoleNotGranted: FailedPrecondition, "etcdserver: role is not granted to the user";
-    /// A grant without a permission.
+    /// A request to grant a permission does not contain one.
     PermissionNotGiven: InvalidArgument, "etcdserver: permission not given";
     PermissionNotGranted: FailedPrecondition, "etcdserver: permission is not granted to the role";
     PermissionDenied: PermissionDenied, "etcdserver: permission denied";
-    /// Authentication would stop working, or the permission covers no key.
+    /// The change would break authentication, or the permission to be granted has an unknown type or covers
+    /// no key.
     InvalidAuthManagement: InvalidArgument, "etcdserver: invalid auth management";
     AuthNotEnabled: FailedPrecondition, "etcdserver: authentication is not enabled";
     AuthFailed: InvalidArgument, "etcdserver: authentication failed, invalid user ID or password";

@@ -1,8 +1,8 @@
 //! Messages as JSON, as etcd's gateway writes and reads them (`docs/etcd/reference.md`, JSON over HTTP).
 //!
-//! Both directions convert between JSON and protobuf's wire format, guided by the [schema](crate::schema): no
-//! message has code of its own. [`to_protobuf`] is as tolerant as the gateway's many clients need,
-//! [`from_protobuf`] writes one form:
+//! Both directions convert between JSON and protobuf's wire format, guided by the [schema](crate::schema):
+//! there is no code for individual message types. [`to_protobuf`] reads the different forms of JSON that the
+//! gateway's clients send, whereas [`from_protobuf`] always writes the same form:
 //!
 //! | type | read | written |
 //! |---|---|---|

@@ -20,9 +20,10 @@
 //!
 //! Invariants:
 //!
-//! 1. Keys and values are never copied: a decoded message shares its buffer, and the conversions move
-//!    [`bytes::Bytes`] from message to command and from record to message. In return, a key keeps its whole
-//!    message alive; copy *small* keys that are stored for long.
+//! 1. Keys and values are never copied: a decoded message shares the buffer in which it arrived, and the
+//!    conversions move [`bytes::Bytes`] from message to command and from record to message. The price is that
+//!    a key keeps that whole buffer in memory, so code that stores a *small* key for a long time should copy
+//!    it.
 //! 2. Decoding never panics: unknown enum numbers, missing content and negative numbers are all handled.
 //! 3. Each text that clients compare is defined once, and tested against a second, independent list.
 #![forbid(unsafe_code)]
@@ -65,7 +66,7 @@ pub mod proto {
     pub mod v3electionpb {
         include!("generated/v3electionpb.rs");
     }
-    /// Keyspaces (many etcds in one cluster), and transactions across them.
+    /// Quorate's own services, such as those for keyspaces and for transactions across keyspaces.
     pub mod quorate {
         pub mod v1 {
             include!("generated/quorate.v1.rs");

@@ -1,10 +1,10 @@
 //! gRPC methods: which one a request belongs to, and how a server's [`Call`] reaches its handler.
 //!
 //! `cargo xtask codegen` writes a module for each service, such as
-//! [`kv_server`](crate::proto::etcdserverpb::kv_server), with a row for each method. tonic's own generator is
-//! not used: it writes a client and a server for each method, so tonic's generic code is compiled once per
-//! method. Here all unary methods share one instantiation of that code, with the codec [`Untyped`]. Streamed
-//! responses keep their message types, so that sending an event needs no allocation.
+//! [`kv_server`](crate::proto::etcdserverpb::kv_server), with a short definition of each method. tonic's own
+//! generator is not used: it writes a client and a server for each method, so tonic's generic code is
+//! compiled once per method. Here all unary methods share one instantiation of that code, with the codec
+//! [`Untyped`]. Streamed responses keep their message types, so that sending an event needs no allocation.
 
 use std::pin::Pin;
 
@@ -149,7 +149,7 @@ fn reword(mut response: http::Response<Body>) -> http::Response<Body> {
     if let Some(status) = Status::from_header_map(response.headers())
         && status.code() == Code::OutOfRange
     {
-        // This fails only for a text that is invalid in a header, and tonic percent-encodes the text.
+        // This cannot fail: tonic percent-encodes the text, so it is always valid in a header.
         let _ = in_etcds_words(status).add_header(response.headers_mut());
     }
     response
@@ -169,7 +169,8 @@ impl Outgoing {
     }
 }
 
-/// The codec that sends any message, and receives bytes.
+/// A codec that is independent of message types: it sends any message, and returns received messages as
+/// undecoded bytes.
 pub struct Untyped;
 
 impl Codec for Untyped {

@@ -1,5 +1,5 @@
-//! The messages and RPCs of the proto files, at run time: for the [JSON mapping](crate::json) and for gRPC
-//! reflection.
+//! A run-time description of the messages and RPCs in the proto files. The [JSON mapping](crate::json) and
+//! gRPC reflection use it.
 //!
 //! `cargo xtask codegen` writes the descriptors of all files under `proto` beside the generated Rust. This
 //! module parses the descriptors on first use, so a new message or service needs no change here.
@@ -21,7 +21,7 @@ pub struct Schema {
     messages: Vec<Message>,
     enums: Vec<Enum>,
     methods: Vec<Method>,
-    /// The file that declares a message, enum, service or method, by full name.
+    /// Maps the full name of a message, enum, service or method to the index of the file that declares it.
     symbols: HashMap<String, usize>,
 }
 

@@ -1,10 +1,10 @@
 //! The versions reported to clients of etcd.
 //!
-//! These are not the version of this program (the package's, which is reported beside them). They name the
-//! etcd release whose behaviour is implemented, and clients choose features by them.
+//! These are not Quorate's own version, which is the Cargo package's and is reported beside them. They name
+//! the etcd release whose behaviour is implemented, and clients choose features by them.
 //!
-//! - They are exactly three plain integers. Patroni splits `/version`'s `etcdserver` and `etcdcluster` at the
-//!   dots and parses each part as a number: any suffix crashes it.
+//! - Each version consists of exactly three plain integers. Patroni splits `/version`'s `etcdserver` and
+//!   `etcdcluster` at the dots and parses each part as a number: a suffix after a number would crash Patroni.
 //! - Kubernetes and Cilium parse `Status.version` to decide whether progress requests on watches are reliable
 //!   (from 3.4.31 and 3.5.13 on); etcd3gw chooses its URL prefix by `/version`.
 //! - The rules implemented are those of 3.7: unknown sort options are refused, a member that is not ready
@@ -68,7 +68,7 @@ mod tests {
         }
     }
 
-    /// The cluster's version is the release's, with a patch number of zero.
+    /// `CLUSTER_VERSION` equals `VERSION`, except that its patch number is always zero.
     #[test]
     fn the_cluster_has_no_patch_number() {
         let minor = |version: &'static str| version.rsplit_once('.').unwrap_or_default().0;

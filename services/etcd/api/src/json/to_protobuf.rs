@@ -16,7 +16,7 @@ const TOLERANT: GeneralPurposeConfig = GeneralPurposeConfig::new()
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, TOLERANT);
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, TOLERANT);
 
-/// Integers above this may have been rounded on their way through a floating-point number: 2^53.
+/// 2^53. A larger integer that arrives as a floating-point number may have been rounded.
 const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
 
 /// Encodes the first JSON value in `json` as a protobuf message of type `message`, and appends it to `out`.
@@ -33,7 +33,7 @@ pub fn to_protobuf(message: TypeId, json: &[u8], out: &mut Vec<u8>) -> Result<()
     Fields { message: Schema::get().message(message), out }.deserialize(&mut json)
 }
 
-/// Writes the fields of an object.
+/// Reads the fields of a JSON object, and writes them to `out` in protobuf's wire format.
 struct Fields<'a> {
     message: &'static Message,
     out: &'a mut Vec<u8>,
@@ -221,7 +221,7 @@ impl<'de> Visitor<'de> for Value<'_> {
         self.integer(value.into())
     }
 
-    /// Accepts a floating-point number as an integer, because some languages have no other numbers.
+    /// Accepts a floating-point number that is an exact integer, because some languages have no integer type.
     fn visit_f64<E: serde_core::de::Error>(self, value: f64) -> Result<(), E> {
         if value.fract() != 0.0 || value.abs() > MAX_EXACT {
             return Err(E::custom(format_args!("{value} is not an exact integer, expected {self}")));

@@ -81,8 +81,8 @@ async fn a_message_too_large_for_the_transport_is_refused_as_by_etcd() {
     let status = call(put).await.unwrap_err();
     assert_eq!(status.code(), Code::ResourceExhausted);
     assert_eq!(status.message(), format!("grpc: received message larger than max ({size} vs. 2097152)"));
-    // A request between the two limits is left to the handler to refuse, and a request below both is
-    // accepted.
+    // A request above `--max-request-bytes` but within the transport's limit reaches the handler, which
+    // refuses it. A request below both limits is accepted.
     let status = call(put_of(DEFAULT_MAX_REQUEST_BYTES)).await.unwrap_err();
     assert_eq!(
         (status.code(), status.message()),

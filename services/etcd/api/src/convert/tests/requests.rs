@@ -166,8 +166,8 @@ fn compare_results_and_ranges() {
     }
 }
 
-/// Branches, order and nesting are preserved, and so is an operation without content: it is refused when the
-/// transaction is validated (row 37 of `platform/kv/tests/it/recorded.rs`).
+/// The conversion preserves branches, order and nesting. It also keeps an empty operation, which is refused
+/// only later, when the transaction is validated (row 37 of `platform/kv/tests/it/recorded.rs`).
 #[test]
 fn a_transaction_keeps_its_shape() {
     let put = |key| op(Request::RequestPut(pb::PutRequest { key: b(key), ..Default::default() }));

@@ -112,7 +112,7 @@ fn events() {
     assert_eq!(watch::event(&delete, Some(kv("w"))), wanted);
 }
 
-/// Many watchers get one event: its bytes are shared, not copied.
+/// One event may go to many watchers, so the conversion must share its bytes and not copy them.
 #[test]
 fn events_share_their_bytes() {
     let key = bytes::Bytes::from(vec![b'k'; 64]);
