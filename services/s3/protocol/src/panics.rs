@@ -1,8 +1,9 @@
-//! A panic of `s3s` while it reads a request fails that request, and nothing else.
+//! Catches a panic in `s3s` while it reads a request, so that only that request fails.
 //!
 //! Any other panic ends a member. A panic of `s3s` must not, because anybody can send a request. Continuing
 //! is safe, because the library has no state that could be left half changed. Quorate's operations run inside
-//! the library's future and do change state, so they are wrapped in [`unguarded`].
+//! the library's future and do change state, so they are wrapped in [`unguarded`], which keeps their panics
+//! fatal.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -14,8 +15,8 @@ thread_local! {
     static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Returns true if a panic of this thread would only fail a request. A panic hook that ends the process asks
-/// this first.
+/// Returns true if a panic of this thread would only fail a request. A panic hook that ends the process must
+/// call this first, and let such a panic unwind.
 pub fn is_reading_request() -> bool {
     IS_GUARDED.get()
 }

@@ -11,8 +11,8 @@ use crate::text::{can_match, is_match};
 /// The maximum size of a policy, as in S3.
 const MAX_BYTES: usize = 20 << 10;
 
-/// Actions that policies for backup tools list, and that have no effect here. Any other unknown name is taken
-/// for a mistake.
+/// Actions that have no effect here, but are accepted because the usual policies for backup tools list them.
+/// Any other unknown action is refused as a mistake.
 const INERT_ACTIONS: [&str; 9] = [
     "s3:ListAllMyBuckets",
     "s3:BypassGovernanceRetention",
@@ -38,7 +38,7 @@ pub struct Policy(Vec<Statement>);
 #[derive(Debug)]
 struct Statement {
     effect: Effect,
-    /// Ids of keys, or `*`.
+    /// Ids of access keys, or `*` for everybody.
     principals: Vec<String>,
     /// The action patterns, each with the actions that it matches.
     actions: Vec<(String, Vec<Action>)>,
@@ -48,7 +48,7 @@ struct Statement {
 
 impl Policy {
     /// Validates a new policy. A stored policy is only [parsed](Self::parse): an earlier release may have
-    /// accepted it, and its bucket must stay in service.
+    /// accepted a policy that fails these stricter checks, and its bucket must stay in service.
     ///
     /// # Errors
     /// Says what is wrong with the policy.

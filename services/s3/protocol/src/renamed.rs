@@ -1,4 +1,4 @@
-//! The settings of a bucket that is restored under another name.
+//! Adapts the settings of a bucket that is restored under another name.
 
 use bytes::Bytes;
 

@@ -1,9 +1,9 @@
-//! What happens to a request before `s3s` sees it, and so before its signature is verified.
+//! Inspects and limits a request before `s3s` sees it, and so before its signature is verified.
 //!
 //! | module | does |
 //! |---|---|
 //! | `target` | finds bucket and key, and the operations that are served without the routing of `s3s` |
-//! | `validate` | refuses what `s3s` would ignore or take for something else |
+//! | `validate` | refuses parameters and headers that `s3s` would ignore or misinterpret |
 //! | `body` | bounds a body in time and size, and keeps the reason why it failed |
 //! | `chunks` | bounds the chunks of an `aws-chunked` body |
 //! | `form` | reads the fields of a POST form that `s3s` does not pass on |

@@ -1,4 +1,4 @@
-//! The entry point of every request, and of the commands for access keys.
+//! The entry point of every request, and of the operator commands that manage access keys.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,7 +28,7 @@ use crate::text::escape_controls;
 pub struct Options {
     /// Id and secret of a key with all rights, which no policy restricts.
     pub root_key: Option<(String, String)>,
-    /// The domains under which the host `bucket.domain` names a bucket. `localhost` is always one.
+    /// The domains under which the host `bucket.domain` names a bucket. `localhost` is always included.
     pub domains: Vec<String>,
 }
 

@@ -116,8 +116,8 @@ pub fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| str::from_utf8(value.as_bytes()).unwrap_or_default())
 }
 
-/// Sets a header, or omits it if HTTP cannot carry the value. That loses no value from a client, because
-/// those have been validated earlier.
+/// Sets a header, or omits it if HTTP cannot carry the value. A value that a client has supplied is never
+/// omitted, because it was validated when it arrived.
 pub fn set_header(headers: &mut HeaderMap, name: impl IntoHeaderName, value: impl Into<String>) {
     if let Ok(value) = HeaderValue::try_from(value.into()) {
         headers.insert(name, value);

@@ -1,4 +1,4 @@
-//! The XML of requests, which is read whole or refused.
+//! Parses the XML of requests. No content is silently ignored: a document is read completely, or refused.
 //!
 //! The reader of `s3s` silently drops parts of a document. That is dangerous: a lifecycle rule that has lost
 //! its prefix empties a bucket. So `s3s` never sees the XML as the client has sent it. The document is
@@ -8,13 +8,13 @@
 //! |---|---|---|
 //! | CDATA | skip it | it is text |
 //! | text beside elements, or outside the root | skip it | refused, unless it is white space |
-//! | an unknown element in a root or a list | skip it | refused, as is a name with a prefix |
+//! | an unknown element in a root or a list | skip it | refused, as is a name with a namespace prefix |
 //! | a number with something after it | read its first digits | refused |
-//! | attributes | skip them | refused, but for declarations of namespaces and schemas, and the type of a grantee |
+//! | attributes | skip them | refused, except for declarations of namespaces and schemas, and the type of a grantee |
 //! | a document type, a processing instruction | skip it | refused: a document type can define content, and a processing instruction suggests an unexpanded template |
-//! | another encoding than UTF-8 | read UTF-8 | refused, unless all is ASCII |
+//! | an encoding other than UTF-8 | read it as UTF-8 | refused, unless the whole document is ASCII |
 //! | a reference to a control character or an emoji | refuse it | it is that character |
-//! | a comment | skip it | the same |
+//! | a comment | skip it | skipped, too |
 //!
 //! Text is not trimmed. Unlike in XML 1.0, control characters are allowed, and a carriage return is
 //! not turned into a line feed. Keys may contain these characters, and changing one could make a
@@ -34,8 +34,8 @@ use s3s::{S3Result, s3_error};
 
 use schema::{Content, Element};
 
-/// The size limit of a rewritten document. CDATA grows when it is escaped; this fits 1,000 keys that consist
-/// of `&` only.
+/// The size limit of a rewritten document. CDATA grows when it is escaped; the limit leaves room for 1,000
+/// keys that consist of `&` only.
 const MAX_REWRITTEN_BYTES: usize = 6 << 20;
 
 const MAX_ATTRIBUTES: usize = 8;
@@ -232,7 +232,7 @@ fn resolve(name: &str) -> Result<Cow<'static, str>, String> {
     resolved.ok_or_else(|| format!("the XML refers to {}, which is not a character", quoted(name.as_bytes())))
 }
 
-/// Describes a syntax error in bounded length: the reader's error may quote a name of any length.
+/// Describes a syntax error, truncated to 200 characters: the reader's error may quote a name of any length.
 fn ill_formed(error: impl std::fmt::Display) -> String {
     format!("the XML is not well-formed: {:.200}", error.to_string())
 }

@@ -23,7 +23,7 @@ fn grants() -> Vec<Grant> {
 }
 
 /// Refuses an ACL that names anyone but the owner. An ACL in the headers has been checked already, by
-/// `validate`.
+/// `request::validate`.
 fn check_private(list: Option<AccessControlPolicy>) -> S3Result {
     let AccessControlPolicy { owner, grants } = list.unwrap_or_default();
     let is_owner =

@@ -2,8 +2,8 @@
 //!
 //! A copy reads its source before the command is proposed. The command checks that the source is still that
 //! version, so the read is atomic with the transaction. If the source has changed, the transaction is
-//! prepared again. The command also checks the tags and the versioning on which the permission for a rename
-//! or a delete depends.
+//! prepared again. If the permission for a rename or a delete depends on an object's tags or on the bucket's
+//! versioning state, the command also checks that these are unchanged.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -32,7 +32,8 @@ use crate::text::{set_header, version_text};
 
 const MAX_ATTEMPTS: usize = 4;
 
-/// The maximum size of one step's JSON, which takes many times that much memory once it is parsed.
+/// The maximum size of the JSON of one step (one change in a transaction). Parsed JSON takes many times more
+/// memory than its text.
 const MAX_STEP_BYTES: usize = 128 << 10;
 
 /// The maximum number of blobs in the sources of all copies. More would not fit into a command.
@@ -142,7 +143,8 @@ fn not_json(error: impl std::fmt::Display) -> S3Error {
     s3_error!(InvalidArgument, "the body is not JSON: {error}")
 }
 
-/// Returns the JSON of each step. The steps are counted and measured before they are parsed.
+/// Returns the JSON of each step. The limits on the number and size of the steps are checked here, before any
+/// step is parsed into memory.
 fn split(body: &[u8]) -> S3Result<Vec<&[u8]>> {
     serde_json::from_slice::<IgnoredAny>(body).map_err(not_json)?;
     let no_list =

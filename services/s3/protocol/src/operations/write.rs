@@ -1,4 +1,4 @@
-//! PutObject and POST forms, and the path by which all bytes are written to a blob.
+//! PutObject and POST forms, and `Sink`, through which every upload or copy hashes and stores its bytes.
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -123,8 +123,7 @@ impl Call<'_> {
             has("x-amz-content-sha256", "STREAMING-") || self.headers.contains_key("x-amz-trailer");
         let name = match self.trailers {
             Some(_) => "x-amz-decoded-content-length",
-            // The body is sent in chunks, but `s3s` does not decode them. So their framing
-            // would end up in the object.
+            // Refuse a body whose chunks `s3s` does not decode: their framing would end up in the object.
             None if is_chunked
                 || has("content-encoding", "aws-chunked") && has("x-amz-decoded-content-length", "") =>
             {

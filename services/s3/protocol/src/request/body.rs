@@ -1,8 +1,8 @@
-//! The body of a request, between the connection and `s3s`.
+//! Wraps the body of a request on its way from the connection to `s3s`.
 //!
-//! `s3s` reports most failures of a body as an internal error, so the reason is kept here and replaces that
-//! answer. A body that an early answer has left unread is drained: a client that is still sending would
-//! otherwise see a broken connection instead of the answer.
+//! `s3s` reports most failures of a body as an internal error, so the real reason is recorded here, and the
+//! client gets it instead. If a request is answered before its body has been read, the rest of the body is
+//! drained: a client that is still sending would otherwise see a broken connection instead of the answer.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -142,7 +142,8 @@ impl Intake {
         self.0.lock().failure.take()
     }
 
-    /// Disposes of the unread rest of the body.
+    /// Drains the unread rest of the body. If the client is not sending it or it is too large, makes the
+    /// response close the connection instead.
     pub fn finish(self, response: &mut http::Response<Body>) {
         let mut state = self.0.lock();
         (state.ticket, state.document, state.chunks) = (None, None, None);

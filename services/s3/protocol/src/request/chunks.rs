@@ -1,9 +1,9 @@
 //! Bounds the chunks of an `aws-chunked` body, each of which `s3s` keeps in memory until it is complete.
 //!
-//! Some SDKs send a whole object as one unsigned chunk, so unsigned chunks are split again, as their
-//! bytes arrive. A signed chunk cannot be split, and a large one is refused. If a signed chunk arrives
-//! in small pieces, they are copied into larger ones. Otherwise each piece would keep a whole read
-//! buffer of the connection alive.
+//! Some SDKs send a whole object as one unsigned chunk, so unsigned chunks are split into smaller chunks as
+//! their bytes arrive. A signed chunk cannot be split, and a large one is refused. If a signed chunk arrives
+//! in small pieces, they are copied into larger ones. Otherwise each piece would keep a whole read buffer of
+//! the connection alive.
 
 use std::collections::VecDeque;
 
@@ -26,7 +26,7 @@ enum Expected {
     Data(u64),
     /// The end of the line after the data.
     LineEnd,
-    /// The last chunk has come. `s3s` bounds what follows.
+    /// The trailers after the last chunk. They are passed on unchanged, because `s3s` limits their size.
     Trailers,
 }
 
@@ -125,7 +125,8 @@ impl Chunks {
 mod tests {
     use super::*;
 
-    /// Returns what is passed on if the body arrives in pieces of this size, and whether it is complete.
+    /// Feeds `body` to `Chunks` in pieces of `piece_bytes`. Returns the output, and whether the body is
+    /// complete.
     fn passed(is_signed: bool, body: &str, piece_bytes: usize) -> S3Result<(String, bool)> {
         let (mut chunks, mut output) = (Chunks::new(is_signed), VecDeque::new());
         for mut piece in body.as_bytes().chunks(piece_bytes).map(Bytes::copy_from_slice) {

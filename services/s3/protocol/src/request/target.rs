@@ -5,9 +5,9 @@
 //! | operations | why the routing of `s3s` is not used |
 //! |---|---|
 //! | reads and writes of objects | `s3s` would look up every S3 header, and refuse S3's valid `Expires: 0` |
-//! | those with XML in their request | `s3s` would skip parts of it |
-//! | the beginning of an upload in parts | it takes the same headers as a write, and `s3s` panics at some metadata |
-//! | copies | their answer begins before they end, and a `+` in their source is ambiguous |
+//! | those with XML in their request | `s3s` would skip parts of the XML |
+//! | the beginning of an upload in parts | it takes the same headers as a write, and some metadata makes `s3s` panic |
+//! | copies | a slow copy begins its answer before it has finished, and a `+` in their source is ambiguous |
 //! | the listing of versions | `s3s` would separate versions from delete markers |
 
 use http::Method;
@@ -18,7 +18,8 @@ use s3s::{S3Result, s3_error};
 
 use crate::text::{header, parse_query, percent_decode};
 
-/// The domains under which `bucket.domain` names a bucket. Every other host is addressed in path style.
+/// The domains under which `bucket.domain` names a bucket. With any other host name, the bucket is the first
+/// segment of the path (S3's path style).
 #[derive(Clone)]
 pub struct Domains(Vec<String>);
 

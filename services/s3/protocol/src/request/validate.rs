@@ -1,8 +1,8 @@
 //! Refuses what `s3s` would ignore or misinterpret.
 //!
-//! `s3s` routes by the parameters that it knows, so `DELETE /bucket/key?annotation` would delete the object.
-//! It verifies only the headers that a signature names, so the holder of a presigned PUT could add
-//! `x-amz-copy-source`. And it accepts a signature of version 2 at any age.
+//! `s3s` ignores unknown parameters when it routes a request, so `DELETE /bucket/key?annotation` would delete
+//! the object. It verifies only the headers that a signature names, so the holder of a presigned PUT could
+//! add `x-amz-copy-source`. And it accepts a signature of version 2 at any age.
 
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
@@ -73,7 +73,7 @@ pub fn validate(request: &mut Parts, target: &Target) -> S3Result<Kind> {
     hoist(&mut request.headers, target)?;
     let is_write = !matches!(request.method, Method::GET | Method::HEAD);
     check_repeated(&request.headers, is_write)?;
-    // The kind is known only now: the source of a copy may have been in the query.
+    // Find the kind only after `hoist`: the header `x-amz-copy-source` may have come as a query parameter.
     let kind = target.kind(request, subresource);
     check_headers(&request.headers)?;
     let has = |name: &str| request.headers.contains_key(name);
@@ -106,7 +106,7 @@ fn subresource(method: &Method, target: &Target) -> S3Result<Option<&'static str
     }
     let (mut found, mut others) = (None, Vec::new());
     for (at, (name, _)) in target.query.iter().enumerate() {
-        // A signature of version 2 would not cover a repeated parameter.
+        // Refuse a repeated parameter: a signature of version 2 would not cover the repetition.
         if target.query[..at].iter().any(|(earlier, _)| earlier == name) {
             return Err(s3_error!(InvalidArgument, "the parameter {name} is there twice"));
         }
@@ -277,7 +277,8 @@ fn unsupported(name: &str, feature: &str) -> S3Error {
     s3_error!(NotImplemented, "{name} asks for {feature}, which this server does not support")
 }
 
-/// Returns the unsupported feature that a header requests, if any. `name` is without `x-amz-`.
+/// Returns the unsupported feature that a header requests, if any. `name` is the header's name without the
+/// prefix `x-amz-`.
 fn unsupported_feature(name: &str, value: &str) -> Option<&'static str> {
     let is_in = |family: &str| name.starts_with(family);
     Some(match name {

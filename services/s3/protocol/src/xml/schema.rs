@@ -47,8 +47,8 @@ const fn many(most: usize, element: Element) -> Element {
 
 const TAG: Element = parent("Tag", &[text("Key"), text("Value")]);
 
-/// The schema accepts more tags than any operation allows, so that a few tags too many get `InvalidTag`
-/// instead of `MalformedXML`.
+/// The schema accepts more tags than any operation allows, so that a request with a few tags too many fails
+/// with `InvalidTag` instead of `MalformedXML`.
 const TAGS: Element = many(100, TAG);
 
 impl Document for dto::Tagging {
