@@ -2,12 +2,13 @@
 //!
 //! A page of another origin may send requests, but can read the responses only if their CORS headers allow
 //! it. With DNS rebinding, an attacker's host name resolves to this member, so the attacker's page counts as
-//! the same origin. Without TLS, only the host name in its requests reveals that.
+//! the same origin. Without TLS, the only sign of this attack is the unexpected host name in the page's
+//! requests, which `--host-whitelist` checks.
 //!
-//! For etcd's API, these rules are etcd's. Quorate's own services hand out access keys and delete keyspaces,
-//! so a request can do harm even if its response is never read. They therefore refuse all pages except the
-//! member's own and those that `--cors` lists by name (`*` does not count). This also applies to their gRPC
-//! paths, to which a page can post a message.
+//! Requests to etcd's API are checked by the same rules as in etcd. Quorate's own services hand out access
+//! keys and delete keyspaces, so a request can do harm even if its response is never read. They therefore
+//! refuse all pages except the member's own and those that `--cors` lists by name (`*` does not count). This
+//! also applies to their gRPC paths, because a page can send a POST request to those too.
 //!
 //! Source: etcd's `accessController` in `server/embed/serve.go`.
 
@@ -22,8 +23,8 @@ use super::routing::host;
 use super::{gateway, websocket};
 use quorate_config::Config;
 
-/// A marker in the extensions of an HTTP/1 request that came without TLS. Browsers speak HTTP/2 only over
-/// TLS.
+/// A marker in the extensions of an HTTP/1 request that came without TLS. HTTP/2 requests need no such
+/// marker, because browsers speak HTTP/2 only over TLS.
 #[derive(Clone, Copy, Debug)]
 pub struct InTheClear;
 
@@ -101,7 +102,8 @@ fn refuse_page() -> Response {
     (StatusCode::FORBIDDEN, "--cors does not have this page's origin\n").into_response()
 }
 
-/// Strips the scheme's default port. Browsers omit it, but etcd's flag requires it.
+/// Strips the scheme's default port, so that origins can be compared: browsers omit that port, but etcd's
+/// `--cors` requires it.
 fn without_usual_port(origin: &str) -> &str {
     let port = if origin.starts_with("https://") { ":443" } else { ":80" };
     origin.strip_suffix(port).unwrap_or(origin)
