@@ -3,7 +3,7 @@
 //! | term | meaning |
 //! |---|---|
 //! | bucket | a consensus group whose state has the records of objects. Conditions are decided when a command is applied |
-//! | record | the metadata of one version of an object, with its bytes if it is small, and otherwise the ids of its blobs |
+//! | record | the metadata of one object version, with its bytes if it is small, else with its blobs' ids |
 //! | blob | the bytes of one upload or one part, in the [volumes](quorate_volumes). Its bucket owns it, and lists it while any record names it |
 //! | sweep | a command that raises a bucket's epoch, and compacts its history |
 //!

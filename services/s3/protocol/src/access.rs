@@ -13,7 +13,7 @@
 //! | a denial of | also refuses |
 //! |---|---|
 //! | an action on an object | that action on its null version and on its current version, named by their ids |
-//! | `DeleteObjectVersion` | a delete or a rename while versioning is not enabled, since it leaves no version behind |
+//! | `DeleteObjectVersion` | a delete or rename while versioning is not enabled, as it keeps no version |
 //! | `ListBucket` | the listing of versions |
 //! | `GetObjectTagging`, `PutObjectTagging` | a copy or a rename that carries the object's tags over |
 

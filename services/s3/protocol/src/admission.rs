@@ -7,7 +7,7 @@
 //!
 //! | request | budget | size of the lease |
 //! |---|---|---|
-//! | with XML or JSON | bodies | a multiple of the body's length, for the parsed document, the command and the answer |
+//! | with XML or JSON | bodies | several times the body's length: for parsing, the command and the answer |
 //! | a form (a browser's POST upload) | bodies, blocks | the body's length, plus the lease of an upload |
 //! | a listing | bodies | an estimate, and then the length of its answer |
 //! | an upload, a copy | blocks | the blocks in flight |

@@ -6,7 +6,7 @@
 //! | module | does |
 //! |---|---|
 //! | `service` | receives every request; answers CORS preflights and adds CORS headers, using `cors` |
-//! | `request` | before any signature is verified: refuses unsupported requests, and limits the size of the body |
+//! | `request` | before the signature is verified: refuses unsupported requests, and bounds the body |
 //! | `admission` | once the signature is verified: bounds what the request holds in memory |
 //! | `access` | decides with `keys` and `policy` what the caller may do |
 //! | `xml` | parses an XML body, and refuses it rather than ignore any part of it |

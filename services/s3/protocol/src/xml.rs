@@ -10,7 +10,7 @@
 //! | text beside elements, or outside the root | skip it | refused, unless it is white space |
 //! | an unknown element in a root or a list | skip it | refused, as is a name with a namespace prefix |
 //! | a number with something after it | read its first digits | refused |
-//! | attributes | skip them | refused, except for declarations of namespaces and schemas, and the type of a grantee |
+//! | attributes | skip them | refused, except namespace and schema declarations, and a grantee's type |
 //! | a document type, a processing instruction | skip it | refused: a document type can define content, and a processing instruction suggests an unexpanded template |
 //! | an encoding other than UTF-8 | read it as UTF-8 | refused, unless the whole document is ASCII |
 //! | a reference to a control character or an emoji | refuse it | it is that character |

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | reads and writes of objects | `s3s` would look up every S3 header, and refuse S3's valid `Expires: 0` |
 //! | those with XML in their request | `s3s` would skip parts of the XML |
-//! | the beginning of an upload in parts | it takes the same headers as a write, and some metadata makes `s3s` panic |
+//! | CreateMultipartUpload | it takes the same headers as a write, and some metadata makes `s3s` panic |
 //! | copies | a slow copy begins its answer before it has finished, and a `+` in their source is ambiguous |
 //! | the listing of versions | `s3s` would separate versions from delete markers |
 
