@@ -1,11 +1,12 @@
 //! Keyspaces on a member: their replicas, and etcd's API over gRPC and HTTP.
 //!
 //! `quorate-keyspace` makes all decisions, and `quorate-api` says what a message means. The default keyspace
-//! is the cluster's first group. Imports point down this list only; `cargo xtask verify` enforces it:
+//! is the cluster's first group. A folder may import only from the folders below it in this table, which
+//! `cargo xtask verify` enforces:
 //!
 //! | folder | what it is |
 //! |---|---|
-//! | `service` | all this as a service of a member: its replicas, routes and ports |
+//! | `service` | runs the folders below as a service of a member: its replicas, routes and ports |
 //! | [`edge`] | client connections: HTTP/2, plain HTTP, metrics |
 //! | [`grpc`] | etcd's gRPC services; every call is admitted at one place |
 //! | [`keyspace`] | a replica with its clients: requests, leases, users, watches, transactions |

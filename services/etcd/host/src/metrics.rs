@@ -19,7 +19,7 @@ pub struct Metrics {
     pub leases_revoked: Counter,
     /// Renewals that this member has granted as the leader.
     pub leases_renewed: Counter,
-    /// Answers to `/health`.
+    /// The numbers of successful and of failed `/health` checks.
     pub health_success: AtomicU64,
     pub health_failures: AtomicU64,
     puts: Counter,

@@ -1,7 +1,7 @@
 //! etcd's API as a [`Service`] of a member.
 //!
-//! A member has replicas of some keyspaces. For all others it knows the members that have one, and passes
-//! clients on to them.
+//! A member has replicas of some keyspaces. For all others it knows the members that have one, and relays
+//! calls to them.
 
 mod ports;
 mod readiness;
@@ -143,7 +143,8 @@ impl Service for EtcdService {
         })
     }
 
-    /// Redirects clients before a local replica stops.
+    /// Runs before local replicas stop. Closes the ports of deleted keyspaces, and routes the clients of
+    /// keyspaces that are not served here to other members.
     fn before_replicas_change(&self, directory: &Directory) {
         let deleted = self.ports.lock().as_mut().map(|ports| ports.close_deleted(directory));
         for name in deleted.unwrap_or_default() {

@@ -55,7 +55,8 @@ pub enum Input {
 
 #[derive(Debug)]
 pub enum Output {
-    /// An executed command. A command about users or roles comes with the resulting users and roles.
+    /// An executed command. If it concerns users or roles, the second field has the resulting users and
+    /// roles.
     Executed(Executed, Option<Arc<Auth>>),
     /// The changes of a transaction across keyspaces, and their revision.
     Events(i64, Vec<Event>),
@@ -117,9 +118,9 @@ impl<S: Storage> Executor<S> {
         context.outputs.push(Output::Executed(executed, auth));
     }
 
-    /// Proposes to revoke expired leases. The revocations are leader commands, which are dropped if this
-    /// replica no longer leads: a leader that was suspended may see leases as expired that its successor has
-    /// since renewed.
+    /// Proposes to revoke expired leases. The revocations are proposed as the leader's own commands, which
+    /// are dropped instead of forwarded if this replica no longer leads. That matters because a leader that
+    /// was suspended may see leases as expired that its successor has since renewed.
     fn expire_leases(&mut self, state: &Keyspace<S>, max: usize, context: &mut Context<Output>) {
         if has_alarm(state.meta(), AlarmKind::Corrupt) {
             return;

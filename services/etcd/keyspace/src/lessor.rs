@@ -1,9 +1,9 @@
 //! Expiry of leases.
 //!
-//! Leases are part of the replicated state; their deadlines are not. Only the leader keeps them, by its own
-//! monotonic clock. A new leader gives every lease its full time again, so that none expires early because a
-//! leader was lost; expiring late is tolerated (etcd's rule). An expired lease is revoked by a command
-//! through the log; from its expiry on it can no longer be renewed.
+//! Leases are part of the replicated state; their deadlines are not. Only the leader tracks the deadlines, on
+//! its own monotonic clock. A new leader gives every lease its full time to live again, so that a change of
+//! leader never makes a lease expire early. As in etcd, a lease may expire late. An expired lease can no
+//! longer be renewed, and is revoked by a command through the log.
 //!
 //! Times are milliseconds on a clock of the host's choosing that never goes back.
 
@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 
 use quorate_kv::LeaseId;
 
-/// How long after a revocation was requested it is requested again, if the lease still exists.
+/// The delay before a revocation is proposed again, if the expired lease still exists.
 const REVOKE_AGAIN_MS: u64 = 2_000;
 
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl Lessor {
         }
     }
 
-    /// Renews a lease. Returns its seconds to live, or `None` if it has expired or does not exist.
+    /// Renews a lease. Returns its time to live in seconds, or `None` if it has expired or does not exist.
     pub fn renew(&mut self, id: LeaseId, now_ms: u64) -> Option<i64> {
         let ttl = self.deadlines.get(&id).filter(|deadline| deadline.expires_ms > now_ms)?.ttl;
         self.set(id, ttl, now_ms);

@@ -1,4 +1,4 @@
-//! How long a linearizable read waits for transactions across keyspaces.
+//! Decides how long a linearizable read must wait for transactions across keyspaces.
 //!
 //! A transaction that has locked a key here may have been acknowledged already, so a linearizable read must
 //! wait until this keyspace has applied that transaction's decision.
@@ -7,8 +7,9 @@
 //! locks the key later was still undecided when the read began, and the key cannot change while it is locked.
 //! So the read can be ordered just before that later transaction.
 //!
-//! A read of several keys waits until none of them is locked. Otherwise it could miss a transaction's write
-//! to one key, and yet see a write to another key that began after the transaction was acknowledged.
+//! A read of several keys waits until none of them is locked. Otherwise the read could miss a transaction's
+//! write to one key, and yet see a later write to another key, even though that write began after the
+//! transaction was acknowledged.
 
 use alloc::vec::Vec;
 
@@ -18,9 +19,9 @@ use quorate_kv::{Range, Storage, Txn};
 use crate::spans::{span, txn_work};
 use crate::state::Keyspace;
 
-/// Tracks one read's wait for locks. The host checks whether the read is blocked when the read is
-/// confirmed, and again whenever entries have been applied. Once it is not blocked, the host must answer it
-/// before the state changes.
+/// Tracks one read's wait for locks. Once the read is confirmed, the host checks whether it is blocked, and
+/// checks again whenever entries have been applied. As soon as the read is not blocked, the host must answer
+/// it before the state changes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LockWait {
     /// For a read of one key, the transaction that held the key at the first check.

@@ -11,7 +11,7 @@
 use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Load, Meta, Op, Record, Txn};
 use quorate_protocol::NodeId;
 
-/// The approximate size of a record without its key and value, and of a lease.
+/// The approximate size of a record, not counting its key and value. A lease counts as the same size.
 const OVERHEAD_BYTES: u64 = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,8 +47,8 @@ impl Quota {
         (self.is_full, self.is_corrupt) = (is_full, has_alarm(meta, AlarmKind::Corrupt));
     }
 
-    /// Checks that a command may be proposed. Returns the bytes of the quota that it will take. `proposed` is
-    /// the sum of those bytes over the commands already proposed.
+    /// Checks that a command may be proposed. Returns the number of bytes that it counts against the quota.
+    /// `proposed` is the sum of that number over the commands that are proposed but not yet applied.
     ///
     /// # Errors
     /// The quota or an alarm forbids the command.
@@ -72,7 +72,8 @@ impl Quota {
         self.is_full
     }
 
-    /// Returns true if the quota is reached or something was refused, and no alarm says so yet.
+    /// Returns true if the quota is reached or a write was refused for lack of space, but `NOSPACE` is not
+    /// raised yet.
     pub fn needs_alarm(&self) -> bool {
         !self.is_full && (self.refused > 0 || !self.fits(1))
     }

@@ -1,9 +1,9 @@
 //! The encoding of commands.
 //!
 //! A request consists of a version byte, the proposing member (`origin`), that member's number for the
-//! request (`request`), and the command: its layout is in `platform/kv/src/layout.rs`. The log contains these
-//! bytes. The proposing member finds its waiting client by `(origin, request)`, which [`peek_origin`] reads
-//! without decoding the rest.
+//! request (`request`), and the command. The command's layout is in `platform/kv/src/layout.rs`. The log
+//! contains these bytes. The proposing member finds its waiting client by `(origin, request)`, which
+//! [`peek_origin`] reads without decoding the rest.
 //!
 //! | version | between the request's number and the command |
 //! |---|---|
@@ -14,7 +14,8 @@
 //! Invariants:
 //! 1. `decode_request(encode_request(o, r, c)) == (o, r, c)`.
 //! 2. Each value has exactly one encoding: unknown tags and flags, and trailing bytes, are refused.
-//! 3. Transactions nest at most [`MAX_DEPTH`] deep, checked on both sides, to prevent a stack overflow.
+//! 3. Transactions nest at most [`MAX_DEPTH`] deep, to prevent a stack overflow. Both the encoder and the
+//!    decoder check this.
 //! 4. A new command has a tag of its own and a [level](quorate_protocol::level). The encoding of a command
 //!    never changes.
 //!
@@ -127,7 +128,7 @@ pub fn decode_request(data: Bytes) -> Result<Request, Malformed> {
 /// Returns the `(origin, request)` of an encoded request, without decoding its command.
 ///
 /// # Errors
-/// The bytes are too short or of another version.
+/// The bytes are too short, or their version byte is not that of a request.
 pub fn peek_origin(data: &[u8]) -> Result<(u64, u64), Malformed> {
     let (head, _) = data.split_first_chunk::<17>().ok_or(Malformed("request: end of input"))?;
     check_version(head[0])?;

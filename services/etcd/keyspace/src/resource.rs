@@ -92,8 +92,8 @@ impl<S: Storage> Resource for Data<S> {
     }
 }
 
-/// Encodes the lists of spans directly, because the decoder of `Work` limits the number of operations and a
-/// blocked command may have more.
+/// Encodes the lists of spans instead of the whole `Work`, because the decoder of `Work` limits the number of
+/// operations, and a blocked command may exceed that limit.
 impl Encode for BlockedCommand {
     fn encode(&self, out: &mut Writer) {
         out.bytes(&self.entry);

@@ -123,7 +123,8 @@ impl KeyspaceReplica {
 
     async fn ask_all(self: &Arc<Self>, request: Request) -> BTreeMap<u64, Replicas> {
         let ask = |member: u64| {
-            // A call between members must not be dropped early, so its task outlives the timeout.
+            // A call between members must not be dropped early: only its own timeout closes the tunnel to a
+            // hung member. So it runs in a task that continues after `ASK_TIMEOUT`.
             let answer = self.node.runtime.spawn(Arc::clone(self).ask_member(member, request));
             async move { Some((member, timeout(ASK_TIMEOUT, answer).await.ok()?.ok()??)) }
         };

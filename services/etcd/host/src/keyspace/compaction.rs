@@ -3,7 +3,7 @@
 //! Both modes and their rules are etcd's (`docs/etcd/reference.md`, Compaction). The *periodic* mode keeps
 //! the history of a given span of time: it samples the revision at intervals, and compacts up to the newest
 //! sample that is older than that span. The *revision* mode keeps a given number of revisions. Only the
-//! leader proposes compactions. If the revision is already compacted, that counts as success.
+//! leader proposes compactions. A revision that is already compacted is skipped.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Replicates a command of a keyspace, and waits for its outcome.
 //!
-//! A write without an answer in time may still be committed later. The error's text tells the client so, as
-//! etcd's does.
+//! A write that times out may still be committed later. As in etcd, the error's text tells the client that
+//! the outcome is unknown.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ impl KeyspaceReplica {
     /// Replicates a command and waits until it is applied here.
     ///
     /// # Errors
-    /// The principal lacks permission, or the command was not executed, or may not have been. The command's
+    /// The principal lacks permission, the command was not executed, or its outcome is unknown. The command's
     /// own errors are in [`Applied::outcome`].
     pub async fn propose_by(
         &self,
@@ -52,7 +52,7 @@ impl KeyspaceReplica {
     }
 
     /// Like [`propose_by`](Self::propose_by), without checking permissions, the quota and the alarms.
-    /// `growth` is the bytes of the quota that the command takes.
+    /// `growth` is the number of bytes that the command counts against the quota.
     pub async fn replicate(
         &self,
         principal: &Principal,
@@ -71,7 +71,7 @@ impl KeyspaceReplica {
     /// it to [`proposal_result`](Self::proposal_result).
     ///
     /// # Errors
-    /// The command must not be proposed.
+    /// The command is refused, for example for lack of permission or of space.
     pub fn prepare_proposal(
         &self,
         principal: &Principal,
@@ -106,13 +106,14 @@ impl KeyspaceReplica {
     /// Converts the result of waiting for a proposal into the result for the client.
     ///
     /// # Errors
-    /// The command was not carried out, or may not have been.
+    /// The command was not carried out, or its outcome is unknown.
     pub fn proposal_result(&self, waited: Waited<Proposed>, deadline: Deadline) -> Result<Applied, ApiError> {
         self.proposer.result(waited, deadline).map_err(|error| api_error(error.cause()))
     }
 
-    /// Refuses a command that would be refused when it is applied, so that it does not fill the log. In a
-    /// [closed](super::users) keyspace this is the only check. It takes no lock while authentication is off.
+    /// Checks permissions before a command is proposed, so that forbidden commands do not fill the log.
+    /// Permissions are checked again when the command is applied, except in a [closed](super::users)
+    /// keyspace, where this is the only check. The function takes no lock while authentication is off.
     ///
     /// # Errors
     /// The principal may not execute the command.
@@ -148,7 +149,7 @@ impl KeyspaceReplica {
     }
 
     /// Refuses a write if the queue of proposals is full, or if the rate limit, the quota or an alarm forbids
-    /// it. Returns the bytes of the quota that the write takes.
+    /// it. Returns the number of bytes that the write counts against the quota.
     fn check_capacity(&self, command: &Command) -> Result<u64, ApiError> {
         self.proposer.check().map_err(api_error)?;
         if !self.write_limit.allows(command, self.node.started.elapsed()) {

@@ -64,7 +64,7 @@ impl Keyspaces {
         self.known.read().running.get(name).cloned()
     }
 
-    /// Returns all groups that run here.
+    /// Returns the local replicas of all keyspaces except the default one.
     pub fn all(&self) -> Vec<Arc<KeyspaceReplica>> {
         self.known.read().running.values().cloned().collect()
     }

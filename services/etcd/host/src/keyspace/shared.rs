@@ -12,7 +12,7 @@ use crate::metrics::Metrics;
 pub struct Shared {
     pub keyspaces: Keyspaces,
     pub metrics: Metrics,
-    /// Signs and verifies the tokens of clients, if they are signed.
+    /// Signs and verifies the tokens of clients. `None` if the member uses simple tokens instead of JWTs.
     pub signer: Option<Arc<Jwt>>,
     pub admin: &'static [AdminService],
 }

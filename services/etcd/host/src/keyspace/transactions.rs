@@ -1,8 +1,8 @@
-//! Delivers the messages of [transactions across keyspaces](quorate_keyspace::transactions), and repeats the
-//! requests of this member's clients.
+//! Delivers the messages of [transactions across keyspaces](quorate_keyspace::transactions), and resends the
+//! requests of this member's clients until they are answered.
 //!
-//! A result is sent to other members as the protobuf message that its client gets, so that a member of any
-//! release can pass it on. That form is never stored in a state.
+//! A result travels between members as the protobuf message that the client will get, so that a member of any
+//! release can pass it on. The replicated state stores results in another encoding.
 
 use std::time::Duration;
 
@@ -79,7 +79,8 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Handles a message about a transaction. With `to_leader`, forwards it to the leader.
+    /// Handles a message about a transaction. With `to_leader`, forwards it to the leader if one is known,
+    /// unless the message is an outcome, which is always for this member.
     pub(super) fn receive_txn(&self, message: TxnMessage, to_leader: bool) {
         match (message, self.replica.leadership.leader()) {
             (TxnMessage::Outcome(txn, result), _) => self.transactions.complete([(txn.number, result)]),
@@ -116,7 +117,8 @@ impl KeyspaceReplica {
     }
 }
 
-/// Decodes a keyspace's result for the client, whether it comes from a state here or from another member.
+/// Decodes a keyspace's result for the client. The result is in the state's encoding if it comes from a local
+/// replica, and in protobuf if it comes from another member.
 pub fn response_of(result: &Bytes) -> Option<pb::TxnResponse> {
     of_state(result).or_else(|| pb::TxnResponse::decode(result.clone()).ok())
 }

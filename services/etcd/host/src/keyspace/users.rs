@@ -1,4 +1,4 @@
-//! Decides whose users and roles a keyspace checks its callers against.
+//! Decides whether a keyspace checks its callers against its own users, the cluster's users, or none.
 //!
 //! | keyspace's authentication | cluster's authentication | the keyspace | callers are checked |
 //! |---|---|---|---|
@@ -7,11 +7,13 @@
 //! | off | otherwise | is *open* | not at all |
 //!
 //! A keyspace and the default keyspace have separate logs, so the replicas of a closed keyspace could not
-//! agree on the cluster's users at the moment that they apply a command. The member that takes a request
-//! therefore checks it, with the users that it has applied. It does not confirm that they are current,
-//! because a keyspace must keep serving while the default keyspace has no majority.
+//! agree on the cluster's users at the moment that they apply a command. The member that receives a request
+//! therefore checks it against the users in its local replica of the default keyspace. It does not confirm
+//! that this replica is current, because a keyspace must keep serving while the default keyspace has no
+//! majority.
 //!
-//! Rights are checked whenever they are used, since a call can outlast the closing of its keyspace.
+//! Rights are checked at every use, not just when a call begins, since a keyspace can become closed while the
+//! call is running.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -25,7 +25,8 @@ impl WatchStream {
     pub fn open(group: &Arc<KeyspaceReplica>) -> Self {
         let id = StreamId(NEXT_STREAM.fetch_add(1, Ordering::Relaxed));
         let (sender, messages) = tokio::sync::mpsc::unbounded_channel();
-        // Count the stream before it is opened, so that it misses no event after that.
+        // The watch thread gets events only while the count is above 0. So increment the count before opening
+        // the stream, or the stream could miss an event.
         group.watch_streams.fetch_add(1, Ordering::SeqCst);
         group.watches.send(WatchInput::Open(id, sender));
         WatchStream { group: Arc::clone(group), id, messages }

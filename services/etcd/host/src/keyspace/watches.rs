@@ -1,10 +1,10 @@
-//! The watch thread: sends events to watchers, off the apply thread.
+//! The watch thread: sends events to watchers, so that the thread that applies entries need not.
 //!
 //! The thread owns the [`Hub`], which decides which watcher sees what. Events, creations, cancellations and
 //! progress requests arrive in one queue, so a progress notification can only follow the events that it
-//! covers. While no stream is open the thread gets no events, and starts at the state's revision with the
-//! next stream. Watchers that have fallen behind are served from the state's history, in batches, with the
-//! state's read lock released in between.
+//! covers. While no stream is open, the thread gets no events. When the next stream opens, the hub skips
+//! ahead to the state's current revision. Watchers that have fallen behind are served from the state's
+//! history, in batches, with the state's read lock released in between.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
-//! Limits the writes per second that a member accepts for a keyspace, so that it does not disturb others.
+//! Limits the writes per second that a member accepts for a keyspace, so that one keyspace cannot slow down
+//! the others.
 //!
-//! This is the generic cell rate algorithm, which needs a single number. Each write is due one interval after
-//! the previous one. An early write is accepted as long as no more than a second's worth of writes are ahead
-//! of schedule, which allows bursts.
+//! This is the generic cell rate algorithm, whose only state is the time at which the next write is due. Each
+//! write is due one interval after the previous one. An early write is accepted as long as no more than a
+//! second's worth of writes are ahead of schedule, which allows bursts.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -39,8 +40,8 @@ impl WriteLimit {
     }
 }
 
-/// Returns true if the limit applies to a command. Only writes to keys and lease grants are limited: commands
-/// that only release resources, and those of operators, are exempt.
+/// Returns true if the limit applies to a command. Only puts, deletions, transactions and lease grants are
+/// limited. Lease revocations, compactions and the commands of operators are exempt.
 fn is_limited(command: &Command) -> bool {
     matches!(
         command,

@@ -12,8 +12,8 @@ use crate::keyspace::shared::Shared;
 use crate::keyspace::watches::Watches;
 use crate::keyspace::{KeyspaceReplica, Scope, compaction, leases, quota};
 
-/// Starts the replica of a keyspace. `default` is the default keyspace, or `None` when that one
-/// is being started.
+/// Starts the replica of a keyspace. `default` is the default keyspace, or `None` to start the default
+/// keyspace itself.
 ///
 /// # Errors
 /// The state is not that of a keyspace.
