@@ -1,5 +1,5 @@
-//! Transactions across keyspaces. The protocols are in `quorate-commit`; here are the messages between
-//! members, and the clients that a coordinator answers.
+//! Transactions across keyspaces. The protocols are in `quorate-commit`; this module defines the messages
+//! between members, and tracks the clients that wait for a coordinator's answer.
 //!
 //! ```text
 //!  client ──▶ any member ── Begin ──▶ leader of one keyspace ────────┬── Message ──▶ leaders of the others
@@ -7,8 +7,8 @@
 //! ```
 //!
 //! The leader of each group drives that group's part of a transaction, once it has applied an entry of its
-//! own term. Messages between leaders may be lost: the protocol resends them, and the member that the client
-//! has asked repeats the request, under the same id, to the current leader.
+//! own term. Messages between leaders may be lost: the protocol resends them, and the member that received
+//! the client's request repeats that request, under the same id, to the current leader.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -112,7 +112,7 @@ impl Transactions {
 
     pub fn on_role(&mut self, site: &State<impl Resource>, context: &mut Context<impl From<Outgoing>>) {
         if !context.is_established {
-            // The clients will ask the next leader.
+            // Forget the waiting clients: their members will repeat the requests to the next leader.
             self.clients.clear();
         }
         let effects = self.commits.on_role(site, context);
@@ -159,7 +159,7 @@ impl Transactions {
                 let events = [Event::Floor(floor), Event::Begin { txn, age, protocol, works }];
                 events.into_iter().flat_map(|event| self.commits.step(site, event, context)).collect()
             }
-            // Outcomes go to the waiting client, which the host knows, so the host handles them.
+            // The host handles outcomes itself, because only the host can reach the waiting client.
             TxnMessage::Outcome(..) => return,
         };
         self.carry_out(effects, context);

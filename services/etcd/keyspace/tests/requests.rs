@@ -1,4 +1,4 @@
-//! Commands are decoded correctly, and invalid encodings are harmless.
+//! Tests that commands are decoded correctly, and that invalid encodings never cause a panic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -193,7 +193,7 @@ fn record() -> impl Strategy<Value = (Revision, Record)> {
     })
 }
 
-/// Generates users with roles that exist, and roles with a few permissions.
+/// Generates roles with a few permissions each, and users whose roles are among them.
 fn auth() -> impl Strategy<Value = Auth> {
     let role = (".{0,5}", btree_map(keys(), 0..3_usize, 0..3));
     let user = (".{0,5}", proptest::option::of(bytes()), any::<u64>(), any::<bool>());
@@ -270,8 +270,8 @@ proptest! {
         prop_assert!(decode_request(longer.into()).is_err());
     }
 
-    /// One changed byte gives an error or another value, never a panic; a value that is read is written back
-    /// as the same bytes.
+    /// Changing one byte gives an error or another request, never a panic. If the changed bytes still decode,
+    /// encoding the result gives the same bytes again.
     #[test]
     fn a_damaged_request_never_panics(
         principal in principal(), command in command(), at: prop::sample::Index, byte: u8,
@@ -366,7 +366,7 @@ fn the_layout_with_a_principal_is_frozen() {
     assert_eq!(node[17..], [1, 6, 5, 0, 0, 0, 0, 0, 0, 0]);
 }
 
-/// A bit that a later release may give a meaning must not be ignored by this one.
+/// An unknown flag bit must be refused, not ignored, because a later release may give it a meaning.
 #[test]
 fn unknown_flags_are_refused() {
     let mut data = encode_request(LEVEL, 1, 1, &Command::Put(Put::default())).unwrap().to_vec();
@@ -386,7 +386,7 @@ fn a_command_waits_for_its_level() {
     assert_eq!(encode(4, &settle), Err(EncodeError::Level { needs: 5, level: 4 }));
 }
 
-/// The encodings of each level are recorded separately.
+/// Compares the encodings of requests with recorded ones. Each level has its own recording.
 #[test]
 fn an_encoding_never_changes() {
     let kind = |request: &Request| {
