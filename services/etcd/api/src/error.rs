@@ -1,8 +1,8 @@
 //! All errors that a client can get, with their codes and texts.
 //!
-//! etcd has many more errors than gRPC's seventeen codes, so etcd's clients tell errors apart by their
-//! *text*. The Go client and Patroni compare whole strings, others search for a part. So the texts below are
-//! part of the protocol, exactly as in etcd (`docs/etcd/reference.md`, Errors).
+//! etcd has many more errors than gRPC's seventeen codes, so its clients tell errors apart by their *text*.
+//! The Go client and Patroni compare whole strings, others search for a part. So the texts below are part of
+//! the protocol, exactly as in etcd (`docs/etcd/reference.md`, Errors).
 //!
 //! Two codes look like mistakes: `too many requests` and `not enough started members` arrive as `Unknown`.
 //! They are kept, because that is what etcd sends. etcd's table of errors lists other codes for these two,

@@ -1,4 +1,5 @@
-//! Client connections: HTTP/2 and plain HTTP, on one port unless the flags say otherwise.
+//! Serves client connections: HTTP/2 and plain HTTP, on one port unless the flags say otherwise. The diagram
+//! shows the modules through which a request passes; the lower branch, from `worker` on, is HTTP/2.
 //!
 //! ```text
 //!  frontend ──┬─▶ HTTP/1 (hyper) ──────────────────────────────┐
