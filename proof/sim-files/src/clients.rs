@@ -1,4 +1,4 @@
-//! Clients: each sends one request after the other to any member, on a few keys, and records what it is told.
+//! Clients: each sends one request at a time to a random member, uses a few keys, and records the replies.
 //!
 //! A request runs as a task of its member, as it does behind the S3 port, and ends with that member's
 //! process. A bucket that does not exist counts as an empty one in the history.
@@ -190,7 +190,8 @@ impl Request {
         })
     }
 
-    /// Sends the command of a request, and records `changes` as its effect.
+    /// Sends the command of a request. Records in the history whether its `changes` were made or refused, or
+    /// that the outcome is unknown.
     async fn execute(
         &self,
         bucket: &mut Bucket,
@@ -262,7 +263,7 @@ impl Request {
         Ok((writer, data))
     }
 
-    /// Puts an object, sometimes deleting another object in the same step.
+    /// Puts an object, sometimes deleting another object in the same command.
     async fn put(&self) -> Result<(), Error> {
         let (mut bucket, key) = (self.open().await?, self.key());
         let condition = self.condition(&mut bucket, &key).await?;

@@ -30,7 +30,7 @@ impl World {
         self.buckets.get(&block.bucket).is_some_and(|bucket| bucket.named.contains_key(&block))
     }
 
-    /// Returns true if the bucket lists the block's blob, or has a reservation for it.
+    /// Returns true if the block's blob is in the bucket's list of blobs in use, or is reserved.
     pub fn is_listed(&self, block: BlockId) -> bool {
         let answer = query(&self.buckets[&block.bucket].state, &Query::Unlisted(vec![block.blob()]));
         matches!(answer, Ok(Answer::Unlisted { blobs, .. }) if blobs.is_empty())
@@ -117,8 +117,8 @@ impl World {
         }
     }
 
-    /// Ends a member's object store permanently, and returns its blocks.
-    /// The blocks in `lost` count as destroyed by a fault.
+    /// Ends a member's object store permanently, and returns the blocks that it had. The blocks in `lost`
+    /// count as destroyed by a fault.
     pub fn discard(&mut self, id: u64, lost: &[BlockId]) -> Option<Vec<BlockId>> {
         let blocks = self.members.remove(&id)?.block_ids();
         note!(self, "member {id} is gone with {blocks:?}, of which {} count as lost", lost.len());

@@ -25,7 +25,7 @@ impl World {
         Some(())
     }
 
-    /// Makes one disk operation fail.
+    /// Makes one of the next few writes, syncs or hole punches of a member's disk fail.
     pub fn fail_disk(&mut self, id: u64) {
         let operation =
             one_of(&mut self.random, &[Operation::Write, Operation::Sync, Operation::Sync, Operation::Punch]);

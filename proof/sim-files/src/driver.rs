@@ -79,7 +79,7 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Delivers notices, carries out orders and polls tasks until none of them is left.
+    /// Delivers notices, carries out orders and polls woken tasks, until nothing is left to do.
     fn settle(&mut self) {
         while self.cluster.base.env.checks.failure.is_none() {
             for (place, notice) in std::mem::take(&mut self.cluster.base.env.notices) {
@@ -271,8 +271,8 @@ impl<C: Consensus> FilesWorld<C> {
         is_here
     }
 
-    /// Applies the nemesis's pauses and cuts to the object store. A random 60 % of the partitions are noticed
-    /// by the members at both ends of the cut links.
+    /// Applies the nemesis's pauses and cut links to the object store. In a random 60 % of the partitions,
+    /// the members at both ends of a cut link know that it is down.
     fn follow_nemesis(&mut self) {
         let Base { env, nodes } = &mut self.cluster.base;
         let mut world = self.sim.world();

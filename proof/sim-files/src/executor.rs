@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use quorate_files::Task;
 use quorate_protocol::Random;
 
-/// The member that owns a task, if any. The task ends and pauses with that member's process.
+/// The member that owns a task, if any. The task pauses and ends together with that member's process.
 pub type Owner = Option<u64>;
 
 /// Locks a mutex even if it is poisoned: a panic is a violation, and the run must still be reported.

@@ -1,12 +1,14 @@
 //! A model of which versions and uploads may expire, and which must. It shares no code with the product's
 //! lifecycle rules.
 //!
-//! Whatever disappears from a bucket by a command that no client has sent has expired. It must have been due
-//! just before that command, judged by *true time* (the simulator's, not a member's clock), by the rules that
-//! were in force, and by its tags and its rank among the versions of its key.
+//! If a command that no client has sent removes a version or an upload, the model counts that as an expiry.
+//! The version or upload must have been due just before that command. This is judged by *true time* (the
+//! simulator's clock, not a member's), by the rules that were in force, and, for a version, by its tags and
+//! its position among the versions of its key.
 //!
-//! A run lasts only seconds, so true time is advanced in leaps of 25 hours, on all clocks at once. That way
-//! no age comes near a whole number of days, and the seconds by which healthy clocks differ do not matter.
+//! A run lasts only seconds, so true time is advanced in leaps of 25 hours, on all clocks at once. Rules
+//! count in whole days, and the extra hour keeps ages away from these boundaries. So the few seconds by which
+//! healthy clocks differ do not matter.
 
 use quorate_files::Rule;
 
@@ -28,8 +30,8 @@ fn earliest(versions: &[Version]) -> u64 {
     versions.iter().map(|version| version.written_ms).min().unwrap_or(u64::MAX)
 }
 
-/// Returns the write time of the last version in the slice: its true time or its recorded time, whichever is
-/// later.
+/// Returns the write time of the last (oldest) version in the slice: its true time or its recorded time,
+/// whichever is later.
 fn latest(versions: &[Version]) -> u64 {
     versions.last().map_or(0, |version| version.written_ms.max(version.summary.modified_ms))
 }
@@ -57,9 +59,9 @@ impl Lifecycle<'_> {
     /// the newest first.
     ///
     /// The age of the current version counts from its own write. The age of an older version counts from the
-    /// write of the next newer version. `since` is [`earliest`] or [`latest`], and gives a lower or an upper
-    /// bound on the time of that write. It receives the prefix of `versions` that ends with the version whose
-    /// write time is needed.
+    /// write of the next newer version. `since` returns the time of that write: [`earliest`] gives a lower
+    /// bound, and [`latest`] an upper bound. `since` receives the prefix of `versions` that ends with the
+    /// version whose write time is needed.
     fn is_due(&self, key: &str, versions: &[Version], rank: usize, since: fn(&[Version]) -> u64) -> bool {
         let version = &versions[rank];
         let size = version.summary.size;

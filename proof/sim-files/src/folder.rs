@@ -1,5 +1,6 @@
-//! The folder of a member's blocks, used as the server uses it. It is validated at startup, labelled before
-//! the first write, and checked once a second while it has failed or has pack files that could not be loaded.
+//! The folder of a member's blocks, handled as in the server. The folder is validated at startup and labelled
+//! before the first write. After a failure, or while some pack files could not be loaded, it is checked again
+//! once a second.
 
 use quorate_blocks::BlockError;
 use quorate_files::Request;
@@ -16,7 +17,7 @@ pub const CHECK_MS: u64 = 1_000;
 #[derive(Clone, Debug, Default)]
 pub struct Folder {
     pub label: Option<Label>,
-    /// The data directory's copy of `label`. The label identifies the folder of blocks.
+    /// The data directory's copy of `label`. It says which folder of blocks belongs to that directory.
     pub remembered: Option<Label>,
     /// How the data directory was created. The member's first start takes this value and leaves `None`.
     pub origin: Option<Origin>,
@@ -63,7 +64,7 @@ impl World {
         })
     }
 
-    /// Loads the pack files that could not be loaded so far. Returns true if all are loaded now.
+    /// Retries the pack files that could not be loaded so far. Returns true if all are loaded now.
     fn load(&mut self, id: u64) -> bool {
         let member = self.member(id);
         let held = member.block_ids();

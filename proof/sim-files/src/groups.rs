@@ -1,6 +1,6 @@
 //! Requests to a member's replicas, and the checks of what the groups commit.
 //!
-//! A command counts as committed when the first replica applies it. That is before any client is told.
+//! A command counts as committed when the first replica applies it. No client gets a reply before that.
 
 use quorate_checker::objects::{self, Change, Step};
 use quorate_files::{
@@ -63,7 +63,8 @@ impl World {
         self.show(id, self.members[&id].node_applied);
     }
 
-    /// Records and checks a state of the first group (its members and directory), unless it is known already.
+    /// Records and checks a state of the first group. Ignores the state if it is not newer than the last
+    /// recorded one, or has the same members and directory.
     pub fn observe_view(&mut self, view: &View) {
         let Some(before) = self.views.last() else { return self.views.push(view.clone()) };
         if view.index <= before.index
@@ -190,7 +191,8 @@ impl Sim {
     }
 
     /// Sends a request to a member's replica of the first group. Returns `None` if it times out. As in the
-    /// server, after a reply the member sees a directory that is at least as new as the reply.
+    /// server, after a reply the member's object store sees a directory that is at least as new as the state
+    /// from which the reply came.
     async fn ask_first(&self, member: u64, request: Request) -> Option<Reply> {
         let (end, reply) = channel();
         self.with(|world| {

@@ -24,7 +24,8 @@ use crate::plant::Plant;
 const SLOW_DISK_MS: u64 = 1_000;
 
 /// If a member refuses to start with its folder of blocks, the property Available is violated, and the
-/// violation's message contains this text. The driver looks for the text where such a refusal is allowed.
+/// violation's message contains this text. When `driver` starts a member with a wrong data directory, a
+/// refusal is correct, so it ignores violations with this text.
 pub const NO_START: &str = "does not start";
 
 type Reply = Result<Response, Error>;
@@ -123,7 +124,7 @@ impl Sim {
         reply
     }
 
-    /// Returns the reply as the caller sees it under the planted bug.
+    /// Alters a reply if the planted bug makes the caller misread it. Otherwise returns it unchanged.
     fn misread(&self, caller: u64, request: &Request, reply: Reply) -> Reply {
         match (self.plant, request, &reply) {
             (Some(Plant::OneAckSuffices), Request::Store { block, .. }, Err(_))
@@ -143,7 +144,8 @@ impl Sim {
 }
 
 impl World {
-    /// Ends a member's object store with its process. If the power fails, unsynced writes are lost or torn.
+    /// Ends a member's object store because its process has crashed. With `power`, unsynced writes are lost
+    /// or torn.
     pub fn crash(&mut self, id: u64, power: bool) {
         self.runtime.kill(id);
         self.crashed_at = self.stamp();

@@ -1,10 +1,10 @@
 //! The world of files: members of the object store, with their disks, under faults.
 //!
 //! This world runs the production code: [`ObjectStore`](quorate_files::ObjectStore) with all its background
-//! tasks, and the store of blocks on a disk that tears writes. They run on the nodes of `quorate-sim-nodes`,
-//! whose replicas hold the directory and the buckets, and whose network carries the calls between members.
-//! The object store is written as futures, so the event loop polls an executor after each event that can wake
-//! one.
+//! tasks, and the block store, on a simulated disk that can tear writes. Both run on the nodes of
+//! `quorate-sim-nodes`, whose replicas hold the directory and the buckets, and whose network carries the
+//! calls between members. The object store is written as futures, so the event loop polls an executor after
+//! each event that can wake a task.
 //!
 //! Each module may only use the ones below it in this table:
 //!
@@ -18,32 +18,32 @@
 //! | `host`, `folder` | a member's process, its calls to others, and its folder of blocks |
 //! | `groups` | commands and queries, and the checks of what is committed |
 //! | `requests` | what each request of a client has sent |
-//! | `copies`, `expiry` | how many copies each block has, and must have; what may expire |
+//! | `copies`, `expiry` | how many copies each block has, and must have; which objects may expire |
 //! | `world`, `member`, `records` | the state that all these share |
 //! | `settings`, `executor` | the settings of a run, tasks in virtual time |
 //!
 //! | property | what it demands |
 //! |---|---|
 //! | Durable | when a record first names a blob, each block is on the disks of a majority of its replicas |
-//! | CopiesKept | blocks that a record names keep that majority, except through bit flips and lost disks |
-//! | RemovalSafe | the removal of a member that answers does not take a block below that majority |
+//! | CopiesKept | blocks that a record names keep that majority, unless bit flips or lost disks destroy copies |
+//! | RemovalSafe | removing a member that responds leaves every block on such a majority |
 //! | ForeignKept | a cluster removes no block that belongs to another cluster |
 //! | ExpiryDue | a version or upload expires only when its bucket's rules make it due, by true time |
 //! | StatusTrue | members that report no missing blocks have all their blocks |
 //! | BlobsListed | a bucket lists exactly the blobs that its records name |
-//! | MoveComplete | when a move settles, the new replicas have what was committed before they joined |
+//! | MoveComplete | when a move settles, the new replicas have all blocks committed before they joined |
 //! | ReadWhole | a download gives the bytes of one version, or a prefix of them and an error |
-//! | Linearizability | of changes, conditions, renames, reads and whole paged listings ([`quorate_checker::objects`]) |
-//! | OneRevision | the pages of a listing have one revision, unless that was compacted |
+//! | Linearizability | changes, conditions, renames, reads and whole paged listings are linearizable ([`quorate_checker::objects`]) |
+//! | OneRevision | all pages of a listing show the same revision, unless it was compacted meanwhile |
 //! | AppliedOnce | a change is made at most once, and never if its client was told that it failed |
 //! | BucketFound | a bucket that exists throughout a request is found |
 //! | Available | no request fails because of a fault that the store must tolerate; see below |
 //! | Prompt | if a hang is the only fault, no upload waits for a member that has hung for two seconds |
 //! | Liveness | the store recovers once the faults have ended; see below |
-//! | NoGarbage | after that, two sweeps leave no block on any disk that no record names |
+//! | NoGarbage | after the recovery and two sweeps, disks hold only blocks that a record names |
 //!
-//! Liveness demands that moves settle, that whatever is due expires, that every replica gets all its blocks,
-//! and that every object can be read at every member.
+//! Liveness demands that moves settle, that all versions and uploads that are due expire, that every replica
+//! gets all its blocks, and that every object can be read at every member.
 //!
 //! Under Available, the store must tolerate moves, flipped bits, duplicated or reordered messages, a lagging
 //! directory, wrong clocks, and a single disk that is unreadable, read-only or full. A request may still fail

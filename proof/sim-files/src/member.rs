@@ -1,7 +1,8 @@
 //! A member as the world sees it: its process, its clock, and what is really on its disk.
 //!
-//! The checks must not depend on how a process interprets a failing disk. So they bypass the injected faults,
-//! and blocks that no process lists are looked up on a copy of the disk.
+//! The checks must not depend on how a process interprets a failing disk. So they read the disk directly,
+//! bypassing injected errors. If the member is down or has not loaded a block, they look for the block by
+//! opening a copy of the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -34,7 +35,7 @@ pub struct Member {
     pub is_read_only: bool,
     /// True while operations of the member's disk may fail with an I/O error.
     pub has_io_errors: bool,
-    /// The most recent period in which the member was connected but silent.
+    /// The period of the member's latest hang, in milliseconds: it stays connected but sends nothing.
     pub hang: Range<u64>,
     /// How far the member's wall clock is ahead, within the skew of a healthy clock. `clock_error_ms` is the
     /// error beyond that.
@@ -138,7 +139,8 @@ impl Member {
         !self.dormant.is_empty()
     }
 
-    /// Finds out which of the blocks in `held` are still on the disk, although no process lists them.
+    /// Updates `dormant`: finds the blocks in `held` that are still on the disk, although the member's
+    /// process is down or does not list them.
     pub fn survey(&mut self, held: &[BlockId]) {
         let unlisted: Vec<BlockId> = held.iter().copied().filter(|block| !self.lists(*block)).collect();
         self.dormant.clear();

@@ -6,7 +6,7 @@ use super::world::{LATE_MS, Order, Sim, World, note};
 use crate::draw::one_of;
 use crate::faults::FaultClass;
 
-/// Advances true time by a day at random intervals, until the faults end.
+/// Advances all clocks by 25 hours at random intervals, so that objects expire. Stops when the faults end.
 pub async fn leap(sim: Sim) {
     loop {
         sim.idle(sim.settings.faults_ms / 4).await;
@@ -20,7 +20,7 @@ pub async fn leap(sim: Sim) {
 }
 
 impl Sim {
-    /// Injects a fault at a member that is up. Returns `None` if nothing has happened.
+    /// Injects a fault at a member that is up. Returns `None` if the fault cannot be injected now.
     pub fn cause(&self, fault: FaultClass, member: u64) -> Option<()> {
         match fault {
             FaultClass::Hang => self.world().hang(member)?,
@@ -73,7 +73,7 @@ impl Sim {
     }
 
     /// Makes a member's clock wrong for a while, or until the faults end. Only a minority of the members may
-    /// ever get a wrong clock. A clock still counts after it has been corrected, because another member may
+    /// ever get a wrong clock. A clock counts as wrong even after its correction, because another member may
     /// still use an old reading of it.
     fn set_clock(&self, id: u64) -> Option<()> {
         let mut world = self.world();
