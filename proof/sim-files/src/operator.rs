@@ -10,7 +10,7 @@ use quorate_kv::{DirectoryChange, GroupKind, NodeSettings, Placement};
 
 use super::world::{Order, Sim, World};
 
-/// The interval between two checks whether the store has its id.
+/// How often `identify` checks whether the store has its id.
 const CHECK_MS: u64 = 250;
 
 /// The maximum number of members that are added in a run, besides the founding members.
@@ -31,7 +31,7 @@ pub async fn identify(sim: Sim) {
 }
 
 impl World {
-    /// Returns the voters that have their disks and are not drained.
+    /// Returns the voters that can hold replicas: they have not lost their disks and are not being drained.
     pub fn usable(&self) -> Vec<u64> {
         self.view()
             .members

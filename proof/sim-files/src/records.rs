@@ -33,8 +33,8 @@ pub struct Records {
 }
 
 impl Records {
-    /// Returns the records in `state`, the state after a command. `proposed_ms` is the true time at which the
-    /// command was proposed.
+    /// Reads the records from `state`, the state after a command; `self` holds the records before it. New
+    /// records get the write time `proposed_ms`, the true time at which the command was proposed.
     pub fn after(&self, state: &State<MemoryStorage>, proposed_ms: u64) -> Records {
         let (all, mut records) = (List { limit: MAX_PAGE, ..List::default() }, Records::default());
         if let Ok(Answer::Versions(page)) = query(state, &Query::Versions(all.clone())) {

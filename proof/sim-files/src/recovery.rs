@@ -1,5 +1,5 @@
-//! The phases of a run: clients and faults first, then recovery without them, and the checks of that
-//! recovery.
+//! The phases of a run: first clients run while faults are injected, then both stop and the store must
+//! recover. This file also has the checks of that recovery.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,8 @@ pub async fn direct(sim: Sim) {
     sim.runtime.sleep(late_ms + sim.settings.store.timeout_ms.min(1_000)).await;
     let verdict = recover(&sim).await;
     let mut world = sim.world();
-    // Check the history first: a wrong answer is more informative than its consequences.
+    // Only the first violation is reported, so check the history first: a wrong answer to a client says more
+    // than the failed recovery that may follow from it.
     world.check_history();
     if let Err((property, detail)) = verdict {
         world.fail(property, detail);

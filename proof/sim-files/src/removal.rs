@@ -15,7 +15,8 @@ use super::member::Member;
 use super::world::{Order, Sim, World, is_masked, note};
 use crate::faults::Fault;
 
-/// When a removal was requested: the logical timestamp, and the index of the directory view at that time.
+/// The moment at which a removal was requested: its logical timestamp, and the index in `World::views` of the
+/// directory at that time.
 #[derive(Clone, Copy)]
 struct Asked {
     stamp: u64,
