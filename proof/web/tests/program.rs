@@ -1,4 +1,4 @@
-//! The program answers the page's requests on its standard input and output.
+//! Tests that the program `quorate-web` answers the page's requests on its standard input and output.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

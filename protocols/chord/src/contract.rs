@@ -111,7 +111,7 @@ pub enum Effect {
         owner: Peer,
         /// The number of hops from this node to the owner's predecessor; 0 if this node is that predecessor.
         hops: u32,
-        /// The number of nodes that did not answer.
+        /// The number of this lookup's requests that timed out or reached a node that is not a member.
         timeouts: u32,
     },
     /// The lookup failed.

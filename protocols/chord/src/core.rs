@@ -51,7 +51,7 @@ pub struct Chord<R = Corrected> {
     pub(crate) predecessor: Option<Peer>,
     pub(crate) successors: Vec<Peer>,
     pub(crate) fingers: Fingers,
-    /// The query that may change a pointer; one at a time.
+    /// The pending query whose answer may change a pointer. A node has at most one such query at a time.
     pub(crate) exchange: Option<Exchange>,
     pub(crate) notified: Option<Peer>,
     pub(crate) departed: Option<Peer>,
@@ -167,7 +167,7 @@ impl<R: Rules> Chord<R> {
     }
 
     /// Schedules another stabilisation soon, because the queried node was busy. The delay is random, so that
-    /// nodes do not collide again.
+    /// two nodes do not query each other at the same moment again.
     pub(crate) fn retry_soon(&mut self) {
         let wait = self.random.between(1, 2 + u64::from(self.config.timeout_ticks));
         self.stabilise_at = self.stabilise_at.min(self.now + wait);

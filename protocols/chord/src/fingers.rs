@@ -1,7 +1,7 @@
 //! The finger table: a node's shortcuts across the ring, which speed up lookups.
 //!
-//! Source: §4.3, definition 1. The i-th finger is the successor of the node's own identifier plus 2^i, i from
-//! 0 to 63.
+//! Source: the Chord paper, §4.3, definition 1. The i-th finger is the successor of the node's own identifier
+//! plus 2^i, for i from 0 to 63.
 
 use alloc::vec::Vec;
 
@@ -63,8 +63,8 @@ impl Fingers {
         self.runs.iter().filter_map(|(_, peer)| *peer)
     }
 
-    /// Returns the number of the finger to refresh next. Calls cycle through the fingers from `first` to the
-    /// last.
+    /// Returns the number of the finger to refresh next. Successive calls cycle through the fingers from
+    /// `first` to the last.
     pub fn take_next(&mut self, first: u8) -> u8 {
         let number = if self.next < first || self.next >= FINGERS { first } else { self.next };
         self.next = number + 1;

@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 
 use quorate_protocol::{NodeId, layout};
 
-/// The position of a key or a node on a circle of 2^64 points. The host hashes the key or the node's address.
+/// The position of a key or a node on a circle of 2^64 points. The host computes it by hashing the key or the
+/// node's address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id(pub u64);
 
@@ -39,8 +40,8 @@ pub struct Peer {
 layout!(struct Id { 0 });
 layout!(struct Peer { id, node });
 
-/// Builds the successor list of the node at `own` from `peers`. The list is in ring order from `own` on, ends
-/// before it would reach `own` again, and has at most `limit` entries. This holds for any input.
+/// Builds the successor list of the node at `own` from `peers`. Whatever `peers` contains, the list is in
+/// ring order starting after `own`, ends before it would reach `own` again, and has at most `limit` entries.
 pub(crate) fn successors(own: Id, peers: impl IntoIterator<Item = Peer>, limit: usize) -> Vec<Peer> {
     let mut list: Vec<Peer> = Vec::new();
     for peer in peers {

@@ -1,4 +1,5 @@
-//! Chord as a pure value: finds the node responsible for a key when no node knows all nodes.
+//! The Chord protocol, as a pure state machine. It finds the node that is responsible for a key, although no
+//! node knows all the others.
 //!
 //! Sources: Stoica, Morris, Karger, Kaashoek and Balakrishnan, "Chord: A Scalable Peer-to-peer Lookup Service
 //! for Internet Applications" (SIGCOMM 2001), cited as §n; its journal version in IEEE/ACM Transactions on
@@ -34,10 +35,10 @@
 //!
 //! # Invariants
 //!
-//! Zave's invariants concern all members together, and hold as long as no more nodes fail than she allows.
-//! Every member has a live successor. There are at least r + 1 *principals*: members that no successor list
-//! skips (r is the length of that list). It follows that there is one ring, in order, and that every member
-//! can reach it. The invariants of a single node are:
+//! Zave's two invariants concern the ring as a whole, and hold as long as failures stay within the limits
+//! that her proof assumes. First, every member has a live successor. Second, there are at least r + 1
+//! *principals*: members that no successor list skips (r is the length of that list). It follows that there
+//! is one ring, in order, and that every member can reach it. The invariants of a single node are:
 //!
 //! 1. Its successor list is in ring order from the node on, has no duplicates, never contains the node
 //!    itself, and has at most r entries.
@@ -48,8 +49,8 @@
 //!
 //! # Caveats
 //!
-//! * A node that does not answer in time is considered dead. If it is alive, the ring can lose it until it
-//!   notifies its successor again; Zave's proof assumes that this does not happen.
+//! * A node that does not answer in time is considered dead. If it is alive, it can drop out of the ring
+//!   until it notifies its successor again. Zave's proof assumes that no live node is considered dead.
 //! * While pointers converge, two nodes may both consider themselves responsible for a key. Data stored this
 //!   way must tolerate that, as a cache does. Do not store a lock this way.
 

@@ -1,15 +1,15 @@
 //! Lookups, iterative and recursive, and routing by fingers.
 //!
-//! Source: §4.3 and figure 4; "iterative or recursive", §6.2. A lookup finds the key's predecessor, which
-//! returns its successor. Each step goes to a node between the last one and the key. Each step by the best
-//! finger at least halves the distance, so a lookup among N nodes takes about ½ log₂ N steps on average. An
-//! answer names several nodes, the nearest to the key first. So a dead node only delays the lookup by a
-//! timeout, and does not make it fail.
+//! Source: the Chord paper, §4.3 and figure 4, and §6.2 for "iterative or recursive". A lookup finds the
+//! key's predecessor, and that node names its own successor as the key's owner. Each step goes to a node
+//! between the previous node and the key. Each step by the best finger at least halves the distance, so a
+//! lookup among N nodes takes about ½ log₂ N steps on average. An answer names several nodes, the nearest to
+//! the key first. So a dead node only delays the lookup by a timeout, and does not make it fail.
 //!
 //! # Invariants
 //!
-//! 1. Every node queried is strictly between the one that named it and the key, and is queried once. So a
-//!    lookup ends.
+//! 1. Every queried node lies strictly between the node that suggested it and the key, and no node is queried
+//!    twice. So every lookup ends.
 //! 2. Lookups change only fingers, and fingers only affect speed. So a node answers lookups at any time, even
 //!    while it waits for the answer to a query of its own.
 
@@ -47,7 +47,7 @@ impl<R: Rules> Chord<R> {
         let count = if R::uses_fingers() && R::uses_successors() { self.successors.len() } else { 1 };
         let fingers = self.fingers.peers().filter(|_| R::uses_fingers());
         // The fingers and the successors are both in ring order. So in each list, the last nodes before the
-        // key are the nearest to it.
+        // key are the nearest to the key.
         let nearest = |peers: &mut dyn DoubleEndedIterator<Item = Peer>| -> Vec<Peer> {
             peers.rev().filter(|peer| peer.id.between(own, key)).take(NAMED).collect()
         };
@@ -162,7 +162,7 @@ impl<R: Rules> Chord<R> {
         self.lookups.insert(token, lookup);
     }
 
-    /// Removes and returns the lookup that this message answers.
+    /// Removes and returns the lookup with this token, if it waits for an answer from `from`.
     fn take_lookup(&mut self, from: NodeId, token: Token) -> Option<Lookup> {
         let asked = self.lookups.get(&token)?.asked?;
         if asked.node == from { self.lookups.remove(&token) } else { None }

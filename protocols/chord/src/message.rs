@@ -1,7 +1,7 @@
 //! The messages between nodes, and their encoding.
 //!
-//! One variant per message with exactly its own fields; `docs/learn/chord.md` has a table of senders and
-//! receivers. Decoding never panics, and no list is longer than [`LIST`].
+//! Each message is a variant of `Message`; `docs/learn/chord.md` has a table of their senders and receivers.
+//! Decoding never panics, and no list is longer than [`LIST`].
 
 use alloc::vec::Vec;
 

@@ -18,8 +18,8 @@ pub enum Reason {
     Successor,
     /// Stabilisation: the queried node is the first successor's predecessor, and may be a nearer successor.
     Nearer,
-    /// Rectification: the given peer claims to be this node's predecessor, and the query checks whether the
-    /// current predecessor is alive.
+    /// Rectification (correcting the predecessor): the given peer claims to be this node's predecessor, and
+    /// the query checks whether the current predecessor is alive.
     Rectify(Peer),
     /// The queried node sent a `Notify` after it had announced its departure. The query checks whether it has
     /// rejoined, or whether the `Notify` was only delayed.

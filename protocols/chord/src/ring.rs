@@ -5,12 +5,14 @@
 //! its pointers meanwhile. So the change might as well have happened when the answer was sent. Zave's proof
 //! requires this, since in her model the query and the change are one atomic step.
 //!
-//! | operation | queries | then |
+//! In the table, "its list" is the successor list of the queried node.
+//!
+//! | operation | the node queries | the node then |
 //! |---|---|---|
 //! | join | the member that would be its predecessor | copies its list, or queries a nearer node in it |
 //! | stabilise | the first successor | copies its list; continues with its predecessor if that is nearer |
 //! | | that predecessor | copies its list |
-//! | | no answer | the next node in the list becomes the first |
+//! | | (the first successor does not answer) | makes the next node in its own list the first successor |
 //! | rectify, when notified | the predecessor, unless the notifying node is nearer | adopts the notifying node, if there is no answer |
 //!
 //! When the first successor dies, the successor list is one entry short until it is next copied. Zave
@@ -36,7 +38,7 @@ impl<R: Rules> Chord<R> {
         send(effects, to.node, Message::Query { token });
     }
 
-    /// Removes and returns the exchange that this message answers.
+    /// Removes and returns the pending exchange, if it has this token and waits for an answer from `from`.
     fn take_exchange(&mut self, from: NodeId, token: Token) -> Option<Exchange> {
         self.exchange.take_if(|exchange| exchange.token == token && exchange.to.node == from)
     }
@@ -97,7 +99,7 @@ impl<R: Rules> Chord<R> {
     ) {
         let Some(exchange) = self.take_exchange(from, token) else { return };
         if own != exchange.to {
-            // Another node has this address now.
+            // The answer comes from another node that now has this address, so the queried node is gone.
             return self.on_unreachable(exchange, effects);
         }
         match exchange.reason {
@@ -248,8 +250,8 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Continues a join with the successor list of `member`: joins right after `member`, or queries a node of
-    /// that list that is nearer to this node.
+    /// Continues a join once `member` has answered with its successor list: joins right after `member`, or
+    /// queries a node in that list that is nearer to this node.
     fn on_join_state(&mut self, member: Peer, list: Vec<Peer>, effects: &mut Effects) {
         let own = self.config.own;
         let head = list.first().map_or(member, |head| *head);

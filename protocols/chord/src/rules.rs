@@ -5,7 +5,8 @@
 //! to measure what the mistake costs. Production runs [`Corrected`], which overrides nothing.
 
 /// The default methods are the rules of Zave and of the journal version of the Chord paper (TON). Overriding
-/// one gives a known-bad variant, or the original protocol of 2001.
+/// a method gives either a variant that is known to be wrong, or the behaviour of the original protocol of
+/// 2001.
 pub trait Rules {
     /// A node points to another only after that node has answered it, not when a third node names it: the
     /// named node may have died meanwhile (Zave: StabilizeFromPredecessor queries first).
@@ -14,8 +15,8 @@ pub trait Rules {
     }
 
     /// A joining node copies the whole successor list of its predecessor-to-be before any node refers to it.
-    /// In the original protocol (§4.4, figure 7) it knows only one successor, and is cut off when that one
-    /// dies.
+    /// In the original protocol (§4.4, figure 7) the joining node knows only one successor, and is cut off if
+    /// that successor dies.
     fn joins_whole() -> bool {
         true
     }
@@ -43,8 +44,8 @@ pub trait Rules {
         true
     }
 
-    /// After a dead node, a lookup tries the next candidate. In the paper's experiment on churn it fails
-    /// (§6.5: "the simulator does not retry queries").
+    /// If a queried node is dead, a lookup tries the next candidate. In the paper's experiment on churn, such
+    /// a lookup fails instead (§6.5: "the simulator does not retry queries").
     fn tries_others() -> bool {
         true
     }

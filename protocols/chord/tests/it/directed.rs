@@ -14,7 +14,7 @@ use quorate_golden::strategy;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Reader, Writer};
 
-/// Returns member 20 of the ring of 10, 20, 30 and 40, without timers.
+/// Returns member 20 of the ring of 10, 20, 30 and 40, with its periodic work switched off.
 fn twenty() -> Chord<Corrected> {
     let members = [10, 20, 30, 40].map(peer);
     let config = Config { stabilise_ticks: 0, finger_ticks: 0, ..Config::new(peer(20), 3) };
@@ -204,8 +204,8 @@ fn lookups_are_refused_and_fall_back() {
     assert_eq!(effects.last(), Some(&failed(2, Refusal::NoAnswer)));
 }
 
-/// A node that restarts with another identifier must not keep querying its former self, or forward a request
-/// to it for ever (simulator seeds 8 and 12).
+/// A node that restarts with another identifier must not keep querying its earlier incarnation, or keep
+/// forwarding a request to that incarnation for ever (simulator seeds 8 and 12).
 #[test]
 fn an_earlier_run_at_the_same_address_is_absent() {
     let former = Peer { id: Id(30), node: NodeId(20) };

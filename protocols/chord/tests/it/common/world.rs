@@ -42,8 +42,8 @@ impl<R: Rules> World<R> {
         }
     }
 
-    /// Returns fast settings for short tests: a node stabilises about every 30 ticks, and refreshes a finger
-    /// about every 10.
+    /// Returns the default settings, but with a shorter timeout of 8 ticks. A node stabilises about every 30
+    /// ticks, and refreshes a finger about every 10.
     pub fn config(own: Peer, successors: usize) -> Config {
         Config { timeout_ticks: 8, ..Config::new(own, successors) }
     }
@@ -122,8 +122,8 @@ impl<R: Rules> World<R> {
         self.members().into_iter().min_by_key(|peer| key.distance(peer.id))
     }
 
-    /// Runs `lookups` lookups of random keys, each from a random member. Returns how many found an owner,
-    /// found the correct owner, and failed.
+    /// Runs `lookups` lookups of random keys, each from a random member. Returns three counts: the lookups
+    /// that found an owner, those that found the correct owner, and those that failed.
     pub fn ask_around(&mut self, lookups: u64, manner: Manner) -> (u64, u64, u64) {
         self.told.clear();
         let mut keys = BTreeMap::new();
