@@ -2,12 +2,13 @@
 //! within Zave's assumptions.
 //!
 //! There are two assumptions. First, a live node answers before it is considered dead. Second, a node fails
-//! or leaves only if every member keeps a live successor and at least r + 1 principals remain (members that
-//! no successor list skips). Zave's invariant must hold in every state.
+//! or leaves only if every member keeps a live successor and at least r + 1 principals remain. A principal is
+//! a member that no successor list skips, and r is the length of a successor list. Zave's invariant must hold
+//! in every state.
 //!
 //! A state consists of the nodes' views and the messages in flight, each interned as a small number. The
-//! tokens of requests are left out of both. They are not needed: a node has one query at a time, and the
-//! queried node cannot still answer an earlier one.
+//! tokens of requests are left out of both views and messages. Tokens are not needed here: a node has one
+//! query at a time, and no answer to an earlier query can still arrive.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -30,7 +31,7 @@ struct Scenario {
     losses: u8,
     /// If true, nodes leave gracefully instead of failing.
     graceful: bool,
-    /// The maximum number of nodes with a pending query.
+    /// The maximum number of nodes that may have a pending query at the same time.
     exchanges: usize,
 }
 
@@ -183,7 +184,8 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         (0..self.places.len()).filter(asks).count()
     }
 
-    /// Steps the node `at`, and returns the next state. The result is cached under the input's number `what`.
+    /// Passes `event` to the node `at`, and returns the next state. The step is cached in `steps`, where the
+    /// number `what` identifies the event.
     fn step_once(
         &mut self,
         state: &State,
@@ -237,7 +239,7 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         next
     }
 
-    /// Drops messages to absent nodes.
+    /// Drops messages to absent nodes, and sorts the rest so that equal states compare equal.
     fn tidy(&self, state: &mut State) {
         state.flight.retain(|number| state.nodes[self.messages.values[usize::from(*number)].1] != 0);
         state.flight.sort_unstable();
