@@ -15,11 +15,11 @@
 //!
 //! The core never sees the state machine's bytes. When a peer needs entries that are compacted, the core
 //! emits [`Effect::SendSnapshot`]. The host prepares a snapshot of its state, and answers
-//! [`Event::SnapshotReady`] with the last entry that the snapshot covers. The core then sends a message,
-//! to which the transport attaches the snapshot. The transport recognises that message by
-//! [`Consensus::carries_snapshot`]. The receiving host delivers the message only once the whole snapshot
-//! is staged; if the core wants it, it emits [`Effect::InstallSnapshot`], followed by the log's reset as
-//! an ordinary write.
+//! [`Event::SnapshotReady`] with the last entry that the snapshot covers. The core then sends a message, to
+//! which the transport attaches the snapshot. The transport recognises that message by
+//! [`Consensus::carries_snapshot`]. The receiving host delivers the message only once the whole snapshot is
+//! staged (received, but not installed yet). If the core needs the snapshot, it emits
+//! [`Effect::InstallSnapshot`], and then an ordinary write that resets the log.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -38,8 +38,8 @@ pub struct Config {
     /// The group's initial voters, in force if no membership was recorded. Empty for a node that joins an
     /// existing group: it waits until it learns the membership.
     pub voters: Vec<NodeId>,
-    /// Ticks without hearing from a leader before a follower may campaign; a timeout is drawn anew from
-    /// `election_ticks..2*election_ticks` each time.
+    /// The minimum election timeout: the ticks without hearing from a leader before a follower may campaign.
+    /// Each actual timeout is drawn at random from `election_ticks..2*election_ticks`.
     pub election_ticks: u32,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: u32,
@@ -168,10 +168,11 @@ pub enum Effect<M> {
     },
     /// A peer needs a snapshot of the state machine.
     SendSnapshot(NodeId),
-    /// Replace the state machine with the staged snapshot that ends at `id`. This must be durable before the
-    /// effects that follow.
+    /// Replace the state machine with the staged snapshot that ends at `id`. The installation must be durable
+    /// before the host carries out the effects that follow.
     InstallSnapshot(LogId),
-    /// This replica's role, round or known leader changed. During a leadership transfer no leader is known.
+    /// This replica's role, round or known leader changed. While a leader transfers its leadership, it
+    /// reports that no leader is known.
     Role {
         role: Role,
         round: u64,
@@ -226,7 +227,7 @@ pub struct Status {
 pub struct Violation(pub &'static str);
 
 impl Violation {
-    /// Returns the first invariant that does not hold.
+    /// Fails with the first invariant that does not hold. Each item is a condition and its description.
     pub fn check_all(invariants: impl IntoIterator<Item = (bool, &'static str)>) -> Result<(), Violation> {
         match invariants.into_iter().find(|(holds, _)| !holds) {
             Some((_, invariant)) => Err(Violation(invariant)),

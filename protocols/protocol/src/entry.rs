@@ -16,7 +16,7 @@ use crate::membership::Membership;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EntryKind {
-    /// Carries nothing: a new leader's first entry.
+    /// Carries nothing. A new leader appends one, and Paxos also fills holes with them.
     Noop,
     /// Carries a command of the state machine.
     Command,
@@ -72,16 +72,16 @@ impl Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteOp {
     Meta {
-        /// What the replica has promised. Raft: the term and the vote, which is node 0 if it has not voted in
-        /// that term. Paxos: the greatest ballot promised. Zab: acceptedEpoch.
+        /// What the replica has promised. Raft: the term, and the node voted for in that term (0 for none).
+        /// Paxos: the greatest ballot promised. Zab: acceptedEpoch.
         promised: Ballot,
         /// Zab's currentEpoch: the epoch of the leader with which the log was last synchronised. Raft and
         /// Paxos do not use it.
         joined: Ballot,
     },
     /// Append these entries, which are dense and ascending. They replace everything that the log holds from
-    /// the first one's index on. The log of a replica is written by `Append` and `Truncate`, or by `Put`,
-    /// never by both.
+    /// the first one's index on. A replica writes its log either with `Append` and `Truncate` (Raft, Zab) or
+    /// with `Put` (Paxos), and never mixes the two ways.
     Append(Vec<Entry>),
     /// Drop the entries after this index.
     Truncate(Index),
@@ -115,7 +115,7 @@ pub struct Recovered {
     /// The last entry the state machine has applied; at or after `base`, and possibly after the last entry (a
     /// checkpoint may be durable before the log that led to it).
     pub applied: LogId,
-    /// The membership at `applied`; empty before any was recorded, and then the configured one is in force.
+    /// The membership at `applied`. It is empty if none was recorded yet; `Config::voters` is then in force.
     pub membership: Membership,
     /// The last entry the log is known to have held durably, ordered by (round, index). If it is after the
     /// last of `entries`, the entries in between are damaged and must be restored by the peers. Until then

@@ -31,8 +31,8 @@ use crate::ids::NodeId;
 /// Messages are sent again after this many heartbeat intervals without an acknowledgement.
 const RETRY_HEARTBEATS: u32 = 3;
 
-/// Limits a retransmission after a timeout ([`RETRY_HEARTBEATS`]) to this many times `max_message_bytes`. The
-/// limit does not apply after a lost connection, when all messages are resent.
+/// A retransmission after a timeout ([`RETRY_HEARTBEATS`]) carries at most this many times
+/// `max_message_bytes` bytes. The limit does not apply after a lost connection, when all messages are resent.
 const RETRY_MESSAGES: usize = 8;
 
 /// After this many election timeouts, a message's proposals are no longer resent: their client has given up.
@@ -99,7 +99,8 @@ impl Stream {
 }
 
 impl Forwards {
-    /// Starts with no forwarded proposals. `first_stream` should differ between the incarnations of a node.
+    /// Starts with no forwarded proposals. `first_stream` is the id of the first stream. It should differ at
+    /// each start of a node, so that a leader does not mistake a new stream for one from before the restart.
     pub fn new(first_stream: u64) -> Self {
         Forwards { next_stream: first_stream, streams: VecDeque::new(), bytes: 0, now: 0 }
     }
@@ -189,12 +190,12 @@ impl Forwards {
             let was_present = stream.is_present;
             stream.is_present = present == (Some(stream.leader), stream.last.round);
             stream.waited += 1;
-            // Resend to a former leader more often, because there may be little time to get its answer. It
-            // cannot answer while it transfers its leadership, and it may shut down soon after the transfer.
+            // Resend to a former leader more often, because there may be little time to get its answer: a
+            // leader cannot answer while it transfers its leadership, and may shut down soon afterwards.
             let heartbeats = if stream.is_present { RETRY_HEARTBEATS } else { 1 };
             if was_present != stream.is_present || stream.waited >= heartbeats * config.heartbeat_ticks {
                 stream.waited = 0;
-                // A former leader gets only one message: its reply says which messages it has proposed.
+                // A former leader needs one message only: the reply says how far it has taken the stream.
                 let max_bytes = if stream.is_present { RETRY_MESSAGES * config.max_message_bytes } else { 0 };
                 again.extend(stream.messages(max_bytes));
             }
@@ -233,7 +234,7 @@ impl Hash for Forwards {
 /// Records which forwarded messages this node has taken (proposed) in its current or last leadership.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct TakenForwards {
-    /// The last round that this node has led in this incarnation; 0 for none.
+    /// The last round that this node has led since it started; 0 for none.
     round: u64,
     /// The progress of each stream, by sender and stream id.
     streams: BTreeMap<(NodeId, u64), Taken>,

@@ -16,7 +16,7 @@ fn commands(text: &'static str) -> Vec<Bytes> {
     vec![Bytes::from_static(text.as_bytes())]
 }
 
-/// A sender and a leader of round 1, with the messages in flight between them.
+/// A sender and a leader of round 1, with the proposals that the leader has taken.
 struct Pair {
     sender: Forwards,
     leader: TakenForwards,

@@ -11,13 +11,13 @@ pub struct NodeId(pub u64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Index(pub u64);
 
-/// The number of a write that a core has requested from its host, from 1 and without gaps. Completion is
-/// reported by this number and never by (index, ballot): an index may be written twice under one ballot (the
-/// ABA problem of overwritten entries), but each write has its own number.
+/// The sequence number of a write that a core has requested from its host. Writes are numbered from 1,
+/// without gaps. Completion is reported by this number and never by (index, ballot): an index may be written
+/// twice under one ballot (the ABA problem of overwritten entries), but each write has its own number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Seq(pub u64);
 
-/// Identifies a read. The caller chooses it; it is unique within one incarnation of a replica.
+/// Identifies a read. The caller chooses it; it must be unique until the replica restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 

@@ -113,7 +113,7 @@ impl<X> Leadership<X> {
         !self.transfer.is_active() && self.uncommitted_bytes <= config.max_uncommitted_bytes
     }
 
-    /// Records that the leader's write `seq` holds its log up to `last`.
+    /// Records that the leader has requested the write `seq`, which stores its log up to the index `last`.
     pub fn on_write(&mut self, seq: Seq, last: Index) {
         self.writing.push_back((seq, last));
     }
@@ -210,8 +210,8 @@ impl<X> Leadership<X> {
         }
     }
 
-    /// Removes and returns the reads that wait for the heartbeat round in flight, with their read index, once
-    /// a quorum has confirmed that round (or at once, if `needs_quorum` is false).
+    /// Once a quorum has confirmed the heartbeat round in flight, removes the reads that waited for it, and
+    /// returns them with their read index. If `needs_quorum` is false, no confirmation is awaited.
     pub fn confirmed_reads(
         &mut self,
         node: &Node,
@@ -238,8 +238,9 @@ impl<X> Leadership<X> {
     }
 
     /// Returns the target of the transfer once the target has the leader's log up to `last`. The target is
-    /// returned only once, and the caller must then ask it to campaign. With `revoke_lease` the leader's
-    /// lease ends here, because voters accept the target's campaign despite their promise to the leader.
+    /// returned only once, and the caller must then ask it to campaign. If `revoke_lease` is true, the
+    /// leader's lease ends here, because voters accept the target's campaign despite their promise to the
+    /// leader.
     pub fn ready_transfer_target(&mut self, last: Index, revoke_lease: bool) -> Option<NodeId> {
         let peers = &self.peers;
         let is_ready = |id| peers.get(&id).is_some_and(|peer| peer.counts && peer.matched == last);
@@ -275,7 +276,7 @@ impl<X> Leadership<X> {
 
 /// Changes of the membership.
 impl<X> Leadership<X> {
-    /// Adds peers for new members. Former members are removed when their removal is committed.
+    /// Adds peers for new members. Former members stay peers until their removal is committed.
     pub fn add_peers(&mut self, leader: NodeId, membership: &Membership, new: impl Fn() -> Peer<X>) {
         for id in membership.others(leader) {
             self.peers.entry(id).or_insert_with(&new);

@@ -68,8 +68,8 @@ pub struct VoterLease {
 }
 
 impl VoterLease {
-    /// Creates the state of a voter that has just started. With `keeps_promises` it refuses all candidates at
-    /// first, until any promise that it may have given before the restart has expired.
+    /// Creates the state of a voter that has just started. If `keeps_promises` is true, it refuses all
+    /// candidates at first, until any promise that it may have given before the restart has expired.
     pub fn new(config: &Config, keeps_promises: bool) -> Self {
         let promised_ticks = u64::from(config.election_ticks);
         let promise = match keeps_promises {

@@ -1,10 +1,11 @@
 //! The level: one version number for everything that nodes exchange and store.
 //!
-//! Messages, commands, snapshots, the log and the state have no versions of their own. Anything that a
-//! release adds to them belongs to the next level, and a release reads and writes a range of levels: its own,
-//! and at least the one before. So nodes are upgraded one by one, in any order: the cluster stays at the old
-//! level until all of them support the next. Then its leader raises the level by one. Earlier releases cannot
-//! read the log entry that does so, and cannot be members from then on. The level never falls.
+//! Messages, commands, snapshots, the log and the state have no versions of their own. Instead, a release
+//! that adds anything to them defines a new level. A release reads and writes a range of levels: its newest
+//! one, and at least the one before. So nodes are upgraded one by one, in any order: the cluster stays at the
+//! old level until all of them support the next. Then its leader raises the level by one. Releases without
+//! the new level cannot read the log entry that raises it, and cannot be members from then on. The level
+//! never falls.
 //!
 //! A new cluster starts at the lowest level, since its first members may run different releases. It then
 //! rises level by level, as in an upgrade.
@@ -30,7 +31,7 @@ impl Levels {
         (self.min..=self.max).contains(&level)
     }
 
-    /// Returns true if nodes with these levels can be in one cluster.
+    /// Returns true if the two ranges have a level in common, so that their nodes can be in one cluster.
     pub fn meet(self, other: Levels) -> bool {
         self.min <= other.max && other.min <= self.max
     }

@@ -28,9 +28,8 @@ pub struct Log {
     /// The last entry that the log held before the disk lost entries. Zero if nothing is lost, or once the
     /// log is restored that far.
     ///
-    /// Only recovery sets the field; it does not follow the end of the log as entries are appended. If it
-    /// did, it would lie beyond the end after a leader had the log truncated, and the truncated entries would
-    /// look lost.
+    /// Only recovery sets this field; appending entries does not advance it. Otherwise it would point beyond
+    /// the end of the log after a truncation, and the truncated entries would look lost.
     lost: LogId,
     violation: Option<Violation>,
 }
@@ -58,7 +57,7 @@ impl Log {
         (log, recovery)
     }
 
-    /// Returns the entry just before the first one held.
+    /// Returns the id of the entry just before the first one in the log.
     pub fn base(&self) -> LogId {
         self.base
     }
