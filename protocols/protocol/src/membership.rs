@@ -6,9 +6,9 @@
 //! effect when it is *appended*, committed or not; so truncating a log can restore an earlier membership.
 //! [`Memberships`] keeps track of that.
 //!
-//! In all protocols here one change happens at a time, and begins only when an entry of the present
-//! leadership is committed (etcd issue 12359 and the erratum to Raft's single-server changes show why both
-//! matter).
+//! All protocols here follow two rules: only one change is in progress at a time, and a leader begins a
+//! change only after it has committed an entry of its own. (etcd issue 12359 and the erratum to Raft's
+//! single-server changes show why both rules matter.)
 //!
 //! # Invariants
 //!
@@ -65,7 +65,7 @@ impl Membership {
         }
     }
 
-    /// Returns the membership of the incoming configuration alone.
+    /// Returns the membership that ends a joint one: only the incoming (new) configuration remains.
     pub fn leave_joint(&self) -> Membership {
         Membership { outgoing: Voters::default(), outgoing_write_quorum: 0, ..self.clone() }
     }
@@ -152,9 +152,9 @@ impl Membership {
             && (self.outgoing.is_empty() || enough(&self.outgoing, self.outgoing_write_quorum))
     }
 
-    /// Returns how many of the voters for which `holds` is true can fail, whichever they are, while the rest
-    /// can still elect a leader and choose a value. Returns `None` if they are too few for that even without
-    /// a failure.
+    /// Returns how many further failures the group survives, if only the voters for which `holds` is true are
+    /// up. Whichever of them fail, the rest must still be able to elect a leader and choose a value. Returns
+    /// `None` if too few voters are up even now.
     pub fn tolerance(&self, holds: impl Fn(NodeId) -> bool) -> Option<usize> {
         let spare = |voters: &Voters, write| {
             let needed = voters.write_quorum(write).max(voters.election_quorum(write));
@@ -227,7 +227,7 @@ pub struct Memberships {
 }
 
 impl Memberships {
-    /// Creates the memberships of a log without `Config` entries.
+    /// Starts tracking a log that has no `Config` entries yet, so that `base` is in force.
     pub fn new(base: Membership) -> Self {
         Memberships { base, later: BTreeMap::new() }
     }
@@ -263,7 +263,8 @@ impl Memberships {
         }
     }
 
-    /// Records that a slot now holds this entry. Returns true if that changed a membership.
+    /// Records that a slot now holds this entry. Returns true if the membership that the slot carries was
+    /// added, replaced or removed.
     pub fn put(&mut self, entry: &Entry) -> bool {
         match entry.membership() {
             Some(membership) => self.later.insert(entry.id.index, membership.clone()) != Some(membership),
