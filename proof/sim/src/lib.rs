@@ -22,8 +22,8 @@
 //! # Invariants
 //!
 //! 1. Equal options give equal runs: the same events, the same trace hash, the same verdict, in every build.
-//! 2. Everything that happens is an event in a single queue. 3. A run uses no thread, clock or random source
-//! of the operating system; [`explore`] uses threads only to
+//! 2. Everything that happens is an event in a single queue.
+//! 3. A run uses no thread, clock or random source of the operating system; [`explore`] uses threads only to
 //!    run separate worlds in parallel.
 #![forbid(unsafe_code)]
 
