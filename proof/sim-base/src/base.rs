@@ -11,7 +11,7 @@
 //! | everything that can be in the queue | `event` |
 //! | links between nodes | `network` |
 //! | connections to clients and watchers | `replies`, `routes` |
-//! | the nemesis: the choice of faults, faults of links, faults of processes | `nemesis`, `links`, `processes` |
+//! | the nemesis: choosing faults, link faults, process faults | `nemesis`, `links`, `processes` |
 //! | what nodes tell the object store that runs on them | `notice` |
 //! | epochs of transactions | `epochs` |
 

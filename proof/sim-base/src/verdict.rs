@@ -23,7 +23,8 @@
 //! | ReplicaKept: no node removes a replica that is a voter | at every removal |
 //! | LogWorks: the log accepts every write unless its disk has failed | at every write |
 //! | SnapshotImage, Wire: everything that arrives decodes to what was sent | at every message |
-//! | KeysFollow, LookupCorrect, LookupAnswered: see `quorate_sim_nodes::chord`; LookupOnce: no lookup has two results | during recovery; LookupOnce always |
+//! | KeysFollow, LookupCorrect, LookupAnswered: see `quorate_sim_nodes::chord` | during recovery |
+//! | LookupOnce: no lookup has two results | always |
 //! | Liveness: the cluster recovers within a bounded time | during recovery |
 //! | NoPanic: no assertion fails. BoundedWork: messages do not cause ever more messages | always |
 

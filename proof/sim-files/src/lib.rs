@@ -25,7 +25,7 @@
 //! | property | what it demands |
 //! |---|---|
 //! | Durable | when a record first names a blob, each block is on the disks of a majority of its replicas |
-//! | CopiesKept | blocks that a record names keep that majority, unless bit flips or lost disks destroy copies |
+//! | CopiesKept | blocks that a record names keep that majority, unless faults destroy copies |
 //! | RemovalSafe | removing a member that responds leaves every block on such a majority |
 //! | ForeignKept | a cluster removes no block that belongs to another cluster |
 //! | ExpiryDue | a version or upload expires only when its bucket's rules make it due, by true time |
@@ -33,7 +33,7 @@
 //! | BlobsListed | a bucket lists exactly the blobs that its records name |
 //! | MoveComplete | when a move settles, the new replicas have all blocks committed before they joined |
 //! | ReadWhole | a download gives the bytes of one version, or a prefix of them and an error |
-//! | Linearizability | changes, conditions, renames, reads and whole paged listings are linearizable ([`quorate_checker::objects`]) |
+//! | Linearizability | changes, conditions, renames, reads and whole paged listings are linearizable |
 //! | OneRevision | all pages of a listing show the same revision, unless it was compacted meanwhile |
 //! | AppliedOnce | a change is made at most once, and never if its client was told that it failed |
 //! | BucketFound | a bucket that exists throughout a request is found |
@@ -42,8 +42,9 @@
 //! | Liveness | the store recovers once the faults have ended; see below |
 //! | NoGarbage | after the recovery and two sweeps, disks hold only blocks that a record names |
 //!
-//! Liveness demands that moves settle, that all versions and uploads that are due expire, that every replica
-//! gets all its blocks, and that every object can be read at every member.
+//! Linearizability is checked by [`quorate_checker::objects`]. Liveness demands that moves settle, that all
+//! versions and uploads that are due expire, that every replica gets all its blocks, and that every object
+//! can be read at every member.
 //!
 //! Under Available, the store must tolerate moves, flipped bits, duplicated or reordered messages, a lagging
 //! directory, wrong clocks, and a single disk that is unreadable, read-only or full. A request may still fail

@@ -8,7 +8,7 @@
 //!
 //! | property | |
 //! |---|---|
-//! | TransferBeforeRemoval | if another voter responds, a leader tries to transfer its leadership before it removes itself |
+//! | TransferBeforeRemoval | if another voter responds, a leader tries a transfer before removing itself |
 //! | ReplicaKept | no node removes a replica that votes in its group |
 //!
 //! Where the ballot of an entry can be replaced in place (`Caps::sparse_log`), entries are compared without
