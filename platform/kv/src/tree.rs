@@ -3,10 +3,12 @@
 //! etcd returns the exact number of live keys in a range, also when only a page of it is returned
 //! (`docs/etcd/reference.md`, Range), so counting must not visit each key. Each inner node stores, per child,
 //! the number of *live* keys below it. The count of a range is then the difference of two ranks, and finding
-//! a rank takes one descent from the root. A second weight counts the *stale* keys, those with versions that
-//! a compaction may remove, so that a compaction finds them without visiting every key.
+//! a rank takes one descent from the root. Inner nodes also count the *stale* keys, those with versions that
+//! a compaction may remove, so that a compaction finds them without visiting every key. The two counts
+//! together are a child's *weight*.
 //!
-//! Keys are owned (`Box<[u8]>`): incoming keys are slices of network buffers far larger than themselves.
+//! The tree copies its keys (`Box<[u8]>`). An incoming key is a slice of a much larger network buffer, and
+//! sharing the slice would keep the whole buffer alive.
 //!
 //! Invariants, checked by [`CountedTree::check`] in tests:
 //! 1. keys ascend strictly within a leaf and across leaves, and respect the separators above them;
@@ -127,7 +129,7 @@ impl<V: Weigh> CountedTree<V> {
         self.len
     }
 
-    /// Returns the total weight.
+    /// Returns the numbers of live and of stale keys in the whole tree.
     pub fn weight(&self) -> Weight {
         self.root.weight()
     }
@@ -142,7 +144,7 @@ impl<V: Weigh> CountedTree<V> {
         }
     }
 
-    /// Edits the value of `key`, which is the default value if there was none.
+    /// Edits the value of `key`. If the key is absent, it is inserted with the default value first.
     pub fn upsert<R>(&mut self, key: &[u8], edit: impl FnOnce(&mut V) -> R) -> R
     where
         V: Default,

@@ -15,7 +15,7 @@ use crate::state::MAX_TTL;
 /// functions that process transactions are recursive.
 const MAX_DEPTH: usize = 128;
 
-/// Checks a command; `max_txn_ops` operations are allowed in a transaction (etcd's default is 128).
+/// Checks a command. `max_txn_ops` limits the number of operations in a transaction (etcd's default is 128).
 ///
 /// # Errors
 /// The first check that fails.
@@ -90,7 +90,7 @@ pub fn validate_delete_range(delete: &DeleteRange) -> Result<(), Error> {
 /// Checks a transaction, nested ones included, in both branches.
 ///
 /// # Errors
-/// [`Error::TooManyOps`]; what is wrong with an operation; [`Error::DuplicateKey`].
+/// [`Error::TooManyOps`], the error of an invalid comparison or operation, or [`Error::DuplicateKey`].
 pub fn validate_txn(txn: &Txn, max_txn_ops: usize) -> Result<(), Error> {
     check_txn(txn, max_txn_ops, 0)?;
     footprint(&txn.success)?;
@@ -102,8 +102,8 @@ fn present(range: &KeyRange) -> Result<(), Error> {
     if range.key.is_empty() { Err(Error::EmptyKey) } else { Ok(()) }
 }
 
-/// Checks the size and the operations of a transaction. `most` is the maximum number of operations. The limit
-/// of a nested transaction is `most` minus the size of this one.
+/// Checks the size and the operations of a transaction. Its size is the length of the longest of its three
+/// lists, and must not exceed `most`. The limit for a nested transaction is `most` minus that size.
 fn check_txn(txn: &Txn, most: usize, depth: usize) -> Result<(), Error> {
     let ops = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
     if ops > most || depth > MAX_DEPTH {
@@ -160,8 +160,8 @@ impl<'a> Deletes<'a> {
                 self.keys.insert(span.start);
             }
             End::Before(end) => self.add_interval(span.start, end),
-            // etcd's check for duplicate keys takes the open end `\0` literally, as a key. That interval is
-            // empty, so an open-ended deletion conflicts with nothing.
+            // A range end of `\0` means "no upper bound", but etcd's check for duplicate keys treats it as an
+            // ordinary key. That makes the interval empty, so an open-ended deletion conflicts with nothing.
             End::Open => {}
         }
     }

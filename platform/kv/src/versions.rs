@@ -1,14 +1,15 @@
 //! The index entry of a key: the revisions of its versions, and the fields of the newest one.
 //!
-//! Nearly every key of a compacted store has exactly one version. So that one is inline, and the others are
-//! behind a pointer: 48 bytes for a key with one version. The entry has all fields of the newest record
-//! except the value. So neither a put nor a listing of keys has to read a record from the storage.
+//! Nearly every key of a compacted store has exactly one version. The newest version is therefore stored
+//! inline and the older ones behind a pointer, so the entry of a key with one version takes 48 bytes. The
+//! entry has all fields of the newest record except the value, so neither a put nor a listing of keys has to
+//! read a record from the storage.
 //!
 //! Source: `docs/etcd/reference.md`, Revisions. A *generation* of a key runs from the put that created it to
 //! its tombstone; `create` and `version` belong to the newest generation and are meaningless if the newest
 //! version is a tombstone.
 //!
-//! Invariant: versions ascend strictly by revision, over `older` and then `last`.
+//! Invariant: the versions in `older`, followed by `last`, are in strictly ascending order of revision.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -43,7 +44,7 @@ impl Version {
 /// All versions of a key. The default is a key that never existed.
 #[derive(Clone, Debug, Default)]
 pub struct Versions {
-    /// The newest version. Its `main` is 0 if there is none: the first write has revision 2.
+    /// The newest version. A `main` of 0 means that there is none; real revisions of writes start at 2.
     last: Version,
     create: i64,
     version: i64,
@@ -96,7 +97,7 @@ impl Versions {
         older[first..].iter().copied().chain((self.last.main >= from.max(1)).then_some(self.last))
     }
 
-    /// Adds a put; the record becomes the newest.
+    /// Adds a put as the newest version of the key.
     pub fn put(&mut self, revision: Revision, create: i64, version: i64, lease: LeaseId) {
         self.push(Version::new(revision, false));
         (self.create, self.version, self.lease) = (create, version, lease);
@@ -114,7 +115,7 @@ impl Versions {
         self.push(Version::new(revision, true));
     }
 
-    /// Returns the oldest versions that a compaction at `compact` removes, at most `most`, ascending.
+    /// Returns the revisions of up to `most` versions that a compaction at `compact` removes, oldest first.
     ///
     /// A compaction keeps the version that was current at revision `compact`, and removes all older ones. It
     /// removes that version, too, if it is a tombstone from before `compact` (`docs/etcd/reference.md`,

@@ -24,9 +24,9 @@
 //! ([`Hub::delivered`]). Responses to requests are queued even beyond the capacity, so the host must stop
 //! reading requests from a stream that [is full](Hub::is_full).
 //!
-//! The host has two obligations. It publishes changes before it responds to the commands that made them;
-//! otherwise a client could create a watch after its own write and still see the write. And it announces a
-//! state that was replaced by a snapshot with [`Hub::jump`].
+//! The host has two obligations. First, it must publish changes before it responds to the commands that made
+//! them. Otherwise a watch that a client creates after its own write could still receive that earlier write.
+//! Second, it must call [`Hub::jump`] when a snapshot has replaced the state.
 //!
 //! The state passed to the hub may be ahead of the published revision; nothing beyond that revision is
 //! sent. Compactions need no announcement: a watcher that needs a compacted revision is cancelled when
@@ -55,7 +55,8 @@ use interest::Interests;
 use stream::{Status, Stream, Watcher};
 
 /// Distributes changes to watchers. Invariants, see [`Hub::check`]:
-/// 1. `interests` has every watcher under its range, except those that a compaction has cancelled (*dead*).
+/// 1. `interests` indexes every watcher by its key range, except the *dead* watchers, which were cancelled
+///    because of a compaction.
 /// 2. A lagging watcher is in `queue`, keyed by a ticket that gives its position. If it waits for space in
 ///    its stream, it is in that stream's `blocked` set instead. No other watcher is in `queue` or `blocked`.
 /// 3. A synced watcher has been sent every relevant change up to `published`. A lagging watcher has been sent
@@ -66,7 +67,7 @@ pub struct Hub {
     options: HubOptions,
     streams: BTreeMap<StreamId, Stream>,
     interests: Interests,
-    /// Lagging watchers of streams with space, in the order in which they are served.
+    /// The lagging watchers that are not blocked by a full stream, in the order in which they are served.
     queue: BTreeMap<u64, WatcherKey>,
     tickets: u64,
     outbox: VecDeque<(StreamId, WatchMessage)>,
@@ -122,7 +123,8 @@ impl Hub {
         }
     }
 
-    /// Takes all messages, in order. A message is outstanding until it is [`Hub::delivered`].
+    /// Takes all messages from the outbox, in order. They remain *outstanding*, and count against the
+    /// capacity of their stream, until the host calls [`Hub::delivered`].
     pub fn drain(&mut self) -> impl Iterator<Item = (StreamId, WatchMessage)> {
         self.outbox.drain(..)
     }
@@ -151,7 +153,8 @@ impl Hub {
     /// Creates a watcher. Returns its id, unless the request is refused.
     ///
     /// `compact_revision` is the state's compact revision; a watcher that starts before it is cancelled at
-    /// once. If the value is outdated, that watcher is cancelled later, when its history is read.
+    /// once. An outdated `compact_revision` is harmless: the watcher is then cancelled later, when its
+    /// history is read.
     pub fn create(&mut self, stream: StreamId, request: WatchCreate, compact_revision: i64) -> Option<i64> {
         let on = self.streams.get_mut(&stream)?;
         let reason = if Span::from(&request.range).is_empty() {
@@ -183,7 +186,7 @@ impl Hub {
         Some(id)
     }
 
-    /// Refuses a create request. The host may call this for reasons of its own.
+    /// Answers a create request with a refusal. The host calls this if it rejects a request itself.
     pub fn refuse(&mut self, stream: StreamId, reason: CancelReason) {
         let message = WatchMessage {
             watch_id: NO_WATCHER,
@@ -221,8 +224,9 @@ impl Hub {
     /// Answers a progress request with the published revision, if the stream is not full and all its watchers
     /// are synced. Otherwise nothing is sent, and the client repeats the request.
     ///
-    /// Nothing is sent either if a watcher starts later than the next revision. After a reconnect, the client
-    /// would resume that watcher from the reported revision, and receive changes from before its start.
+    /// Nor is anything sent if a watcher's start revision is above `published + 1`. Otherwise, after a
+    /// reconnect, the client would resume that watcher from the reported revision, and receive changes from
+    /// before its start revision.
     pub fn progress(&mut self, stream: StreamId) {
         let Some(on) = self.streams.get(&stream) else { return };
         let reached = |watcher: &Watcher| watcher.is_dead() || watcher.has_reached(self.published);
@@ -232,8 +236,8 @@ impl Hub {
         }
     }
 
-    /// Sends a progress notification to each watcher that asked for them, unless the watcher is lagging or
-    /// was sent something since the last call.
+    /// Sends a progress notification to each watcher that has `progress_notify` set. A watcher is skipped if
+    /// it lags, starts above `published + 1`, was sent events since the last call, or has a full stream.
     pub fn tick_progress(&mut self) {
         let mut due = Vec::new();
         for (stream, on) in &mut self.streams {
@@ -303,8 +307,9 @@ impl Hub {
         responses
     }
 
-    /// Announces that the state was replaced by one at `revision` whose changes were not published. All
-    /// watchers read these changes from history, if available.
+    /// Announces that the state has advanced to `revision` without its changes being published, as when a
+    /// snapshot is installed. Watchers that need these changes start to lag and get them from history, or are
+    /// cancelled if the changes have been compacted.
     pub fn jump(&mut self, revision: i64) {
         if revision <= self.published {
             return;
@@ -333,7 +338,7 @@ impl Hub {
         self.streams.get_mut(&who.stream)?.watchers.get_mut(&who.id)
     }
 
-    /// Removes a watcher from `queue` and `interests`, after the caller has removed it from its stream.
+    /// Removes a watcher from `queue` and `interests`. The caller has already taken it out of its stream.
     fn forget(&mut self, who: WatcherKey, watcher: &Watcher) {
         if let Status::Queued(ticket) = watcher.status {
             self.queue.remove(&ticket);

@@ -1,9 +1,9 @@
 //! Reads history for lagging watchers.
 //!
-//! Lagging watchers are served in turn, one batch each. A watcher of few keys is served alone, through the
-//! index. For any other watcher, a range of revisions is scanned, and the scan also serves every other queued
-//! watcher that needs a part of it. After a reconnect, hundreds of watchers need about the same revisions,
-//! and these are then read once.
+//! Lagging watchers are served in turn, one batch each. If a watcher's range has few keys, their changes are
+//! looked up in the index, for that watcher alone. Otherwise a range of revisions is scanned, and the scan
+//! also serves the other queued watchers that are no further behind. So when hundreds of watchers reconnect
+//! and need about the same revisions, those revisions are read only once.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -19,7 +19,8 @@ use crate::storage::Storage;
 struct Batch {
     events: Vec<WatchEvent>,
     bytes: usize,
-    /// The main revision in which the batch reached its size limit, if it has. It takes no later revisions.
+    /// The main revision in which the batch reached its size limit, or `None` if the batch still has room.
+    /// Events of later revisions are not added.
     closed: Option<i64>,
 }
 
@@ -34,9 +35,10 @@ struct Round<'h, S> {
 
 impl Hub {
     /// Reads history for lagging watchers, until about `budget` records have been read or nothing is left to
-    /// do. Returns true if there is more: call again, perhaps after releasing the state for a moment.
+    /// do. Returns true if work remains. The host should then call again, and may release its lock on the
+    /// state in between.
     ///
-    /// A call reads at most one batch more than `budget`.
+    /// A call exceeds `budget` by at most the records of one batch.
     pub fn catch_up<S: Storage>(&mut self, state: &State<S>, budget: usize) -> bool {
         let mut spent = 0;
         while spent < budget
@@ -144,7 +146,8 @@ impl<'h, S: Storage> Round<'h, S> {
         Round { hub, state, open: batches.len(), batches, read: 0 }
     }
 
-    /// Adds a record. Returns false once every batch is large enough.
+    /// Adds a record to the batch of each watcher that wants it. Returns false once every batch has reached
+    /// its size limit.
     fn read(&mut self, revision: Revision, record: Record) -> bool {
         self.read += 1;
         let mut found = Vec::new();

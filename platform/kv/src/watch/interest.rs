@@ -1,10 +1,10 @@
 //! Finds the watchers of a key without checking each watcher.
 //!
-//! Watchers of single keys are in a map. Watchers of ranges are in a treap ordered by the start of the range,
-//! whose nodes store the furthest end below them, so that the ranges that contain a key are found in
-//! logarithmic time plus a small cost per match. (A treap is a search tree that is also a heap by random
-//! priorities, which balance it; see Seidel and Aragon, 1996. The priorities come from a counter, so that
-//! runs are reproducible.) Equal ranges share a node.
+//! Watchers of single keys are in a map. Watchers of ranges are in an interval tree: a treap that is ordered
+//! by the start of the range, and in which each node stores the greatest range end in its subtree. It finds
+//! the ranges that contain a key in logarithmic time plus a small cost per match. Equal ranges share a node.
+//! (A treap is a search tree that stays balanced by also being a heap of random priorities; see Seidel and
+//! Aragon, 1996. Here the priorities are hashes of a counter, so that runs are reproducible.)
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -38,7 +38,7 @@ struct Node {
     right: Tree,
 }
 
-/// A range as the treap orders it.
+/// A range of keys, as the sort key of the treap: ordered by start, then by end.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Bounds {
     start: Bytes,

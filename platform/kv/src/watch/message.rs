@@ -20,15 +20,15 @@ pub struct WatcherKey {
 /// The watch id of responses without a watcher: refused create requests, and answers to progress requests.
 pub const NO_WATCHER: i64 = -1;
 
-/// A change, with the previous record if requested and present.
+/// A change, and the key's previous record if the watcher asked for it (`prev_kv`) and there is one.
 pub type WatchEvent = (Event, Option<KeyValue>);
 
 /// A request to watch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WatchCreate {
-    /// The keys to watch. An empty key has been replaced by `\0`.
+    /// The keys to watch. If the client sent an empty start key, the caller must replace it with `\0`.
     pub range: KeyRange,
-    /// The first revision to receive; 0 for the next one.
+    /// The first revision to receive; 0 means the revision after the last published one.
     pub start_revision: i64,
     /// If true, the watcher gets periodic progress notifications while there are no events.
     pub progress_notify: bool,
@@ -46,7 +46,7 @@ pub struct WatchCreate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CancelReason {
     DuplicateId,
-    /// The range ends before it starts.
+    /// The end of the range is not greater than its start, so the range can contain no key.
     EmptyRange,
     /// The start revision is negative. Clients get the error for a compacted revision.
     Compacted,
@@ -59,7 +59,7 @@ pub enum CancelReason {
 pub struct WatchMessage {
     /// The watcher, or [`NO_WATCHER`].
     pub watch_id: i64,
-    /// The revision for the header; 0 after a cancellation because of a compaction.
+    /// The revision for the response's header; 0 if the message cancels a watcher because of a compaction.
     pub revision: i64,
     pub created: bool,
     pub canceled: bool,

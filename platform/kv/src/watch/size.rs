@@ -1,11 +1,12 @@
-//! The encoded size of watch messages in etcd's wire format, for fragments and accounting.
+//! The encoded size of watch messages in etcd's wire format. It decides where a response is split into
+//! fragments, and when a stream or a batch of history is full.
 
 use alloc::vec::Vec;
 
 use super::WatchEvent;
 use crate::record::{KeyValue, Record};
 
-/// The size of a watch message without its events: header, ids and flags.
+/// The assumed size of a watch message without its events: header, ids and flags.
 pub const MESSAGE_OVERHEAD: usize = 64;
 
 /// Returns the encoded size of an event.
@@ -40,7 +41,7 @@ fn of_key_value(kv: &KeyValue) -> usize {
     of_bytes(kv.key.len()) + of_bytes(kv.value.len()) + numbers.map(of_number).iter().sum::<usize>()
 }
 
-/// Returns the size of a field with `length` bytes.
+/// Returns the size of a protobuf field with a payload of `length` bytes, including its tag and length.
 fn nested(length: usize) -> usize {
     1 + varint(length as u64) + length
 }
@@ -72,7 +73,7 @@ mod tests {
         }
     }
 
-    /// The expected sizes are worked out from the field list of `mvccpb`.
+    /// The expected sizes are derived from the message definitions in etcd's protobuf package `mvccpb`.
     #[test]
     fn events() {
         let key = Bytes::from_static(b"key");

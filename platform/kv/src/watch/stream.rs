@@ -22,7 +22,7 @@ pub enum Status {
 #[derive(Clone, Debug)]
 pub struct Watcher {
     pub range: KeyRange,
-    /// The first revision that the watcher needs. Updated only while it lags.
+    /// The first revision that the watcher still needs. It is not advanced while the watcher is synced.
     pub next: i64,
     pub status: Status,
     pub prev_kv: bool,
@@ -74,7 +74,7 @@ impl Watcher {
     }
 }
 
-/// Returns a copy that does not keep the original buffer alive.
+/// Copies the bytes of `range`, so that a watcher does not keep the whole buffer of its request alive.
 fn compact(range: &KeyRange) -> KeyRange {
     KeyRange { key: Bytes::copy_from_slice(&range.key), end: Bytes::copy_from_slice(&range.end) }
 }
@@ -114,13 +114,13 @@ impl Stream {
         self.next_id - 1
     }
 
-    /// Accounts for a queued message.
+    /// Counts a newly queued message of `bytes` bytes as outstanding.
     pub fn sent(&mut self, bytes: usize) {
         self.outstanding.push_back(bytes);
         self.outstanding_bytes += bytes;
     }
 
-    /// Accounts for the oldest `count` messages, received by the client.
+    /// Stops counting the oldest `count` messages as outstanding, because the client has received them.
     pub fn taken(&mut self, count: usize) {
         let count = count.min(self.outstanding.len());
         self.outstanding_bytes -= self.outstanding.drain(..count).sum::<usize>();
@@ -141,8 +141,9 @@ impl Stream {
         if open { self.capacity.saturating_sub(self.outstanding.len()) } else { 0 }
     }
 
-    /// Returns true if the stream is at most half full, so its blocked watchers may continue. Waking them for
-    /// one free slot would block and requeue them for every single message.
+    /// Returns true if the stream is at most half full, so its blocked watchers may continue. If one free
+    /// slot were enough, they would all be requeued and blocked again for every message that the client
+    /// receives.
     pub fn has_room_again(&self) -> bool {
         self.outstanding.len() <= self.capacity / 2 && self.outstanding_bytes <= self.capacity_bytes / 2
     }

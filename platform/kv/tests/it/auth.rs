@@ -65,7 +65,7 @@ impl World {
         outcome
     }
 
-    /// Applies a change of users and roles on behalf of a member.
+    /// Applies a change of users and roles on behalf of a member of the cluster, which may do everything.
     fn auth(&mut self, change: AuthChange) -> Result<Outcome, Error> {
         self.apply(&Principal::Node, Command::Auth(Box::new(change)))
     }
@@ -80,7 +80,7 @@ fn a_command_is_checked_when_it_is_applied() {
     assert_eq!(world.apply(&Principal::Anonymous, Command::Put(put("k/1"))), Err(Error::UserNameEmpty));
     assert!(world.apply(&root, Command::Put(put("z"))).is_ok());
     assert!(world.apply(&Principal::Node, Command::Put(put("z"))).is_ok());
-    // Revoke the user's role after the user was identified. The put comes later in the log, so it must fail.
+    // Revoke the role after `user` was authenticated. The put follows the revocation in the log, so it fails.
     world.auth(AuthChange::UserRevokeRole { user: "u".into(), role: "r".into() }).unwrap();
     assert_eq!(world.apply(&user, Command::Put(put("k/1"))), Err(Error::AuthRevisionOld));
     assert_eq!(world.apply(&world.user("u"), Command::Put(put("k/1"))), Err(Error::PermissionDenied));
@@ -193,8 +193,8 @@ fn only_root_administers() {
             "{command:?}"
         );
     }
-    // A principal for root can still administer after an unrelated change, such as a new role. It is refused
-    // once root's password has changed.
+    // Once authenticated, root can still administer after an unrelated change, such as a new role. After a
+    // change of root's password, the earlier authentication is refused.
     let root = world.user("root");
     world.auth(AuthChange::RoleAdd { name: "other".into() }).unwrap();
     assert!(world.apply(&root, commands[2].clone()).is_ok());

@@ -72,7 +72,7 @@ impl Client {
         self.asked_progress += 1;
     }
 
-    /// Checks that the number of responses with changes in flight is bounded. A fragmented response counts
+    /// Checks that `inbox` holds at most `capacity` responses that carry events. A fragmented response counts
     /// once.
     pub fn check_bounds(&self) {
         let changes = self.inbox.iter().filter(|message| !message.events.is_empty() && !message.fragment);
@@ -219,7 +219,7 @@ impl Client {
     }
 }
 
-/// Returns the changes a watcher has yet to see, up to a revision.
+/// Returns the changes that a watcher has yet to receive, up to and including revision `to`.
 fn expected(watched: &Watched, to: i64, truth: &Truth<'_>) -> Vec<Event> {
     let WatchCreate { range, no_put, no_delete, .. } = &watched.request;
     let wanted = |event: &&Event| {
