@@ -34,7 +34,8 @@ fn versions_superseded_within_one_revision() {
     assert_ne!(store.state.digest(), digest);
     let digest = store.state.digest();
     for done in [false, true] {
-        // The short range of revisions is read by a scan of the storage, the long one through the index.
+        // All keys are read by a scan of the storage, the single key `a` through the index. A `to` beyond the
+        // newest revision makes no difference.
         for to in [4, 100] {
             assert_eq!(seen(&store, &everything, 4, to), [at(1), at(2)], "b's deletion and a's put, {done}");
             assert_eq!(seen(&store, &keys("a", ""), 4, to), [at(2)], "{done}");
@@ -50,7 +51,8 @@ fn versions_superseded_within_one_revision() {
     assert_eq!(store.state.index_len(), 2);
 }
 
-/// A compaction that arrives during a pass of physical removal needs another pass to finish.
+/// A second compaction arrives while a pass over the keys is still removing the records of the first. The
+/// second is finished only after another pass.
 #[test]
 fn a_second_compaction_during_a_pass() {
     let mut store = Store::new();
@@ -78,7 +80,8 @@ fn a_second_compaction_during_a_pass() {
     assert!(!store.state.compact_step(1), "nothing to do");
 }
 
-/// A restart in the middle of a pass begins it anew and ends with the same contents.
+/// After a restart, the pass that removes compacted records begins again at the first key. It leaves the same
+/// records as an uninterrupted pass.
 #[test]
 fn a_restart_during_a_pass() {
     let mut store = Store::new();

@@ -124,7 +124,7 @@ fn a_key_behind_a_long_history_is_found_through_the_index() {
     assert_eq!((read, history.events.len(), history.next), (2, 2, 1003));
 }
 
-/// A batch of history ends at its byte limit, which bounds both reading and sending.
+/// A batch of history ends at `batch_bytes`. That limit bounds the records read as well as the events sent.
 #[test]
 fn catching_up_reads_a_batch_at_a_time() {
     let state = thousand();

@@ -13,7 +13,7 @@ struct Changes<'a> {
 
 impl<'a> Changes<'a> {
     fn put(&mut self, key: &'a [u8]) -> Option<()> {
-        // As in etcd's check for duplicates, the open end `\0` is taken literally, as a key.
+        // As in etcd's check for duplicates, a range end of `\0` is an ordinary key, not "no upper bound".
         let deleted = |range: &&KeyRange| match &*range.end {
             [] => range.key == key,
             end => &*range.key <= key && key < end,
@@ -54,7 +54,7 @@ fn changes(ops: &[Op]) -> Option<Changes<'_>> {
     Some(all)
 }
 
-/// Returns the smallest limit on operations that admits a transaction.
+/// Returns the smallest `max_txn_ops` under which `txn` does not have too many operations.
 fn need(txn: &Txn) -> usize {
     let ops = txn.success.iter().chain(&txn.failure);
     let nested = ops.map(|op| if let Op::Txn(nested) = op { need(nested) } else { 0 }).max();

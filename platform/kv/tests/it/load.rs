@@ -6,7 +6,8 @@ use quorate_kv::*;
 
 use crate::common::*;
 
-/// Returns a store with history, a compaction, deletions and leases, and the content of its snapshot.
+/// Builds a store with history, a compaction, a deletion and a lease. Returns the store and the two parts of
+/// its snapshot: the records, and the metadata that finishes a load.
 fn source() -> (Store, Vec<(Revision, Record)>, Loaded) {
     let mut store = Store::new();
     store.apply(Command::LeaseGrant { id: 7, ttl: 60 }).outcome.expect("a lease");
@@ -72,7 +73,8 @@ fn a_loaded_store_is_its_source() {
     assert_eq!(store.put("next", ""), source.state.revision() + 1);
 }
 
-/// A member that restarts or receives a snapshot during a load continues like the others.
+/// The storage holds the progress of an unfinished load. So a member that restarts during a load, or is sent
+/// another member's state, can continue the load like the other members.
 #[test]
 fn an_unfinished_load_is_in_the_storage() {
     let (source, all, loaded) = source();
@@ -104,7 +106,8 @@ fn a_load_can_be_begun_again() {
     assert_eq!(store.state.digest(), source.state.digest());
 }
 
-/// Two concurrent loads with equal revisions and different values: neither can finish with records of both.
+/// Two concurrent loads have records with the same revisions but different values. If the store has taken
+/// records from both, finishing the load fails.
 #[test]
 fn two_loads_do_not_mix() {
     let (_, all, loaded) = source();

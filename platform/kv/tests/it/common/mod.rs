@@ -5,7 +5,7 @@ use quorate_kv::*;
 
 pub mod random;
 
-/// A state in memory that numbers its log entries itself.
+/// An in-memory state, with a counter that gives each applied command the next log index.
 pub struct Store {
     pub state: State<MemoryStorage>,
     pub index: u64,
@@ -115,7 +115,7 @@ pub fn kv(key: &str, value: &str, create: i64, modified: i64, version: i64) -> K
     }
 }
 
-/// Returns the keys of an answer, as text.
+/// Returns the keys that a read has found, as text.
 pub fn names(outcome: &RangeOutcome) -> Vec<&str> {
     outcome.kvs.iter().map(|kv| std::str::from_utf8(&kv.key).expect("text")).collect()
 }

@@ -143,7 +143,7 @@ fn urls() -> impl Strategy<Value = Vec<String>> {
     prop::collection::vec((0..6u64).prop_map(|at| format!("http://{at}")), 1..3)
 }
 
-/// Generates a founding member, started or not.
+/// Generates an initial member of a cluster. One that has not started yet has no client URLs.
 pub fn member() -> impl Strategy<Value = Member> {
     (1..5u64, urls(), urls(), any::<bool>(), any::<bool>()).prop_map(
         |(id, peer_urls, client_urls, started, is_learner)| Member {
@@ -156,7 +156,7 @@ pub fn member() -> impl Strategy<Value = Member> {
     )
 }
 
-/// Generates a command about members, with few distinct ids.
+/// Generates a membership command. There are few ids, so that commands often name the same member.
 pub fn membership_command() -> impl Strategy<Value = Command> {
     let id = || 0..9u64;
     let change = prop_oneof![
