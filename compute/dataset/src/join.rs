@@ -1,8 +1,8 @@
 //! Inner join: pairs each value of a key with each value that another dataset has for that key.
 //!
-//! The other dataset becomes a hash table. If it does not fit into memory, both datasets go through
-//! DataFusion's sort, which spills, and are merged. DataFusion's own hash join is not used: it fails when its
-//! table does not fit, and its results would have to be decoded for the closures that follow.
+//! The other dataset becomes a hash table. If the table does not fit into memory, both datasets go through
+//! DataFusion's sort, which spills to disk, and are then merged. DataFusion's own hash join is not used: it
+//! fails when its table does not fit, and its results would have to be decoded for the closures that follow.
 
 use std::hint::black_box;
 
@@ -18,14 +18,14 @@ use crate::row::{Key, Reader, Row};
 use crate::stage::{Input, Task};
 use crate::step::{Flow, with_record};
 
-/// The memory reservation grows by this much, so that it is seldom resized.
+/// The memory reservation includes this many spare bytes when it grows, so that it is seldom resized.
 const GRANT_BYTES: usize = 1 << 20;
 
 /// Marks the end of a key's list of values.
 const END: u32 = u32::MAX;
 
-/// The values of each key, as a linked list in a vector: most keys have one value, which then needs no
-/// allocation.
+/// The join's hash table. The values of each key form a linked list within one shared vector, so a key needs
+/// no allocation of its own. Most keys have only one value.
 struct Matches<K, W> {
     /// The index of each key's latest value.
     latest: HashMap<K, u32, RandomState>,
@@ -67,7 +67,7 @@ impl<K: Key, W: Row> Matches<K, W> {
         self.latest.get(key).copied().unwrap_or(END)
     }
 
-    /// Prefetches some values into the processor's cache by reading a little of each.
+    /// Prefetches the values at these indexes into the processor's cache, by reading the link of each.
     fn fetch(&self, places: impl Iterator<Item = u32>) {
         let before = |at: u32| self.values.get(at as usize).map_or(0, |(_, before)| *before);
         black_box(places.map(before).fold(0, u32::wrapping_add));

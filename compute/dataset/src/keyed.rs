@@ -1,4 +1,4 @@
-//! Wide steps on pairs: those that bring the records of a key together.
+//! Steps on key-value pairs that need a shuffle, because they bring the records of a key together.
 //!
 //! Combining and joining use hash tables. A table that does not fit into memory goes through DataFusion's
 //! sort instead, which spills, and the records are read back group by group.
@@ -19,8 +19,8 @@ use crate::stage::{Input, Task};
 use crate::step::{Flow, Step, with_record};
 use crate::table::Table;
 
-/// Before the shuffle, the hash table is flushed at this many keys: with so many different keys, combining
-/// saves little.
+/// Before the shuffle, the hash table that combines values is flushed when it reaches this many keys: with so
+/// many different keys, combining saves little.
 const COMBINED_KEYS: usize = 1 << 20;
 
 /// A key with its values in two datasets.
@@ -57,7 +57,7 @@ impl<K: Key, V: Row> Dataset<(K, V)> {
         Dataset::new(&self.engine, vec![by_key::<K>(combined)], step, Arc::new(merged))
     }
 
-    /// Collects all values of a key, in no particular order. They must fit into memory.
+    /// Collects all values of a key, in no particular order. The values of one key must fit into memory.
     ///
     /// To sum or count them, [`reduce_by_key`](Dataset::reduce_by_key) sends far less through the shuffle.
     #[track_caller]
@@ -78,8 +78,8 @@ impl<K: Key, V: Row> Dataset<(K, V)> {
         )
     }
 
-    /// Returns the values of both datasets for each key that either has. The values of one key must fit into
-    /// memory.
+    /// Returns each key that occurs in either dataset, with its values from both. The values of one key must
+    /// fit into memory.
     #[track_caller]
     pub fn cogroup<W: Row>(&self, other: &Dataset<(K, W)>) -> Dataset<Cogrouped<K, V, W>> {
         let grouped = |_: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(Cogrouped<K, V, W>) -> Flow| {
@@ -90,8 +90,8 @@ impl<K: Key, V: Row> Dataset<(K, V)> {
         Dataset::new(&self.engine, inputs, Step::here("cogroup"), Arc::new(grouped))
     }
 
-    /// Pairs each value of a key with each value that `other` has for it. This is fastest if `other` is the
-    /// smaller dataset: it is held in memory as far as the limit allows.
+    /// Pairs each value of a key with each value that `other` has for that key. This is fastest if `other` is
+    /// the smaller dataset, because `other` is held in memory if it fits within the memory limit.
     #[track_caller]
     pub fn join<W: Row + Clone>(&self, other: &Dataset<(K, W)>) -> Dataset<(K, (V, W))>
     where

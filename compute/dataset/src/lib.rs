@@ -29,7 +29,7 @@
 //! | `row`, `encode`, `line`, `escape` | records as columns, and as text |
 //! | `table`, `join`, `groups` | bringing the values of a key together, in memory and beyond it |
 //! | `node`, `stage`, `exec`, `route`, `plan`, `hidden`, `cache` | a dataset's graph and its physical plan |
-//! | `engine`, `memory`, `spill` | threads, the memory that they share, and the files for what does not fit |
+//! | `engine`, `memory`, `spill` | threads, their shared memory limit, and files for data that exceeds it |
 //! | `sum`, `checked`, `decimals`, `extreme` | replacements for SQL arithmetic that DataFusion gets wrong |
 //! | [`cluster`], `remote`, `job`, `attempt`, `report`, `stored` | support for running on a cluster |
 //! | `step`, `error`, `warnings` | errors with their location, and warnings about skipped input |

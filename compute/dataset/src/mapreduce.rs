@@ -47,7 +47,7 @@ pub trait MapReduce: Send + Sync + 'static {
     }
 }
 
-/// Receives the output of a job.
+/// Receives the records that a job's `map` or `reduce` emits.
 pub struct Out<'a, T> {
     task: &'a Task,
     sink: &'a mut dyn FnMut(T) -> Flow,
@@ -61,7 +61,7 @@ impl<T> Out<'_, T> {
         }
     }
 
-    /// Adds to a counter of [`Context::counters`](crate::Context::counters).
+    /// Adds `more` to the counter `name`. [`Context::counters`](crate::Context::counters) returns the totals.
     pub fn count(&mut self, name: &str, more: u64) {
         self.task.count(name, more);
     }
@@ -100,8 +100,8 @@ fn map<J: MapReduce>(input: &Dataset<J::Input>, step: Step, job: Arc<J>) -> Arc<
             encoder.push(&(routes[partition], (key, value)))
         };
         let mut table = Table::<J::Key, J::Value>::new(task, step.name);
-        // Combine until `job.combine` first returns a value uncombined. After that, the
-        // table is only overhead.
+        // Combine until `job.combine` first declines to combine a value. From then on, pairs are sent
+        // directly, because the table would be only overhead.
         let mut combines = true;
         produce(task, inputs, &mut |record| {
             let mut add = |(key, value): (J::Key, J::Value)| {
@@ -121,7 +121,7 @@ fn map<J: MapReduce>(input: &Dataset<J::Input>, step: Step, job: Arc<J>) -> Arc<
     })
 }
 
-/// The values of one key, read as they are asked for.
+/// An iterator over the values of one key, which reads them on demand.
 struct Values<'a, 'b, K: Row, V: Row> {
     groups: &'a mut Groups<'b, K, V>,
     /// A failure while reading. The job's `reduce` need not handle it: the iterator just ends, and the task

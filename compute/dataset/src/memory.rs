@@ -1,4 +1,4 @@
-//! The memory limit that tables, sorts and persisted datasets share.
+//! The memory limit that hash tables, sorts and persisted datasets share.
 
 use std::fmt;
 
@@ -7,14 +7,14 @@ use datafusion::execution::memory_pool::{
     FairSpillPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
 };
 
-/// A memory pool that gives each operator that can spill an equal share, but never refuses the first record
-/// batch, however small the share is.
+/// A memory pool that gives an equal share to each operator that can spill. It never refuses an operator's
+/// first record batch, however small the share is.
 ///
 /// An operator that holds nothing has nothing to spill: if it is refused, it can only fail. The batch is
 /// already allocated, so a refusal would not save memory either.
 ///
-/// An eighth of the limit is reserved for what cannot spill, such as the final merge of a sort. Concurrent
-/// sorts would otherwise use up the memory that one of them needs to merge, and that one would fail.
+/// An eighth of the limit is reserved for operators that cannot spill, such as the final merge of a sort.
+/// Otherwise a sort could fail because concurrent sorts have used up the memory that it needs to merge.
 #[derive(Debug)]
 pub struct Memory {
     shared: FairSpillPool,

@@ -3,7 +3,7 @@
 //!
 //! | node | in the plan |
 //! |---|---|
-//! | source | the source's own |
+//! | source | the plan that the source itself returns |
 //! | stage | [`StageExec`] |
 //! | shuffle | `RepartitionExec`, by the hash of the leading columns |
 //! | sort | `SortExec` in each partition, which spills |
@@ -36,8 +36,8 @@ pub trait Source: Send + Sync {
     /// Describes the files or the query.
     fn describe(&self) -> String;
 
-    /// Returns true if the source reads only data from outside the plan. Its errors then name the step that
-    /// reads it.
+    /// Returns true if the source reads only external data, such as files, and runs no other steps. An error
+    /// from such a source is attributed to the step that reads the source.
     fn is_leaf(&self) -> bool {
         true
     }
@@ -72,7 +72,8 @@ pub enum Node {
     Cache(Cache, Arc<Node>),
 }
 
-/// A sort of the whole dataset. `route` sends each record to its partition.
+/// A sort of the whole dataset by range partitioning. The stage `sample` samples the keys, and the stage
+/// `route` sends each record to the partition for its key's range.
 pub struct Range {
     pub input: Arc<Node>,
     pub sample: Arc<Stage>,
@@ -87,8 +88,8 @@ pub struct Range {
 #[derive(Clone)]
 pub struct Planner {
     pub context: Arc<TaskContext>,
-    /// If true, planning runs the jobs that the plan depends on. If false, the plan
-    /// can be shown, but not run.
+    /// If true, planning runs the jobs that the plan depends on: those that sample keys or fill a cache. If
+    /// false, the plan can be shown, but not run.
     pub runs_jobs: bool,
 }
 

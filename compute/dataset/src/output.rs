@@ -1,9 +1,9 @@
 //! Saves a dataset as a folder of files, or as one file.
 //!
 //! Tasks write into a hidden folder beside the output, each under a unique name, and report what they have
-//! written. Only when all have succeeded are the files renamed, and then their folder. So whatever exists
-//! under the output's name is complete. A failure removes the hidden folder. [`filesystem::publish`] says how
-//! that differs in a bucket.
+//! written. Only when all tasks have succeeded are the files renamed, and then their folder. So whatever
+//! exists under the output's name is complete. A failure removes the hidden folder. [`filesystem::publish`]
+//! says how saving differs in a bucket.
 
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ use crate::step::{Flow, Step};
 #[derive(Clone, Debug)]
 pub struct Part {
     pub partition: u64,
-    /// The file's name in the folder of partial outputs.
+    /// The file's name in the hidden folder into which tasks write.
     pub name: String,
     pub records: u64,
 }
@@ -50,11 +50,11 @@ pub trait TableWriter: Send {
     fn finish(&mut self) -> io::Result<()>;
 }
 
-/// Renames the parts, and then their folder to the output `folder`. May be repeated, by any
-/// process, until it succeeds.
+/// Gives the parts in `partial` their final names, and publishes them as the output `folder`. Any process may
+/// repeat the call until it succeeds.
 ///
 /// # Errors
-/// Something else has the name of the output.
+/// Fails if something else already exists under the output's name.
 pub fn commit(partial: &Path, parts: &[Part], extension: &str, folder: &Path) -> io::Result<()> {
     let names = |part: &Part| (part.name.clone(), format!("part-{:05}{extension}", part.partition));
     filesystem::publish(partial, &parts.iter().map(names).collect::<Vec<_>>(), folder)
@@ -68,7 +68,8 @@ pub fn commit_file(partial: &Path, parts: &[Part], file: &Path) -> io::Result<()
     filesystem::publish_file(partial, &part.name, file)
 }
 
-/// A new folder beside `folder`, whose name begins with a dot. It is removed unless it is kept.
+/// A new hidden folder beside the output, into which tasks write. Dropping this value removes the folder,
+/// unless `is_kept` is set.
 struct Partial {
     path: PathBuf,
     is_kept: bool,
@@ -77,7 +78,7 @@ struct Partial {
 impl Partial {
     fn beside(folder: &Path) -> io::Result<Self> {
         filesystem::check_free(folder)?;
-        // Shorten the unique part, to leave room for the output's name within the 255 bytes of a file name.
+        // Cut the unique name to 16 characters, to leave room for the output's name in a 255-byte file name.
         let path = filesystem::hidden_beside(folder, &format!("partial-{:.16}", filesystem::unique_name()))?;
         filesystem::create_folder(&path)?;
         Ok(Partial { path, is_kept: false })
@@ -200,8 +201,8 @@ impl<T: 'static> Dataset<T> {
 }
 
 impl Context {
-    /// Returns an output for the answer to a query, without running it yet. It has a file for each partition,
-    /// or only one with `in_one_file`. `writer` creates the writer of each file.
+    /// Returns an output for the result of a query, without running the query yet. The output has one file
+    /// per partition, or a single file if `in_one_file` is set. `writer` creates the writer of each file.
     pub fn sql_output(
         &self,
         step: Step,
@@ -259,8 +260,8 @@ impl<T: Row> Dataset<T> {
 }
 
 impl<T: Row> Dataset<T> {
-    /// Saves the dataset as Parquet in a new folder, and returns a dataset that reads from there. Its lineage
-    /// starts over: the earlier steps are not computed again.
+    /// Saves the dataset as Parquet in a new folder, and returns a dataset that reads from there. The new
+    /// dataset's lineage begins at those files, so the earlier steps are not computed again.
     #[track_caller]
     pub fn checkpoint(&self, folder: impl AsRef<Path>) -> Result<Dataset<T>, Error> {
         let (step, folder) = (Step::here("checkpoint"), folder.as_ref());
@@ -289,7 +290,7 @@ fn write_parquet(
 /// Writes a Parquet file. The column names come from `schema`, not from the batches that are written.
 pub struct ParquetWriter {
     schema: SchemaRef,
-    /// The writer, or the error of creating it, which the first call reports.
+    /// The writer, or the error from creating it, which `write` and `finish` then return.
     writer: Result<ArrowWriter<Box<dyn Write + Send>>, String>,
 }
 

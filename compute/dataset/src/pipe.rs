@@ -1,7 +1,7 @@
-//! Steps in other languages: a command reads a partition's records as lines and answers with lines.
+//! Steps that run an external command, which reads a partition's records as lines and writes lines back.
 //!
-//! A command runs in a process group of its own. Whatever ends the task, the group is killed before the task
-//! ends, so that neither the command nor its children are left running.
+//! A command runs in a process group of its own. However the task ends, the group is killed first, so that
+//! neither the command nor its children are left running.
 
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Write};
 use std::os::unix::process::CommandExt;
@@ -34,7 +34,7 @@ impl Group {
         }
     }
 
-    /// Waits for the command, and kills what it has left running.
+    /// Waits for the command to exit, and kills any processes that it has left running in its group.
     fn end(&self, child: &mut Child) -> io::Result<ExitStatus> {
         // Wait without reaping the command. Its process id cannot be reused before `child.wait()`, so the
         // kill below cannot hit an unrelated process group.
@@ -48,8 +48,8 @@ impl Group {
 }
 
 impl Dataset<Text> {
-    /// Runs `command` in a shell for each partition: records go in as lines, and its lines come out as
-    /// records. A command that fails fails the action.
+    /// Runs `command` in a shell for each partition. Records go to its standard input as lines, and the lines
+    /// of its standard output become records. If the command fails, the action fails.
     #[track_caller]
     pub fn pipe(&self, command: &str) -> Dataset<Text> {
         let (step, produce, command) = (Step::here("pipe"), self.produce.clone(), command.to_owned());
@@ -79,9 +79,9 @@ pub struct Lines {
     /// The command's standard input; `None` if the command has stopped reading.
     input: Option<BufWriter<ChildStdin>>,
     is_last: bool,
-    /// Whether no command is running any more, and none will start.
+    /// True once the last command has ended: none is running, and no other will start.
     is_over: Arc<AtomicBool>,
-    /// The last line, for error messages.
+    /// The line that was written most recently, for error messages.
     last: Text,
 }
 
@@ -90,7 +90,7 @@ impl Lines {
     /// command will follow, so the stage may end as soon as this one stops reading.
     pub fn begin(&mut self, variables: Variables, is_last: bool) -> Flow {
         self.end()?;
-        // If a command has failed, both channels are closed, and the feeder thread only has to stop.
+        // If a command has failed, both channels are closed. `run` reports that failure, so just stop here.
         self.requests.send(variables).map_err(|_| Halt::Enough)?;
         let input = self.inputs.recv().map_err(|_| Halt::Enough)?;
         self.input = Some(BufWriter::with_capacity(1 << 16, input));
@@ -132,7 +132,8 @@ pub struct Pipe<'a> {
     pub step: Step,
     pub command: &'a str,
     pub task: &'a Task,
-    /// Receives the lines of standard error. Without it, they go to this process's standard error.
+    /// A function that receives each line of the command's standard error. If `None`, the lines go to this
+    /// process's standard error.
     pub reports: Option<fn(&Task, &[u8])>,
 }
 
@@ -185,7 +186,7 @@ impl Pipe<'_> {
         Error::step(self.step, format!("`{}` {cause}", self.command))
     }
 
-    /// Runs one command to its end. The inner error says how it failed.
+    /// Runs one command to its end. If the command fails, the inner error says how.
     fn run_one(
         &self,
         variables: Variables,
@@ -200,7 +201,7 @@ impl Pipe<'_> {
         if self.task.is_cancelled() {
             group.kill();
         }
-        // The feeder thread is waiting for this input.
+        // Hand the command's standard input to the feeder thread, which is waiting for it in `Lines::begin`.
         let _ = given.send(stdin);
         let stderr = child.stderr.take();
         let (read, status) = std::thread::scope(|scope| {

@@ -23,7 +23,7 @@ pub trait Cluster: Send + Sync {
     /// Runs a plan to its end.
     fn run(&self, plan: Plan) -> BoxFuture<'static, Result<Output>>;
 
-    /// Returns a folder that all machines reach, for data that one action leaves to the next.
+    /// Returns a folder that all machines can access, for data that one action stores for later actions.
     fn folder(&self) -> PathBuf;
 
     /// Adapts the configuration with which plans are made.
@@ -36,7 +36,7 @@ pub struct Output {
     pub counters: BTreeMap<String, u64>,
 }
 
-/// The cluster, as an extension of the session's configuration.
+/// Wraps the cluster, so that it can be stored as an extension in DataFusion's session configuration.
 pub struct Remote(pub Arc<dyn Cluster>);
 
 pub fn cluster(context: &TaskContext) -> Option<Arc<dyn Cluster>> {
@@ -57,8 +57,8 @@ pub async fn run(plan: Plan, context: &Arc<TaskContext>) -> Result<Output> {
     Ok(Output { partitions, counters: totals })
 }
 
-/// Unwraps the plans that are hidden from the optimizer, and numbers the stages from 1: a stage that is in
-/// the plan twice has two numbers.
+/// Prepares a plan for the cluster. Unwraps each `DatasetExec`, which hides a dataset's plan from the
+/// optimizer, and numbers the stages from 1. A stage that is in the plan twice gets two numbers.
 fn prepare(plan: Plan, last: &mut usize) -> Result<Plan> {
     let plan = plan.transform_up(|node| {
         if let Some(dataset) = node.downcast_ref::<DatasetExec>() {

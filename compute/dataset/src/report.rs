@@ -9,13 +9,14 @@ pub struct Report {
     /// The stage's number in the plan.
     pub node: usize,
     pub partition: usize,
-    /// The number of records read from each input, if the input was read to its end.
+    /// The number of records read from each input, or `None` for an input that was not read to its end.
     pub read: Vec<Option<u64>>,
     pub written: u64,
     pub counters: BTreeMap<String, u64>,
 }
 
-/// An extension of the configuration with which a task runs: each stage that has succeeded leaves a report.
+/// Collects a report from each stage that succeeds within a task. The stages find this collector as an
+/// extension in the task's session configuration.
 #[derive(Default)]
 pub struct Reports(Mutex<Vec<Report>>);
 

@@ -1,7 +1,7 @@
 //! Sends a record to a chosen partition.
 //!
-//! DataFusion and especially Ballista divide data among tasks by hashes only. So a record gets an extra
-//! first column, with a number that hashes to the chosen partition.
+//! DataFusion, and especially Ballista, can assign a record to a partition only by a hash of its columns. So
+//! a record gets an extra first column, with a number that hashes to the chosen partition.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ use crate::row::Row;
 
 /// Returns, for each partition, a number that hashes to it.
 pub fn routes(partitions: usize) -> Result<Vec<u64>> {
-    // The number of candidates to try per partition. The chance that a given partition gets no candidate is
-    // less than 1 in 10^20.
+    // This many candidate numbers are tried per partition. The chance that none of the candidates
+    // hashes to a given partition is less than 1 in 10^20.
     const NUMBERS: u64 = 64;
     let schema = u64::schema();
     let numbers = UInt64Array::from_iter_values(0..partitions as u64 * NUMBERS);

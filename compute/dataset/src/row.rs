@@ -3,10 +3,10 @@
 //! | record | columns |
 //! |---|---|
 //! | a number, `bool`, `String`, [`Text`] | one |
-//! | `Reverse` of a whole number, to sort downwards | one |
+//! | `Reverse` of an integer, to sort in descending order | one |
 //! | `Option` of a number, a `bool` or a string | one that may hold nulls |
 //! | a tuple | those of its parts, side by side |
-//! | `Vec<T>` | one of lists |
+//! | `Vec<T>` | one that holds lists |
 //! | `()` | one that is always `false`, because every record needs a column |
 
 mod list;
@@ -64,7 +64,7 @@ pub trait Key: Row + Clone + Eq + Hash + Ord + Sync {}
 
 impl<T: Row + Clone + Eq + Hash + Ord + Sync> Key for T {}
 
-/// Columns under construction.
+/// Builds Arrow columns from records.
 pub trait Writer<T>: Default + Send {
     fn push(&mut self, row: &T);
 
@@ -75,12 +75,13 @@ pub trait Writer<T>: Default + Send {
     fn finish(&mut self, out: &mut Vec<ArrayRef>);
 }
 
-/// Columns being read.
+/// Reads records from Arrow columns.
 pub trait Reader<T>: Sized + Send {
-    /// Opens the columns from `at`, and moves `at` past them.
+    /// Opens the record's columns, which begin at index `at`, and advances `at` past them.
     ///
     /// # Errors
-    /// The columns have other types, or nulls where the record has no `Option`.
+    /// Fails if the columns' types differ from the record's, or if a column has nulls where the record has
+    /// no `Option`.
     fn open(columns: &[ArrayRef], at: &mut usize) -> Result<Self>;
 
     fn get(&self, row: usize) -> T;

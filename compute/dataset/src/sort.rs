@@ -20,8 +20,8 @@ use crate::step::{Flow, Step};
 const SAMPLED_KEYS: usize = 1 << 10;
 
 impl<T: Row> Dataset<T> {
-    /// Sorts all records by a key. The partitions follow each other in order. This reads the dataset twice:
-    /// see [`persist`](Dataset::persist).
+    /// Sorts all records by a key: each partition is sorted, and its keys come before those of the next. The
+    /// dataset is computed twice, first to sample its keys. [`persist`](Dataset::persist) avoids that.
     #[track_caller]
     pub fn sort_by<K: Key>(&self, f: impl Fn(&T) -> K + Send + Sync + 'static) -> Dataset<T> {
         self.sort_as(Step::here("sort_by"), false, f)
@@ -77,7 +77,8 @@ fn sample<K: Key, T: Row>(_: &Task, inputs: &mut [Input], out: &mut Encoder<(u64
     keys.into_iter().try_for_each(|key| out.push(&(every, key)))
 }
 
-/// Returns the keys at which all partitions but the first begin, in the order of the partitions.
+/// Returns the boundaries between partitions, in order: the key at which each partition after the first
+/// begins.
 fn bounds<K: Key>(samples: &[RecordBatch], partitions: usize, descending: bool) -> Result<RecordBatch> {
     let mut keys: Vec<(u64, K)> = records(samples.iter().cloned())?;
     keys.sort_unstable_by(|(_, a), (_, b)| a.cmp(b));

@@ -1,7 +1,8 @@
 //! The shuffle between a map command and a reduce command.
 //!
-//! Map commands that count something write mostly equal lines. Equal lines are counted before the shuffle and
-//! repeated after the sort, so that only distinct lines are sent and sorted.
+//! A map command that counts something, such as words, writes the same lines many times. So duplicates are
+//! replaced by a count before the shuffle and restored after the sort, and far fewer lines are sent and
+//! sorted.
 
 use std::sync::Arc;
 

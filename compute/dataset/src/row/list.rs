@@ -1,4 +1,4 @@
-//! `Vec<T>`: a column of lists. Items of several columns are structs.
+//! Stores a `Vec<T>` as one column of lists. If `T` has several columns, the list items are Arrow structs.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ impl<T: Row> Row for Vec<T> {
 
 pub struct ListWriter<T: Row> {
     items: T::Writer,
-    /// Where each list ends.
+    /// The offsets into `items`: a leading 0, and then the end of each list.
     ends: Vec<i32>,
 }
 

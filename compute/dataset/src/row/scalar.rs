@@ -1,4 +1,4 @@
-//! Records of one column.
+//! Record types that are stored in a single column.
 
 use std::any::type_name;
 use std::cmp::Reverse;

@@ -1,4 +1,4 @@
-//! Tuples: their parts' columns side by side.
+//! Stores a tuple as the columns of its parts, side by side.
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;

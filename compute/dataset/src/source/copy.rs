@@ -1,5 +1,5 @@
-//! Guards `COPY … TO`: DataFusion would silently replace a file, add to a folder, and write NaN into JSON as
-//! null.
+//! Guards `COPY … TO`. Without these checks, DataFusion would silently replace an existing file, add files to
+//! a folder that is not empty, and write NaN into JSON as null.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -17,14 +17,15 @@ use crate::checked::Checked;
 use crate::error::{Error, unreadable};
 use crate::source::inputs::blocking;
 
-/// What the options of a statement allow.
+/// Whether the options of a `COPY` statement allow it to replace a file, or to add files to a folder.
 #[derive(Clone, Copy, Default)]
 pub struct Allowed {
     overwrite: bool,
     append: bool,
 }
 
-/// Removes the options `overwrite` and `append`, which DataFusion does not know.
+/// Removes the options `overwrite` and `append` from a `COPY` statement, because DataFusion does not know
+/// them, and returns their values.
 pub fn take_options(statement: &mut Statement) -> Result<Allowed> {
     let copy = match statement {
         Statement::CopyTo(copy) => copy,
@@ -45,7 +46,8 @@ pub fn take_options(statement: &mut Statement) -> Result<Allowed> {
     Ok(Allowed { overwrite: take("overwrite")?, append: take("append")? })
 }
 
-/// Returns the plan, or an error if it copies to an existing target.
+/// Returns an error if the plan copies to an existing file or a non-empty folder, unless `allowed` permits
+/// that. Otherwise returns the plan, with an added check that numbers copied to JSON are finite.
 pub async fn guarded(plan: LogicalPlan, allowed: Allowed) -> Result<LogicalPlan> {
     if !matches!(plan, LogicalPlan::Copy(_) | LogicalPlan::Analyze(_)) {
         return Ok(plan);

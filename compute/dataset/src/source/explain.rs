@@ -25,7 +25,8 @@ pub fn mentions(statement: &Statement, column: &str) -> bool {
     is_found
 }
 
-/// Returns the error of a statement over these tables, with its cause if that is in their files.
+/// Replaces a statement's `error` with a more helpful one if the cause lies in the files of `tables`, or in
+/// the type of a function's argument. Other errors are returned unchanged.
 pub fn explain(statement: &Statement, tables: &[FileTable], error: DataFusionError) -> DataFusionError {
     let text = error.strip_backtrace();
     for table in tables {
@@ -54,7 +55,7 @@ pub fn explain(statement: &Statement, tables: &[FileTable], error: DataFusionErr
 }
 
 /// Returns the message for a function that rejects its argument's type. If the argument is a column that was
-/// inferred as text, the message names the value that caused this.
+/// inferred as text, the message names the value that made the column text.
 fn wrong_argument(statement: &Statement, tables: &[FileTable], function: &str) -> String {
     let mut arguments = vec![];
     for_each_expression(&mut statement.clone(), &mut |expression| {

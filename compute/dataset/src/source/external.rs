@@ -20,7 +20,7 @@ use crate::plan::Plan;
 use crate::source::files::{FileTable, for_queries};
 use crate::source::inputs::{Inputs, blocking};
 
-/// The DataFusion options that `quorate_reader` does not need, because it infers these properties.
+/// The DataFusion options that are ignored, because `quorate_reader` infers these properties from the files.
 const FOUND_OUT: [&str; 4] =
     ["compression", "newlines_in_values", "newline_delimited", "schema_infer_max_rec"];
 
@@ -51,7 +51,8 @@ pub fn install(session: &SessionContext) {
 }
 
 impl Factory {
-    /// Returns the pattern and the options of a table, or the reason why the reader cannot handle it.
+    /// Returns the file pattern and the options with which `quorate_reader` reads a table, or the reason why
+    /// it cannot read the table.
     fn reading(&self, table: &CreateExternalTable) -> Result<(String, Options), String> {
         let [location] = &table.locations[..] else { return Err("it has several locations".into()) };
         if table.unbounded || location.contains("://") && !is_in_bucket(location.as_ref()) {
@@ -169,7 +170,7 @@ impl TableProvider for Declared {
         };
         let pattern = self.pattern.clone();
         match blocking(move || Ok(quorate_filesystem::find(&pattern))).await? {
-            // Nothing has been inserted yet.
+            // No file matches, as is normal before the first `INSERT`. Treat the table as empty.
             Err(none) if none.kind() == ErrorKind::NotFound => {
                 inputs.warnings.add(format!("{none}, so the table is empty"))
             }

@@ -23,7 +23,7 @@ use crate::source::inputs::{FileLayouts, Inputs, blocking};
 use crate::source::prune;
 use crate::source::scan::ReadExec;
 
-/// Some columns of files, converted to given types.
+/// A source that reads the named columns from files, and converts them to the given types.
 pub struct ColumnFiles {
     pub format: Format,
     pub pattern: String,
@@ -44,7 +44,8 @@ impl Source for ColumnFiles {
             // Read as text and cast to the record's types. Inferring a type could lose data: "007" becomes 7.
             let mut options = Options { format: Some(self.format), is_text: true, ..self.options.clone() };
             if self.format == Format::Parquet {
-                // Declare integer columns to the reader: it rejects a fraction that a cast would truncate.
+                // Declare the integer columns to the reader, so that it rejects a value with a fractional
+                // part. The cast alone would silently truncate such a value.
                 let whole =
                     self.columns.iter().zip(&self.types).filter(|(_, (data_type, _))| data_type.is_integer());
                 options.types.extend(
@@ -73,17 +74,18 @@ pub fn typed(table: DataFrame, columns: Vec<Expr>, types: &[(DataType, bool)]) -
     )
 }
 
-/// Returns the options of a table that queries read.
+/// Adapts a table's `options` for SQL queries: text in Parquet files is read as `Utf8View` if the session is
+/// configured for that.
 pub fn for_queries(state: &dyn Session, options: Options) -> Options {
     Options { has_views: state.config_options().execution.parquet.schema_force_view_types, ..options }
 }
 
-/// Returns true if a column has no value that would give it a type.
+/// Returns true if a column has no value from which its type could be inferred.
 pub fn is_empty(column: &ColumnLayout) -> bool {
     column.seen == InferredType::Nothing || column.seen.data_type().is_null()
 }
 
-/// Files that [`quorate_reader`] reads.
+/// A table whose files [`quorate_reader`] reads.
 #[derive(Clone)]
 pub struct FileTable {
     pub layouts: Arc<FileLayouts>,

@@ -17,7 +17,7 @@ use crate::source::table_log;
 pub struct Files {
     pub paths: Vec<PathBuf>,
     pub left_out: Vec<PathBuf>,
-    /// The pattern up to its first wildcard.
+    /// The leading components of the pattern, before the first one that has a wildcard.
     pub root: PathBuf,
 }
 
@@ -44,8 +44,8 @@ impl Kind {
     }
 }
 
-/// Finds the files of a table. The files at the top of a folder determine its format: deeper files of another
-/// format are skipped.
+/// Finds the files of a table, and their format. Unless `options` names a format, the least deeply nested
+/// files determine it. Deeper files of another format are skipped.
 pub fn table(inputs: &Inputs, pattern: &str, options: &Options) -> Result<(Files, Kind)> {
     let mut found = find(pattern).map_err(unreadable)?;
     let kind = |file: &Match| match (Kind::of(&file.path), Kind::of(Path::new(pattern))) {
@@ -86,7 +86,7 @@ pub fn text(inputs: &Inputs, pattern: &str) -> Result<Files> {
     without_binary(inputs, find(pattern).map_err(unreadable)?)
 }
 
-/// Skips binary files in subfolders, such as the pictures of documents.
+/// Skips binary files in subfolders, such as images that are stored with text documents.
 fn without_binary(inputs: &Inputs, mut found: Matches) -> Result<Files> {
     let is_binary = |file: &Match| {
         Ok::<_, std::convert::Infallible>(file.depth > 0 && FileEncoding::is_binary(&file.path))
