@@ -34,17 +34,16 @@ fn versions_superseded_within_one_revision() {
     assert_ne!(store.state.digest(), digest);
     let digest = store.state.digest();
     for done in [false, true] {
-        // All keys are read by a scan of the storage, the single key `a` through the index. A `to` beyond the
-        // newest revision makes no difference.
-        for to in [4, 100] {
-            assert_eq!(seen(&store, &everything, 4, to), [at(1), at(2)], "b's deletion and a's put, {done}");
-            assert_eq!(seen(&store, &keys("a", ""), 4, to), [at(2)], "{done}");
-        }
+        // The range of all keys is read by a scan of the storage, and the single key `a` through the index.
+        assert_eq!(seen(&store, &everything, 4, 4), [at(1), at(2)], "b's deletion and a's put, {done}");
+        assert_eq!(seen(&store, &keys("a", ""), 4, 4), [at(2)], "{done}");
         assert_eq!(store.state.digest(), digest);
         while store.state.compact_step(1) {}
     }
     assert_eq!(stored(&store), [at(1), at(2)], "a deletion at the compact revision stays");
     store.put("c", "");
+    // With two revisions to read, a range of two keys is read through the index, too.
+    assert_eq!(seen(&store, &keys("a", "c"), 4, 5), [at(1), at(2)]);
     store.compact(5);
     while store.state.compact_step(1) {}
     assert_eq!(stored(&store), [at(2), Revision { main: 5, sub: 0 }], "until the next compaction");
