@@ -16,8 +16,9 @@ pub(crate) const FINGERS: u8 = 64;
 /// periodically.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fingers {
-    /// The fingers, run-length encoded. Each item is a run of consecutive fingers that point to the same
-    /// node: the number of its first finger, and that node. With N nodes there are about log₂ N runs.
+    /// The fingers, run-length encoded. A run consists of consecutive fingers that point to the same node.
+    /// Each item holds the number of a run's first finger, and that node. With N nodes there are about log₂ N
+    /// runs.
     runs: Vec<(u8, Option<Peer>)>,
     /// The number of the finger to refresh next.
     next: u8,
@@ -105,8 +106,8 @@ mod tests {
 
     #[test]
     fn fingers_are_the_successors_of_powers_of_two() {
-        // Figure 3 (b) of the paper: nodes 0, 1 and 3 on a circle of eight. The test uses the same
-        // identifiers, but its circle has 2^64 positions.
+        // Figure 3 (b) of the Chord paper: nodes 0, 1 and 3 on a circle of eight positions. The test uses the
+        // same identifiers, but its circle has 2^64 positions.
         let members = [peer(0), peer(1), peer(3)];
         let of = |own| Fingers::of(Id(own), &members).iter().map(|peer| peer.map(|peer| peer.id.0)).collect();
         let zero: Vec<Option<u64>> = of(0);

@@ -22,8 +22,8 @@ impl Id {
         here != 0 && (there == 0 || here < there)
     }
 
-    /// Returns true if this identifier is after `from` and not after `upto`. If the two are equal, the
-    /// interval is the whole circle.
+    /// Returns true if this identifier lies in the clockwise interval `(from, upto]`. If `from` equals
+    /// `upto`, the interval is the whole circle.
     pub fn within(self, from: Id, upto: Id) -> bool {
         self == upto || self.between(from, upto)
     }

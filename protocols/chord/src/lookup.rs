@@ -36,8 +36,9 @@ enum Next {
 }
 
 impl<R: Rules> Chord<R> {
-    /// Returns the nodes to which a lookup of `key` goes next: the paper's closest_preceding_finger, followed
-    /// by alternatives. Returns `Owner` if this node is the key's predecessor.
+    /// Returns the nodes to which a lookup of `key` goes next: the result of the Chord paper's
+    /// `closest_preceding_finger`, followed by alternatives. Returns `Owner` if this node is the key's
+    /// predecessor.
     fn next_hop(&self, key: Id) -> Next {
         let own = self.config.own.id;
         let Some(head) = self.successors.first() else { return Next::Owner };
@@ -102,8 +103,8 @@ impl<R: Rules> Chord<R> {
         self.phase = Phase::Joining;
         let key = self.config.own.id;
         let mut lookup = Lookup::new(Purpose::Join, key, Manner::Iterative);
-        // The contact node's identifier is unknown. Assume the one furthest from the key, so that every node
-        // that the contact names counts as nearer to the key.
+        // The identifier of `through` is unknown. Assume the identifier furthest from the key, so that every
+        // node in its answer counts as nearer to the key.
         lookup.add_candidates([Peer { id: Id(key.0.wrapping_add(1)), node: through }]);
         let token = self.token();
         self.ask_next(token, lookup, effects);

@@ -13,8 +13,8 @@ use crate::id::{Id, Peer};
 /// The maximum number of peers in a message.
 pub(crate) const LIST: usize = 256;
 
-/// The id of a request, repeated in its answer. A node counts its tokens from a new random number after each
-/// restart, so that an answer to a request from before the restart does not match a new request.
+/// The id of a request, repeated in its answer. After each restart, a node numbers its requests from a new
+/// random start. So an answer to a request from before the restart does not match a new request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
@@ -30,7 +30,8 @@ pub enum Message {
         predecessor: Option<Peer>,
         successors: Vec<Peer>,
     },
-    /// The sender awaits the answer to a query of its own, which may change its pointers. Retry later.
+    /// The sender awaits the answer to a query of its own, which may change its predecessor or successors.
+    /// The receiver should retry later.
     Busy {
         token: Token,
     },
@@ -63,8 +64,8 @@ pub enum Message {
     /// A recursive lookup.
     Route {
         token: Token,
-        /// The identifier of the intended receiver. A node that has taken over the address under another
-        /// identifier drops the request, which could otherwise be forwarded in a circle.
+        /// The identifier of the intended receiver. If a node with another identifier has taken over the
+        /// address, it drops the request. Otherwise the request could be forwarded in a circle.
         to: Id,
         asker: Peer,
         key: Id,

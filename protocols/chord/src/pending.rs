@@ -1,4 +1,5 @@
-//! Requests that wait for an answer: the one query that may change a pointer (the *exchange*), and lookups.
+//! Requests that wait for an answer. These are lookups, and the *exchange*: a query whose answer may change
+//! this node's predecessor or successors. A node has at most one exchange at a time.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -9,7 +10,7 @@ use crate::contract::{LookupId, Manner};
 use crate::id::{Id, Peer};
 use crate::message::Token;
 
-/// Why a node queries another for its pointers.
+/// Why a node queries another for its predecessor and successors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
     /// Join: this node wants to enter the ring right after the queried node.
@@ -53,9 +54,9 @@ pub(crate) struct Lookup {
     pub purpose: Purpose,
     pub key: Id,
     pub manner: Manner,
-    /// The node queried last; none for a recursive lookup.
+    /// The node queried last; `None` for a recursive lookup.
     pub asked: Option<Peer>,
-    /// Nodes to query next, the nearest to the key last.
+    /// The nodes to query next, sorted so that the node nearest to the key comes last.
     pub candidates: Vec<Peer>,
     /// Nodes that have been queried.
     pub asked_nodes: BTreeSet<NodeId>,

@@ -1,6 +1,6 @@
-//! Measures what each planted mistake in the commit protocol costs: how many random fault runs (storms) end
-//! with a wrong decision, a wrong read, or no decision at all. Prints the table in `docs/learn/commit.md`:
-//! `cargo run --release -p quorate-commit --example costs`.
+//! Measures what each planted bug in the commit protocol costs: how many *storms* (runs with random faults)
+//! end with a wrong decision, a wrong read, or no decision at all. Prints the table in
+//! `docs/learn/commit.md`: `cargo run --release -p quorate-commit --example costs`.
 
 #[allow(dead_code)]
 #[path = "../tests/it/common/mod.rs"]
@@ -12,11 +12,11 @@ use common::broken::{Broken, break_rule};
 use common::storm::{Weather, storm};
 use quorate_commit::{Paper, Protocol, Rules, Termination};
 
-/// The number of random fault runs (storms) for each row of the table.
+/// The number of *storms* (runs with random faults) for each row of the table.
 const STORMS: u64 = 500;
 
-/// Prints one row of the table: runs the storms under the rules `R`, and counts how many of them violate each
-/// property.
+/// Prints one row of the table. Simulates `STORMS` runs with random faults under the rules `R`, and counts
+/// how many runs violate each property.
 fn costs<R: Rules>(name: &str, weather: Weather) {
     let mut broken: BTreeMap<String, u64> = BTreeMap::new();
     let weather = Weather { blind: true, ..weather };

@@ -49,20 +49,22 @@ pub struct Config {
     pub retry_ticks: u64,
     /// Ticks that a participant waits after voting Yes before it asks for the decision.
     pub doubt_ticks: u64,
-    /// Ticks between two proposals to advance the closed timestamp. (No further transaction commits at or
-    /// before the closed timestamp.) If it is 0, the timestamp advances only when a read waits for it.
+    /// Ticks between two proposals to advance the *closed timestamp*, at or before which no further
+    /// transaction can commit. If this setting is 0, the timestamp advances only when a read waits for it.
     pub close_ticks: u64,
-    /// How far the closed timestamp stays behind the clock, in the clock's units.
+    /// How far the closed timestamp stays behind the clock, in the clock's units. No further transaction can
+    /// commit at or before that timestamp.
     pub close_lag: u64,
-    /// The maximum number of ticks that a read waits for its timestamp to be closed. After that it is
-    /// refused.
+    /// The maximum number of ticks that a read waits for its timestamp to be closed, so that no further
+    /// transaction can commit at or before it. After that time the read is refused.
     pub read_ticks: u64,
     /// The maximum number of transactions that this site coordinates at a time.
     pub max_coordinating: usize,
-    /// The maximum number of transactions waiting for locks. The limit on records that wait to be applied is
-    /// derived from it, too.
+    /// The maximum number of transactions waiting for locks. This value also helps determine how many records
+    /// may wait to be applied.
     pub max_waiting: usize,
-    /// The maximum number of records proposed and not yet applied; others wait. At least 1.
+    /// The maximum number of records that are proposed but not yet applied. Further records wait. Must be at
+    /// least 1.
     pub max_proposed: usize,
     /// The maximum number of waiting reads.
     pub max_reads: usize,
@@ -97,25 +99,29 @@ pub enum Event {
         from: SiteId,
         message: Message,
     },
-    /// This replica becomes the site's driver (`true`), or stops being it (`false`). If it is the driver
-    /// already, `true` discards its volatile state, as if it had just taken over.
+    /// This replica becomes the site's *driver* (`true`), or stops being the driver (`false`). The driver is
+    /// the replica that acts for the site. If this replica is the driver already, `true` discards its
+    /// volatile state, as if it had just taken over.
     Drive(bool),
     /// A client starts a transaction, or repeats the request.
     Begin {
         /// The transaction's id, which names this site as coordinator.
         txn: TxnId,
-        /// The transaction's age for wait-die. A retry after a conflict keeps the age of the first try.
+        /// The transaction's age, for deadlock prevention by wait-die. A retry after a conflict keeps the age
+        /// of the first try.
         age: Age,
         protocol: Protocol,
         /// The work of each participant. If this site is the only one, the transaction needs just one record
         /// and no messages.
         works: Vec<(SiteId, Work)>,
     },
-    /// Read as of a timestamp. Any replica can serve the read, not only the driver.
+    /// Read as of a timestamp. Any replica can serve the read, not only the driver (the replica that acts for
+    /// the site).
     Read {
         read: ReadId,
         at: Timestamp,
-        /// The request for the resource, which is opaque to the site.
+        /// The request for the site's resource (the store that carries out the work). The site does not
+        /// interpret it.
         payload: Bytes,
     },
     /// This record is durable, and next in the log.
@@ -130,12 +136,13 @@ pub enum Event {
 /// Why a request was refused. Nothing was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// This replica is not the site's driver: send the request to the group's leader.
+    /// This replica is not the site's driver (the replica that acts for the site). Send the request to the
+    /// group's leader.
     NotDriving,
     /// Another site coordinates the transaction.
     NotCoordinator,
-    /// The transaction's epoch is below the floor, the oldest epoch still accepted: its outcome may be
-    /// forgotten.
+    /// The transaction's epoch is older than the oldest epoch that the site still accepts (the *floor*). The
+    /// site may have forgotten the transaction's outcome.
     Stale,
     /// The transaction has no participants, too many participants or operations, or names a participant
     /// twice.
@@ -158,15 +165,15 @@ pub enum Outcome {
     },
     Aborted(Reason),
     Refused(Refusal),
-    /// This replica is no longer the site's driver, and does not know the outcome. Repeat the request, under
-    /// the same id, at the new driver.
+    /// This replica is no longer the site's driver (the replica that acts for the site), and does not know
+    /// the outcome. Repeat the request, under the same id, at the new driver.
     Unknown,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Make this record durable, then pass it to every replica. If the log refuses it, report
-    /// [`Event::Lost`]: the driver will propose it again. A record may also be lost without notice when the
+    /// [`Event::Lost`]: the site will propose it again. A record may also be lost without notice when the
     /// leadership changes.
     Propose(Record),
     /// Send a message; it may be lost.
@@ -183,14 +190,17 @@ pub enum Effect {
     /// All participants have applied the commit of a transaction that was started here.
     Settled {
         txn: TxnId,
-        /// The result of the commit at each participant, as its resource returned it.
+        /// The result of the commit at each participant, as returned by that participant's resource (the
+        /// store that carries out the work).
         results: Vec<(SiteId, Bytes)>,
     },
-    /// This site has applied a decision as a participant. Reported on every replica, for watchers.
+    /// This site has applied a decision as a participant. Every replica reports this, so that its host can
+    /// notify watchers.
     Resolved {
         txn: TxnId,
         decision: Decision,
-        /// The resource's result, if the transaction is committed.
+        /// The result from the site's resource (the store that carries out the work), if the transaction is
+        /// committed.
         result: Bytes,
     },
     ReadDone {
@@ -205,7 +215,7 @@ pub enum Effect {
 
 pub type Effects = Vec<Effect>;
 
-/// A transaction that has prepared here and whose decision is unknown here.
+/// A transaction that this site has prepared, but whose decision it does not know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InDoubt {
     pub txn: TxnId,
@@ -214,13 +224,13 @@ pub struct InDoubt {
     pub ts: Timestamp,
     /// The decision that this site has pre-committed or pre-aborted, in three-phase commit.
     pub accepted: Option<Decision>,
-    /// How often this site has asked for the decision, or has tried to reach one without the coordinator.
-    /// Always 0 on a replica that is not the driver.
+    /// How often this site has asked for the decision, or has tried to decide without the coordinator. Always
+    /// 0 on a replica that is not the driver (the replica that acts for the site).
     pub asked: u64,
 }
 
-/// Returns the wait in ticks before the next try after `tries` failures: doubled each time, up to four times
-/// `ticks`.
+/// Returns the wait in ticks before the next try, after `tries` failures. The wait starts at `ticks` and
+/// doubles with each failure, up to four times `ticks`.
 pub(crate) fn backoff(ticks: u64, tries: u64) -> u64 {
     ticks.max(1) << tries.min(2)
 }

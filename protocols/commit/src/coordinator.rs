@@ -1,10 +1,10 @@
 //! The coordinator: collects votes, decides, and notifies the participants until all have acknowledged.
 //!
 //! `Init → Preparing → Deciding → Committed | Aborted → Notifying → Forgotten`. The coordinator records
-//! nothing before the decision, so a new driver does not know of an undecided transaction. When a participant
-//! enquires about such a transaction, the new driver records an abort and then answers Abort. Three-phase
-//! commit has one more step, `Ready`. That step is durable, since from then on the participants may commit
-//! without the coordinator.
+//! nothing before the decision. So when another replica becomes the site's *driver* (the replica that acts
+//! for the site), it does not know of undecided transactions. When a participant enquires about such a
+//! transaction, the new driver records an abort and then answers Abort. Three-phase commit has one more step,
+//! `Ready`. That step is durable, since from then on the participants may commit without the coordinator.
 //!
 //! An abort needs no acknowledgement (presumed abort): a participant that has not received it will enquire.
 
@@ -197,8 +197,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
     }
 
     /// Acts on an applied `Ready`, `Decide` or `Local` record: begins the next phase, or tells the
-    /// participants and the client. `made` has the decision and the result if a `Local` record has just
-    /// committed its transaction.
+    /// participants and the client. A `Local` record holds a transaction that involves only this site. If
+    /// such a record has just committed its transaction, `made` holds the decision and the result.
     pub(crate) fn on_decision_applied(
         &mut self,
         txn: TxnId,
@@ -243,8 +243,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Aborts a transaction whose record was rejected when applied, because its epoch had fallen below the
-    /// floor.
+    /// Aborts a transaction whose record was rejected as stale when it was applied. A record is stale if the
+    /// epoch in its transaction's id is below the *floor*, the oldest epoch that this site still accepts.
     pub(crate) fn on_stale_record(&mut self, txn: TxnId, effects: &mut Effects) {
         if !self.driving || self.state.ready.contains_key(&txn) {
             return;
@@ -355,9 +355,9 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Starts to coordinate every transaction that has a `Ready` record. Called when this replica
-    /// becomes the driver. Also called whenever a `Ready` record is applied, because an earlier driver
-    /// may have proposed it.
+    /// Starts to coordinate every transaction that has a `Ready` record. Called when this replica becomes the
+    /// driver, the replica that acts for the site. Also called whenever a `Ready` record is applied, because
+    /// an earlier driver may have proposed that record.
     pub(crate) fn resume_ready(&mut self) {
         for (txn, ready) in &self.state.ready {
             let asked = Coordination {
@@ -412,8 +412,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Resumes, on a new driver, the notifications for every commit that some participant has not
-    /// acknowledged.
+    /// Resumes sending the decision of every commit that some participant has not acknowledged. Called when
+    /// this replica becomes the site's driver, the replica that acts for the site.
     pub(crate) fn resume_notifying(&mut self) {
         for txn in &self.state.open {
             let participants = self.state.verdicts.get(txn).map(|verdict| verdict.participants.clone());

@@ -39,7 +39,7 @@ impl<R: Rules> Driver<R> {
     /// Handles an event without changing the durable `state`.
     ///
     /// # Panics
-    /// If the event is [`Event::Applied`]: use [`Driver::apply`] for that.
+    /// Panics if the event is [`Event::Applied`]. Use [`Driver::apply`] for that event.
     pub fn step<S: Resource>(&mut self, state: &State<S>, event: Event, effects: &mut Effects) {
         match event {
             Event::Tick { now } => (self.ticks, self.now) = (self.ticks + 1, now),
@@ -102,7 +102,7 @@ impl<R: Rules> Driver<R> {
     /// Checks all invariants; for tests and the simulator.
     ///
     /// # Errors
-    /// An invariant does not hold. That is a bug, and the replica must stop.
+    /// Fails if an invariant does not hold. That is a bug, and the replica must stop.
     pub fn check<S: Resource>(&self, state: &State<S>) -> Result<(), Violation> {
         state.check()?;
         self.volatile.check_waiting::<S, R>(state, &self.config)

@@ -1,8 +1,8 @@
-//! Queries for a host whose resource is also used outside transactions, such as a store with commands of its
-//! own.
+//! Queries on a site's state, for hosts that also use the site's data (its `Resource`) outside transactions.
+//! An example is a store that has commands of its own.
 //!
-//! The host checks the locks before it reads or changes anything: data that a prepared transaction has locked
-//! must not be touched before the decision.
+//! Such a host checks the locks before it reads or changes anything. If a prepared transaction has locked
+//! some data, the host must not touch that data until the transaction is decided.
 
 use crate::ids::{Timestamp, TxnId};
 use crate::record::Decision;
@@ -50,19 +50,20 @@ impl<S: Resource> State<S> {
             && *high == Timestamp::default()
     }
 
-    /// Returns the number of transactions coordinated here that are committed but not acknowledged by all
-    /// participants, or that have a `Ready` record but no decision.
+    /// Returns the number of unfinished transactions that this site coordinates. Each is either committed but
+    /// not yet acknowledged by all participants, or has a `Ready` record but no decision.
     pub fn unfinished(&self) -> usize {
         self.open.len() + self.ready.len()
     }
 
-    /// Returns the decision that this site made as the coordinator of `txn`, unless it has forgotten it.
+    /// Returns the decision that this site made as the coordinator of `txn`, unless the site has forgotten
+    /// the transaction.
     pub fn verdict(&self, txn: TxnId) -> Option<Decision> {
         self.verdicts.get(&txn).map(|verdict| verdict.decision)
     }
 
-    /// Returns the decision that this site knows as a participant, unless it has forgotten the transaction. A
-    /// No vote counts as an abort.
+    /// Returns the decision that this site knows as a participant, unless it has forgotten the transaction.
+    /// If the site has voted "No", that counts as an abort.
     pub fn fate(&self, txn: TxnId) -> Option<Decision> {
         self.finished.get(&txn).map(|finished| finished.decision)
     }

@@ -13,7 +13,7 @@ pub struct SiteId(pub u64);
 /// decision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxnId {
-    /// The coarse time of the transaction's start. Each site has a *floor*: the oldest epoch that it
+    /// The period of time in which the transaction started. Each site has a *floor*: the oldest epoch that it
     /// accepts. Once the floor passes this epoch, the site may forget the decision, and refuses new
     /// transactions of this epoch.
     pub epoch: u64,
@@ -31,7 +31,7 @@ pub struct Age(pub u64);
 /// A transaction's priority in lock conflicts: its age, with its id to break ties. A smaller value is older.
 pub type Seniority = (Age, TxnId);
 
-/// A timestamp of a hybrid logical clock, which the host reads. The core only compares timestamps and
+/// A timestamp of a hybrid logical clock. The host reads the clock; the core only compares timestamps and
 /// increments them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub u64);

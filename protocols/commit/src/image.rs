@@ -17,7 +17,7 @@ use crate::state::{CoordinatorDecision, Prepared, Ready, Resolution, State, lock
 use crate::work::Resource;
 
 impl<S: Resource> State<S> {
-    /// Writes the resource, then the rest of the state.
+    /// Encodes the resource (the site's multi-version store), then the rest of the state.
     pub fn encode(&self, out: &mut Writer) {
         self.resource.encode(out);
         map(&self.prepared, out);
@@ -31,10 +31,10 @@ impl<S: Resource> State<S> {
         out.u64(self.floor);
     }
 
-    /// Reads the rest of an image, after its resource.
+    /// Reads the rest of an image. The caller has already decoded the first part, which is `resource`.
     ///
     /// # Errors
-    /// The bytes are not such an image.
+    /// Fails if the bytes are not the rest of a valid image.
     pub fn decode_with<R: Rules>(resource: S, input: &mut Reader) -> Result<Self, Malformed> {
         let mut state = State {
             resource,

@@ -31,7 +31,7 @@ impl Locks {
         Self::default()
     }
 
-    /// Adds the locks for this work. The caller has checked for conflicts.
+    /// Takes the locks that `work` needs. The caller must have checked for conflicts.
     pub fn hold(&mut self, seniority: Seniority, work: &Work) {
         let txn = seniority.1;
         self.release(txn);

@@ -46,12 +46,13 @@ pub enum Body {
     Decision(Decision),
     /// Participant to coordinator: the participant has applied the commit.
     Ack {
-        /// The result that the participant's resource returned for the commit.
+        /// The result of the commit, as returned by the participant's `Resource`, which executes the
+        /// transaction.
         result: Bytes,
     },
     /// Participant to coordinator or to another participant: request for the decision.
     Enquiry,
-    /// Coordinator to a participant that enquires: the transaction is still in progress, and not decided yet.
+    /// The coordinator's reply to an `Enquiry`: the transaction is still in progress, and not decided yet.
     Wait,
     /// Three-phase commit: asks a participant to pre-commit or pre-abort. The sender leads an *attempt* to
     /// reach a decision (see [`Ballot`]).
@@ -59,12 +60,14 @@ pub enum Body {
         ballot: Ballot,
         decision: Decision,
     },
-    /// Participant to the leader of an attempt: it has pre-committed or pre-aborted.
+    /// Sent by a participant to the site that leads the attempt to decide under `ballot`. It confirms that
+    /// the participant has pre-committed or pre-aborted.
     PreAck {
         ballot: Ballot,
     },
-    /// Sent by the leader of an attempt to the participants: join this ballot, and report your state. In a
-    /// parallel commit, the coordinator sends it to request a missing vote.
+    /// Asks a participant to join `ballot` and to report its state. It is sent by the site that leads the
+    /// attempt to decide under this ballot. In a parallel commit (the variant in which the client learns the
+    /// outcome before the decision is durable), the coordinator also sends it to request a missing vote.
     Query {
         ballot: Ballot,
     },
@@ -74,8 +77,8 @@ pub enum Body {
         /// The ballot of the latest attempt in which the participant pre-committed or pre-aborted, and the
         /// decision that it accepted there.
         accepted: Option<(Ballot, Decision)>,
-        /// True if the participant's driver has restarted or changed since the transaction prepared. The site
-        /// may then have been down.
+        /// True if the participant's driver (the replica that leads the site and sends its messages) has
+        /// restarted or changed since the transaction was prepared. The site may then have been down.
         recovered: bool,
     },
 }

@@ -1,17 +1,17 @@
 //! Parallel commit: a form of two-phase commit that answers the client one consensus round earlier.
 //!
-//! Two-phase commit makes two things durable one after the other: the votes, then the decision. Here a record
-//! that marks the transaction as staged and lists its participants ([`Record::Ready`]) becomes durable
-//! *while* the votes are collected. Once that record and a Yes of every participant are durable, the
-//! transaction is committed. None of these records can be overwritten, so every observer comes to the same
-//! result. The driver tells the client at once, and records the decision afterwards. CockroachDB calls this
-//! parallel commits; Gray and Lamport's Paxos Commit (2006) saves the same round, with a consensus instance
-//! for each vote.
+//! Two-phase commit makes two things durable one after the other: the votes, then the decision. Parallel
+//! commit instead writes a *staging record* ([`Record::Ready`]), which lists the participants, *while* the
+//! votes are collected. Once that record and a Yes of every participant are durable, the transaction is
+//! committed. None of these records can be overwritten, so every observer comes to the same result. The
+//! coordinator's *driver*, the replica that acts for it, tells the client at once, and records the decision
+//! afterwards. CockroachDB calls this parallel commits; Gray and Lamport's Paxos Commit (2006) saves the same
+//! round, with a consensus instance for each vote.
 //!
-//! The price: the coordinator can no longer abort on its own. After the timeout, or when it takes over from
-//! an earlier driver, it queries all participants for their votes. A participant that has not voted yet then
-//! records a No; only a No aborts the transaction. If a participant whose vote is missing is down, the
-//! coordinator must wait for it, because it may have voted Yes.
+//! The price: the coordinator can no longer abort on its own. After a timeout, or when a new driver takes
+//! over, it queries all participants for their votes. A participant that has not voted yet then records a No;
+//! only a No aborts the transaction. If a vote is missing and its participant is down, the coordinator must
+//! wait, because that participant may have voted Yes.
 
 use crate::contract::{Effects, send};
 use crate::ids::{Ballot, Timestamp, TxnId};
@@ -23,7 +23,8 @@ use crate::volatile::Stage;
 use crate::work::Resource;
 
 impl<S: Resource, R: Rules> Step<'_, S, R> {
-    /// Proposes the staging record. The decision in it is a placeholder: the real one follows from the votes.
+    /// Proposes the staging record (`Record::Ready`), which lists the participants. Its `decision` is a
+    /// placeholder: the real decision follows from the votes.
     pub(crate) fn stage(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(asked) = self.driver.coordinating.get(&txn) else { return };
         let (protocol, decision) = (asked.protocol, Decision::Commit { ts: Timestamp(0), first: true });
@@ -32,7 +33,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(Record::Ready { txn, protocol, decision, participants, answers }, effects);
     }
 
-    /// Continues a parallel commit once the staging record is durable. The votes may already be complete.
+    /// Continues a parallel commit once its staging record (`Record::Ready`) is durable. All votes may have
+    /// arrived already.
     pub(crate) fn on_staged(&mut self, txn: TxnId, effects: &mut Effects) {
         let decides = self.is_proposing(Subject::decision(txn));
         let Some(asked) = self.driver.coordinating.get_mut(&txn) else { return };

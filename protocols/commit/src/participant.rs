@@ -46,7 +46,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         send(effects, txn.coordinator, txn, body);
     }
 
-    /// Reacts after the record of this site's vote was applied.
+    /// Once the record of this site's vote is applied, sends the vote. After a Yes, also starts the timer for
+    /// the decision.
     pub(crate) fn on_vote_applied(&mut self, txn: TxnId, effects: &mut Effects) {
         if !self.driving {
             return;
@@ -72,8 +73,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
         self.driver.doubts.remove(&txn);
         let Some(finished) = self.state.finished.get(&txn) else {
-            // The transaction was resolved just now and forgotten at once, because its epoch is already below
-            // the floor. The coordinator may still wait for an acknowledgement.
+            // The transaction was resolved just now and forgotten at once, because its epoch is older than
+            // any that this site still accepts. The coordinator may still wait for an acknowledgement.
             if self.state.is_stale::<R>(txn) && !refused {
                 send(effects, txn.coordinator, txn, Body::Ack { result: Bytes::new() });
             }
@@ -88,7 +89,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Takes over the transactions in doubt from the previous driver.
+    /// Takes over the transactions in doubt when this replica becomes the driver, which acts for the site.
     pub(crate) fn resume_doubts(&mut self) {
         for (txn, prepared) in &self.state.prepared {
             let at = self.ticks + self.termination_delay(prepared.protocol, &prepared.participants);
@@ -96,8 +97,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Returns the ticks that a prepared participant waits for the decision before it enquires, or tries to
-    /// terminate the transaction.
+    /// Returns how many ticks a prepared participant waits for the decision. After that it asks for the
+    /// decision or, in three-phase commit, tries to terminate the transaction.
     ///
     /// In three-phase commit, an early termination could abort a transaction that is still making progress.
     /// To avoid that, a participant waits longer than the coordinator's timeout. Participants with greater

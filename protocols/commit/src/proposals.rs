@@ -48,8 +48,8 @@ enum Standing {
     },
 }
 
-/// The sort key of a waiting proposal. Records that start a transaction (`true`) go after all others; within
-/// each class, records go in order of arrival.
+/// The sort key of a waiting proposal. The flag is true for a record that starts a transaction, so such
+/// records go after all others. The number orders records with the same flag by arrival.
 type Turn = (bool, u64);
 
 #[derive(Clone, Debug, Default)]
@@ -65,13 +65,13 @@ impl Proposals {
         self.all.len()
     }
 
-    /// Returns the pending record with this subject.
+    /// Returns the pending record with this subject (kind of record and transaction).
     pub(crate) fn get(&self, subject: Subject) -> Option<&Record> {
         Some(&self.all.get(&subject)?.record)
     }
 
     /// Queues a record, to be proposed once fewer than `max_proposed` are in flight. Does nothing if a record
-    /// with the same subject is pending.
+    /// with the same subject (kind of record and transaction) is pending.
     pub(crate) fn add(&mut self, record: Record, config: &Config, effects: &mut Effects) {
         let subject = record.subject();
         if self.all.contains_key(&subject) {

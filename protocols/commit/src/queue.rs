@@ -26,7 +26,8 @@ use crate::step::Step;
 use crate::volatile::Volatile;
 use crate::work::{Resource, Work};
 
-/// If the record needs locks, returns the seniority of its transaction and the work to lock.
+/// If the record needs locks, returns its transaction's priority in lock conflicts, and the work whose keys
+/// must be locked.
 fn needs(record: &Record) -> Option<(Seniority, &Work)> {
     match record {
         Record::Prepare { txn, age, work, .. } | Record::Local { txn, age, work, .. } => {
@@ -37,7 +38,7 @@ fn needs(record: &Record) -> Option<(Seniority, &Work)> {
 }
 
 impl<S: Resource, R: Rules> Step<'_, S, R> {
-    /// Proposes this record if its locks are free. Otherwise its transaction waits or dies.
+    /// Proposes this record if its locks are free. Otherwise its transaction waits or is aborted (wait-die).
     pub(crate) fn acquire(&mut self, record: Record, effects: &mut Effects) {
         let Some((seniority, work)) = needs(&record) else { return };
         let known = self.driver.intents.holds(seniority.1) || self.driver.wanted.holds(seniority.1);
@@ -76,8 +77,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.propose(refusal, effects);
     }
 
-    /// Checks the waiting transactions after a change of locks, the oldest first. If a transaction's locks
-    /// are free, its record is proposed. If an older transaction blocks it, it is aborted.
+    /// Checks the waiting transactions, the oldest first, after locks have changed. If a transaction's locks
+    /// are free, its record is proposed. If it is blocked by an older transaction, it is aborted.
     pub(crate) fn retry_waiting(&mut self, effects: &mut Effects) {
         let waiting: Vec<Seniority> = self.driver.waiting.keys().copied().collect();
         for seniority in waiting {
@@ -95,7 +96,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
     }
 
     /// Tries again to acquire the locks for a record that conflicted with a lock when it was applied. This
-    /// driver could not foresee the conflict, because a record of the previous driver took that lock.
+    /// replica could not foresee the conflict, because the lock was taken by a record that the site's
+    /// previous leader had proposed.
     pub(crate) fn on_lock_conflict(
         &mut self,
         txn: TxnId,
@@ -128,8 +130,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
 }
 
 impl Volatile {
-    /// Returns the transactions that block `work`. These are the transactions whose locks conflict with
-    /// `work` and that are prepared, have a proposed record, or are older and waiting.
+    /// Returns the transactions that block `work`. A transaction blocks it if their locks conflict and one of
+    /// these holds: the transaction is prepared, it has a proposed record, or it is older and waiting.
     fn blockers<S, R: Rules>(
         &self,
         state: &State<S>,
@@ -171,7 +173,8 @@ impl Volatile {
     }
 }
 
-/// Returns true if wait-die aborts a transaction of this seniority, because one of its `blockers` is older.
+/// Returns true if a transaction with this priority must be aborted under wait-die, because one of its
+/// `blockers` is older.
 fn dies<R: Rules>(blockers: &BTreeSet<Seniority>, seniority: Seniority) -> bool {
     R::younger_dies() && blockers.first().is_some_and(|oldest| *oldest < seniority)
 }

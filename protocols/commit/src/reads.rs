@@ -27,7 +27,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Serves reads whose timestamps have been closed.
+    /// Serves the reads whose timestamps are closed, which means that nothing more can commit at or before
+    /// them.
     pub(crate) fn serve_reads(&mut self, effects: &mut Effects) {
         while let Some(entry) = self.reads.waiting.first_entry()
             && entry.key().0 <= self.state.closed
@@ -47,8 +48,9 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Proposes to advance the closed timestamp, periodically or when a read waits for it. Does nothing if
-    /// the timestamp cannot advance, for example because a prepared transaction holds it back.
+    /// Proposes to advance the closed timestamp, at or before which nothing more commits. This happens
+    /// periodically, or when a read waits for it. Does nothing if the timestamp cannot advance, for example
+    /// because a prepared transaction holds it back.
     pub(crate) fn tick_closing(&mut self, effects: &mut Effects) {
         let wanted = !self.reads.waiting.is_empty();
         let due = self.config.close_ticks > 0 && self.ticks >= self.reads.close_at;

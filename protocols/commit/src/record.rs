@@ -9,9 +9,9 @@
 //! | [`Local`](Record::Local) | the only participant | vote and decision in one |
 //! | [`Forget`](Record::Forget), [`Close`](Record::Close), [`Floor`](Record::Floor) | either | |
 //!
-//! In the literature on presumed abort, the records of an abort and of a No need not be durable. Here they
-//! are durable, because a site's driver can be replaced at any moment, and for a while two replicas may both
-//! drive:
+//! In the literature on presumed abort, the records of an abort and of a No vote need not be durable. Here
+//! they are durable, because a site's *driver* (the replica that runs the protocol for the site) can be
+//! replaced at any moment, and for a while two replicas may both act as the driver:
 //!
 //! * *Abort*: a commit that the former driver has proposed may still be on its way into the log, and a client
 //!   that asks again must get the same answer. As in the literature, nobody needs to acknowledge an abort.
@@ -38,8 +38,9 @@ pub enum Termination {
     /// 1981 §5). Correct if no message is ever lost and silence means failure; in a partition, the two sides
     /// decide differently. Not for production.
     Classical,
-    /// Termination by a coordinator elected among the participants that answer (Skeen 1981 §6; BHG §7.5).
-    /// Correct if only sites fail; not in a partition. Not for production.
+    /// Termination by a coordinator that is elected among the reachable participants (Skeen 1981 §6;
+    /// Bernstein, Hadzilacos and Goodman §7.5). Correct if the only faults are site failures, but not in a
+    /// network partition. Not for production.
     Skeen,
     /// Termination by numbered attempts, as in Paxos; each needs a majority of the participants (Keidar and
     /// Dolev 1998, E3PC). Always correct, and never blocks a majority that can communicate.
@@ -51,8 +52,9 @@ pub enum Termination {
 pub enum Protocol {
     /// Two-phase commit with presumed abort.
     TwoPhase,
-    /// Two-phase commit that counts as committed as soon as all Yes votes and the staging record
-    /// ([`Record::Ready`]) are durable, without waiting for the record of the decision.
+    /// Two-phase commit in which a transaction counts as committed as soon as all Yes votes and the
+    /// coordinator's [`Record::Ready`] (the *staging record*) are durable. The record of the decision need
+    /// not be durable yet.
     Parallel,
     ThreePhase(Termination),
 }
@@ -82,9 +84,9 @@ pub enum Reason {
     /// The transaction lost a lock conflict with an older transaction (wait-die). Retry with a new id and the
     /// same age.
     Conflict,
-    /// Too many transactions wait at a participant. Retry later.
+    /// Too many transactions are waiting at a participant. Retry later.
     Overloaded,
-    /// The transaction's epoch is below a participant's floor, the oldest epoch that it accepts.
+    /// The transaction's epoch is below a participant's floor, the oldest epoch that the participant accepts.
     Stale,
     /// Not all participants voted in time.
     Timeout,
@@ -108,21 +110,24 @@ pub enum Record {
     },
     /// A participant votes No, possibly before it is asked to prepare.
     Refuse { txn: TxnId, reason: Reason },
-    /// Three-phase commit: a participant joins the attempt `ballot`, and will not join an earlier one.
+    /// Three-phase commit: a participant joins the termination attempt `ballot`, and will not join an earlier
+    /// attempt.
     Promise { txn: TxnId, ballot: Ballot },
-    /// Three-phase commit: a participant pre-commits or pre-aborts `decision` in the attempt `ballot`.
+    /// Three-phase commit: in the termination attempt `ballot`, a participant pre-commits or pre-aborts, as
+    /// `decision` says.
     Accept { txn: TxnId, ballot: Ballot, decision: Decision },
     /// A participant learns the decision.
     Resolve {
         txn: TxnId,
         decision: Decision,
-        /// True if the decision came from the coordinator. Otherwise the coordinator may not know it yet, and
-        /// the participant must remember a three-phase commit until the coordinator does.
+        /// True if the decision came from the coordinator. Otherwise the coordinator may not know the
+        /// decision yet. In three-phase commit, the participant must then remember a commit until the
+        /// coordinator knows of it.
         known: bool,
     },
-    /// In three-phase commit: the coordinator has all votes, and will not abort on its own. In parallel
-    /// commit, the staging record: the coordinator has requested the votes, and will abort only if a
-    /// participant reports that it can no longer vote Yes.
+    /// The coordinator gives up its right to abort on its own. In three-phase commit, it records this when it
+    /// has all votes. In parallel commit, this is the *staging record*: the coordinator has requested the
+    /// votes, and will abort only if a participant reports that it can no longer vote Yes.
     Ready {
         txn: TxnId,
         protocol: Protocol,
@@ -141,20 +146,20 @@ pub enum Record {
         learnt: bool,
         /// The participants to notify.
         participants: Vec<SiteId>,
-        /// The results of the transaction's reads, kept for a client that repeats its request.
+        /// The results of the transaction's reads. They are kept in case the client repeats its request.
         answers: Vec<(SiteId, Bytes)>,
     },
-    /// Allows the site to forget a committed transaction once its epoch is below the floor. A coordinator
-    /// records this when all participants know of the commit. A participant records it when the coordinator
-    /// knows of the commit.
+    /// Allows the site to forget a committed transaction once the transaction's epoch is below the floor, the
+    /// oldest epoch that the site accepts. A coordinator records this when all participants know of the
+    /// commit. A participant records it when the coordinator knows of the commit.
     Forget { txn: TxnId },
     /// A transaction that involves only this site. It is decided and executed when this record is applied,
     /// unless it conflicts with a lock.
     Local { txn: TxnId, age: Age, work: Work, ts: Timestamp },
     /// No further transaction commits at or before this timestamp.
     Close { ts: Timestamp },
-    /// Raises the floor to `epoch`. Transactions of earlier epochs are then refused, and are forgotten once
-    /// they are finished.
+    /// Raises the site's floor, the oldest epoch that it accepts, to `epoch`. Transactions of earlier epochs
+    /// are then refused, and are forgotten once they are finished.
     Floor { epoch: u64 },
 }
 
@@ -185,8 +190,8 @@ impl Record {
         }
     }
 
-    /// Returns true if the record is not urgent: it starts a transaction, or is `Close` or `Floor`. All
-    /// others end a transaction, or let other sites end it, and are proposed first.
+    /// Returns true if the record is not urgent: it starts a transaction, or is `Close` or `Floor`. All other
+    /// records are proposed first, because they end a transaction or let other sites end it.
     pub(crate) fn begins(&self) -> bool {
         matches!(
             self,
@@ -203,7 +208,7 @@ impl Record {
     }
 }
 
-// Each variant's tag is also the number that stands for the kind of record in its `Subject`.
+// Each variant's tag here is also the number that `Record::subject` uses for that variant.
 layout!(enum Record "commit record" {
     1 => Prepare { txn, age, protocol, participants <- decode_sites, work, ts },
     2 => Refuse { txn, reason },

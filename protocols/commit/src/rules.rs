@@ -6,8 +6,8 @@
 
 /// The rules of atomic commit. The default methods implement them as the cited literature states them.
 pub trait Rules {
-    /// "A participant must record its Yes before it sends it" (Bernstein, Hadzilacos and Goodman §7.4, DT log
-    /// rule 2). Otherwise a crash could make it forget that it may no longer decide alone.
+    /// "A participant must record its Yes before it sends it" (Bernstein, Hadzilacos and Goodman §7.4, rule 2
+    /// of the transaction log). Otherwise a crash could make it forget that it may no longer decide alone.
     fn records_its_yes() -> bool {
         true
     }
@@ -19,24 +19,26 @@ pub trait Rules {
         true
     }
 
-    /// "The coordinator writes a commit record in the log before it sends COMMIT" (Gray 1978 §5.8.3.3; BHG
-    /// §7.4, DT log rule 3).
+    /// "The coordinator writes a commit record in the log before it sends COMMIT" (Gray 1978 §5.8.3.3;
+    /// Bernstein, Hadzilacos and Goodman §7.4, rule 3 of the transaction log).
     fn decides_before_telling() -> bool {
         true
     }
 
-    /// The coordinator decides Commit only if all have voted Yes (BHG §7.3, AC3).
+    /// The coordinator decides Commit only if all participants have voted Yes (Bernstein, Hadzilacos and
+    /// Goodman §7.3, condition AC3).
     fn needs_all_votes() -> bool {
         true
     }
 
-    /// "A process cannot reverse its decision after it has reached one" (BHG §7.3, AC2): the first decision
-    /// that is applied stays.
+    /// "A process cannot reverse its decision after it has reached one" (Bernstein, Hadzilacos and Goodman
+    /// §7.3, condition AC2). The first decision to be applied is final.
     fn decision_is_final() -> bool {
         true
     }
 
-    /// After voting Yes, a participant is in doubt, and may not decide alone (BHG §7.3).
+    /// After voting Yes, a participant is in doubt, and may not decide alone (Bernstein, Hadzilacos and
+    /// Goodman §7.3).
     fn asks_when_in_doubt() -> bool {
         true
     }
@@ -47,7 +49,8 @@ pub trait Rules {
         true
     }
 
-    /// Locks are held until the transaction is decided. This is strict two-phase locking (BHG §7.1).
+    /// Locks are held until the transaction is decided. This is strict two-phase locking (Bernstein,
+    /// Hadzilacos and Goodman §7.1).
     fn holds_until_decided() -> bool {
         true
     }
@@ -58,8 +61,8 @@ pub trait Rules {
         true
     }
 
-    /// A transaction's prepare timestamp is later than the closed timestamp and than every commit at this
-    /// site. So the result of a read at a closed timestamp never changes.
+    /// A transaction's prepare timestamp is later than every commit at this site. It is also later than the
+    /// closed timestamp, up to which reads are served. So the result of such a read never changes.
     fn prepares_above_closed() -> bool {
         true
     }
@@ -69,21 +72,22 @@ pub trait Rules {
         true
     }
 
-    /// A transaction from an epoch below the floor is refused: its outcome may be forgotten.
+    /// A transaction is refused if its epoch is below the floor (the oldest epoch that the site accepts),
+    /// because the site may have forgotten its outcome.
     fn refuses_below_floor() -> bool {
         true
     }
 
-    /// Parallel commit: the client is told of the commit only once the votes and the staging record are
-    /// durable. Without that record, a new driver would not know the transaction, and could abort it when
-    /// a participant enquires.
+    /// Parallel commit: the client is told of the commit only once the votes and the coordinator's staging
+    /// record (`Ready`) are durable. Without that record, a new leader of the coordinating site would not
+    /// know the transaction, and could abort it when a participant enquires.
     fn tells_once_staged() -> bool {
         true
     }
 
-    /// Parallel commit: once staged, a transaction is aborted only if a participant has recorded a No. A
-    /// timeout is not enough: the missing votes may be durable Yes votes, and then the transaction is
-    /// committed.
+    /// Parallel commit: once the coordinator has written its staging record (`Ready`), a transaction is
+    /// aborted only if a participant has recorded a No. A timeout is not enough: the missing votes may be
+    /// durable Yes votes, and then the transaction is committed.
     fn staged_waits_for_a_no() -> bool {
         true
     }
@@ -95,15 +99,15 @@ pub trait Rules {
         true
     }
 
-    /// Quorum termination: a participant joins an attempt only if that attempt is later than every attempt
-    /// that it has joined before (Keidar and Dolev §4).
+    /// Quorum termination (deciding without the coordinator): a participant joins an attempt to decide only
+    /// if that attempt is later than every attempt that it has joined before (Keidar and Dolev §4).
     fn joins_later_attempts_only() -> bool {
         true
     }
 
-    /// Quorum termination: the leader of an attempt adopts the accepted decision with the greatest ballot
-    /// among those that the participants report. If they report none, it aborts (Keidar and Dolev §4, the
-    /// decision rule).
+    /// Quorum termination (deciding without the coordinator): the participants report the decisions that they
+    /// have accepted, and the site that leads the attempt adopts the one with the greatest ballot. If they
+    /// report none, it aborts (Keidar and Dolev §4, the decision rule).
     fn takes_up_latest_attempt() -> bool {
         true
     }

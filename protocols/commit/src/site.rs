@@ -1,4 +1,4 @@
-//! The site as one value: its durable state and its driver.
+//! A site as one value: its durable state, and the *driver* that runs the commit protocol on that state.
 
 use quorate_protocol::Violation;
 use quorate_protocol::codec::{Encode, Malformed, Reader, Writer};
@@ -19,21 +19,23 @@ pub struct Site<S, R = Paper> {
 }
 
 impl<S: Resource, R: Rules> Site<S, R> {
-    /// Creates a replica of a site. It does not act as the driver until it receives `Event::Drive`.
+    /// Creates a replica of a site. The replica does not run the commit protocol (act as the *driver*) until
+    /// it receives `Event::Drive`.
     pub fn new(config: Config, resource: S) -> Self {
         Site::with(config, State::new(resource))
     }
 
-    /// Restores a site from an image, the output of [`encode`](Self::encode). The replica does not act as the
-    /// driver yet.
+    /// Restores a site from an image, the output of [`encode`](Self::encode). The replica does not run the
+    /// commit protocol (act as the *driver*) yet.
     ///
     /// # Errors
-    /// The bytes are not such an image.
+    /// Fails if the bytes are not such an image.
     pub fn decode(config: Config, input: &mut Reader) -> Result<Self, Malformed> {
         Site::decode_part(config, input, |resource: S| resource)
     }
 
-    /// Writes an image of the durable state: the same at all replicas that have applied the same records.
+    /// Writes an image of the durable state. The image is the same at all replicas that have applied the same
+    /// records.
     pub fn encode(&self, out: &mut Writer) {
         self.state.encode(out);
     }
@@ -42,7 +44,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
     /// resource from that part.
     ///
     /// # Errors
-    /// The bytes are not such an image.
+    /// Fails if the bytes are not such an image.
     pub fn decode_part<T: Resource>(
         config: Config,
         input: &mut Reader,
@@ -62,7 +64,8 @@ impl<S: Resource, R: Rules> Site<S, R> {
             Event::Applied(record) => self.driver.apply(&mut self.state, record, effects),
             event => self.driver.step(&self.state, event, effects),
         }
-        // This loop runs only if a test breaks `records_its_yes`. It applies each Yes without logging it.
+        // This loop runs only if a test plants a bug in the rule `records_its_yes`. The loop applies each Yes
+        // vote without logging it.
         let is_yes = |effect: &mut Effect| matches!(effect, Effect::Propose(Record::Prepare { .. }));
         while !R::records_its_yes() {
             let Some(Effect::Propose(record)) = effects.extract_if(before.., is_yes).next() else { break };
@@ -112,7 +115,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
         self.state.closed
     }
 
-    /// Returns the floor: transactions of earlier epochs are refused.
+    /// Returns the *floor*: the site refuses transactions of epochs before this one.
     pub fn floor(&self) -> u64 {
         self.state.floor
     }
@@ -141,13 +144,15 @@ impl<S: Resource, R: Rules> Site<S, R> {
         self.driver.in_doubt(&self.state)
     }
 
-    /// Returns the number of transactions coordinated here that are committed but not acknowledged by all
-    /// participants, or that have a `Ready` record but no decision.
+    /// Returns the number of unfinished transactions that this site coordinates. A transaction is unfinished
+    /// if it is committed but not all participants have acknowledged that, or if it has a `Ready` record but
+    /// no decision.
     pub fn unfinished(&self) -> usize {
         self.state.unfinished()
     }
 
-    /// Returns the number of transactions waiting for locks. Only the driver has any.
+    /// Returns the number of transactions waiting for locks. This is 0 except at the replica that runs the
+    /// commit protocol (the driver).
     pub fn waiting(&self) -> usize {
         self.driver.waiting()
     }
@@ -155,7 +160,7 @@ impl<S: Resource, R: Rules> Site<S, R> {
     /// Checks all invariants; for tests and the simulator.
     ///
     /// # Errors
-    /// An invariant does not hold. That is a bug, and the replica must stop.
+    /// Fails if an invariant does not hold. That is a bug, and the replica must stop.
     pub fn check(&self) -> Result<(), Violation> {
         self.driver.check(&self.state)
     }

@@ -3,13 +3,14 @@
 //! Every replica of a site applies the same records in the same order and so holds the same state, byte for
 //! byte. Safety depends on this state alone: messages only report it.
 //!
-//! Each vote and each decision is a register that is written once: a later record for it changes nothing.
+//! Each vote and each decision is written only once: a later record for it changes nothing.
 //!
 //! # Invariants ([`State::check`])
 //!
 //! 1. Exactly the prepared transactions hold their locks, and no two of them conflict.
 //! 2. No transaction is both prepared and finished, or both ready and decided.
-//! 3. The closed timestamp is before the timestamps of all prepared transactions, which are distinct.
+//! 3. The timestamps of the prepared transactions are distinct. All are later than the closed timestamp, at
+//!    or before which nothing more may commit.
 
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -44,11 +45,11 @@ pub struct Resolution {
     pub decision: Decision,
     /// The reason for an abort.
     pub reason: Reason,
-    /// The result that the resource returned for the commit; empty after an abort.
+    /// The result that the site's store (its `Resource`) returned for the commit; empty after an abort.
     pub result: Bytes,
-    /// True if this site learned of a three-phase commit from a site other than the coordinator. The entry is
-    /// then kept, even if its epoch is below the floor, until the coordinator confirms that it knows of the
-    /// commit.
+    /// True if this site learned of a three-phase commit from a site other than the coordinator. This
+    /// `Resolution` is then kept until the coordinator confirms that it knows of the commit, even if the
+    /// transaction's epoch is old enough to be forgotten.
     pub held: bool,
 }
 
@@ -75,24 +76,27 @@ pub struct CoordinatorDecision {
 /// What a record changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// A `Prepare` record cast a Yes vote, or a `Prepare` or `Refuse` record came too late to have any
+    /// A `Prepare` record has cast a Yes vote, or a `Prepare` or `Refuse` record came too late to have any
     /// effect.
     Voted(TxnId),
     /// Nothing changed, because the record conflicts with a lock.
     Clash(TxnId),
-    /// The participant knows the decision, or has just voted No. If that is new, the decision and the
-    /// resource's result are included.
+    /// The participant knows the decision, or has just voted No. If this record brought the decision, the
+    /// decision and the result from the site's store are included.
     Resolved(TxnId, Option<(Decision, Bytes)>),
-    /// A `Promise` or `Accept` record of three-phase termination was applied.
+    /// A `Promise` or `Accept` record was applied. These belong to the termination protocol of three-phase
+    /// commit.
     Joined(TxnId),
-    /// The coordinator has decided, or has a `Ready` record. For a `Local` record that has just committed its
-    /// transaction, the decision and the resource's result are included.
+    /// The coordinator has decided, or has applied a `Ready` record. If a `Local` record has just committed
+    /// its single-site transaction, the decision and the result from the site's store are included.
     Decided(TxnId, Option<(Decision, Bytes)>),
-    /// Nothing changed, because the transaction's epoch is below the floor.
+    /// Nothing changed, because the transaction's epoch is below the floor, the oldest epoch that this site
+    /// accepts.
     Stale(TxnId),
     /// A `Forget` record was applied: no site needs to be notified of the transaction any more.
     Forgot(TxnId),
-    /// A `Close` or `Floor` record was applied, so the closed timestamp or the floor may have advanced.
+    /// A `Close` or `Floor` record was applied. So the closed timestamp (at or before which nothing more
+    /// commits) or the floor (the oldest epoch accepted) may have advanced.
     Moved,
 }
 
@@ -113,7 +117,8 @@ pub struct State<S> {
     pub(crate) floor: u64,
 }
 
-/// Returns the part of the work that must be locked: all of it, unless a test breaks `locks_ranges`.
+/// Returns the part of the work that must be locked. That is all of it, unless a test turns off the rule
+/// `locks_ranges`.
 pub(crate) fn locked<R: Rules>(work: &Work) -> Cow<'_, Work> {
     if R::locks_ranges() {
         return Cow::Borrowed(work);
@@ -139,7 +144,8 @@ impl<S: Resource> State<S> {
         }
     }
 
-    /// Returns true if the transaction's epoch is below the floor, so that it is refused.
+    /// Returns true if the transaction is refused because its epoch is below the floor, the oldest epoch that
+    /// this site accepts.
     pub(crate) fn is_stale<R: Rules>(&self, txn: TxnId) -> bool {
         R::refuses_below_floor() && txn.epoch < self.floor
     }
@@ -205,8 +211,8 @@ impl<S: Resource> State<S> {
         }
     }
 
-    /// Forgets the finished transactions whose epoch is below the floor, unless another site still has to
-    /// learn of their commit.
+    /// Forgets the finished transactions whose epoch is below the floor (the oldest epoch that this site
+    /// accepts), unless another site still has to learn of their commit.
     fn sweep(&mut self) {
         let first = TxnId { epoch: self.floor, ..TxnId::default() };
         let finished = self.finished.split_off(&first);
@@ -247,8 +253,8 @@ impl<S: Resource> State<S> {
         Change::Voted(txn)
     }
 
-    /// Assigns a prepare or commit timestamp: at least `ts`, and after every timestamp that was closed,
-    /// assigned or committed here.
+    /// Assigns a prepare or commit timestamp. It is at least `ts`, and later than every timestamp that this
+    /// site has assigned, has committed at, or has closed to further commits.
     fn moment<R: Rules>(&mut self, ts: Timestamp) -> Timestamp {
         let ts =
             if R::prepares_above_closed() { ts.max(self.closed.next()).max(self.high.next()) } else { ts };
@@ -275,8 +281,8 @@ impl<S: Resource> State<S> {
         Change::Joined(txn)
     }
 
-    /// Records the decision at a participant. Returns the decision and the resource's result, or `None` if
-    /// the record has no effect, for example because the decision was already known.
+    /// Records the decision at a participant. Returns the decision and the result from the site's store.
+    /// Returns `None` if the record has no effect, for example because the decision was already known.
     fn resolve<R: Rules>(
         &mut self,
         txn: TxnId,

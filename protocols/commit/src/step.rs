@@ -1,4 +1,5 @@
-//! One step of a driver: the dispatch of events to the roles of a site.
+//! One step of a site's driver, the replica that acts for the site. The step dispatches an event to the
+//! site's roles, such as coordinator and participant.
 
 use core::marker::PhantomData;
 
@@ -12,7 +13,8 @@ use crate::state::{Change, State};
 use crate::volatile::{Reads, Volatile};
 use crate::work::Resource;
 
-/// A driver together with the durable state, which it can only read.
+/// The context for one step of a site's driver (the replica that acts for the site): its volatile state, and
+/// read-only access to the durable state.
 pub(crate) struct Step<'a, S, R> {
     pub(crate) config: Config,
     pub(crate) state: &'a State<S>,
@@ -87,7 +89,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
     }
 
     /// Discards the volatile state, and tells waiting clients that their outcome is unknown. If this replica
-    /// now drives, it takes over the unfinished transactions from the durable state.
+    /// is now the driver (the replica that acts for the site), it resumes the unfinished transactions that
+    /// the durable state records.
     fn restart(&mut self, effects: &mut Effects) {
         let before = core::mem::take(self.driver);
         for (txn, coordinating) in before.coordinating {
@@ -102,8 +105,9 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Acts on an applied record. `refused` is true if the record is a No vote. `own` is false if this driver
-    /// has a different record with the same subject (kind and transaction) pending.
+    /// Acts on an applied record. `refused` is true if the record is a No vote. `own` is false if this
+    /// replica is still waiting for a different record that it has proposed with the same subject (kind and
+    /// transaction).
     pub(crate) fn on_applied(
         &mut self,
         subject: Subject,
@@ -113,8 +117,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         effects: &mut Effects,
     ) {
         let open = matches!(change, Change::Decided(txn, _) if !self.state.verdicts.contains_key(&txn));
-        // The applied record may be another driver's, and may have left the transaction undecided. This
-        // driver's own proposal is then still needed, so keep it.
+        // The applied record may have come from another replica, and may have left the transaction undecided.
+        // This replica's own proposal is then still needed, so keep it.
         let proposal = if open && !own { None } else { self.driver.proposals.remove(subject) };
         match change {
             Change::Resolved(txn, Some((decision, result))) => {
@@ -154,12 +158,13 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Proposes a record, unless one with the same subject is already proposed.
+    /// Proposes a record, unless a record of the same kind for the same transaction is already proposed.
     pub(crate) fn propose(&mut self, record: Record, effects: &mut Effects) {
         self.driver.proposals.add(record, &self.config, effects);
     }
 
-    /// Returns true if a record with this subject is proposed.
+    /// Returns true if a record with this subject (kind of record and transaction) is proposed and not yet
+    /// applied.
     pub(crate) fn is_proposing(&self, subject: Subject) -> bool {
         self.driver.proposals.get(subject).is_some()
     }

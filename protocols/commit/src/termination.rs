@@ -30,7 +30,8 @@ use crate::volatile::{Attempt, Told};
 use crate::work::Resource;
 
 impl<S: Resource, R: Rules> Step<'_, S, R> {
-    /// Terminates a transaction that has been in doubt for too long.
+    /// Runs the termination protocol, which seeks a decision without the coordinator, for a transaction that
+    /// has been in doubt for too long.
     pub(crate) fn terminate(
         &mut self,
         txn: TxnId,
@@ -54,7 +55,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Starts an attempt with a ballot greater than any this site has seen.
+    /// Starts an attempt to decide the transaction, under a ballot greater than any that this site has seen.
     fn attempt(&mut self, txn: TxnId, peers: &[SiteId], effects: &mut Effects) {
         let Some(prepared) = self.state.prepared.get(&txn) else { return };
         let Some(doubt) = self.driver.doubts.get_mut(&txn) else { return };
@@ -75,7 +76,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         send(effects, txn.coordinator, txn, Body::Enquiry);
     }
 
-    /// Handles `Query`, in which the leader of an attempt asks this site to join that attempt.
+    /// Handles `Query`. With this message, another site asks this site to join its attempt to decide the
+    /// transaction.
     pub(crate) fn on_query(&mut self, from: SiteId, txn: TxnId, ballot: Ballot, effects: &mut Effects) {
         if let Some(finished) = self.state.finished.get(&txn) {
             return send(effects, from, txn, Body::Decision(finished.decision));
@@ -84,10 +86,10 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             if !self.state.is_stale::<R>(txn) {
                 self.fence(from, txn, effects);
             } else if ballot.round == 0 && from == txn.coordinator {
-                // The epoch is below the floor, so this site either never voted or has forgotten the
-                // transaction. The coordinator is still asking for votes, so it has not decided, and this
-                // site cannot have committed. If it has forgotten a decision, that was an abort. So Abort is
-                // the answer in both cases.
+                // The transaction's epoch is older than any that this site accepts, so the site either never
+                // voted or has forgotten the transaction. The coordinator is still asking for votes, so it
+                // has not decided, and this site cannot have committed. Any forgotten decision was thus an
+                // abort. So Abort is the answer in both cases.
                 send(effects, from, txn, Body::Decision(Decision::Abort));
             }
             return;
@@ -98,7 +100,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         if ballot.site != from || ballot.round == 0 {
             return;
         }
-        // If another site has begun a later attempt, postpone this site's own, so that the other can finish.
+        // If another site has begun a later attempt, postpone this site's attempt, so that the other site can
+        // finish.
         let wait = self.ticks + 2 * self.config.retry_ticks;
         if from != self.config.own
             && ballot > prepared.promised
@@ -126,7 +129,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         send(effects, ballot.site, txn, Body::State { ballot, accepted, recovered });
     }
 
-    /// Answers the leader of an attempt once this site's `Promise` or `Accept` record is applied.
+    /// Answers the site that leads an attempt to decide the transaction. Called once this site's `Promise` or
+    /// `Accept` record is applied.
     pub(crate) fn on_attempt_applied(&mut self, txn: TxnId, effects: &mut Effects) {
         let Some(prepared) = self.state.prepared.get(&txn) else { return };
         if !self.driving {
@@ -141,7 +145,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Handles the request to pre-commit or pre-abort, from the leader of an attempt.
+    /// Handles a request to pre-commit or pre-abort. It comes from the site that leads an attempt to decide
+    /// the transaction.
     pub(crate) fn on_pre_commit(
         &mut self,
         from: SiteId,
@@ -181,7 +186,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Handles a participant's report of its state, at the leader of an attempt.
+    /// Handles a participant's report of its state, at the site that leads an attempt to decide the
+    /// transaction.
     pub(crate) fn on_state(
         &mut self,
         from: SiteId,

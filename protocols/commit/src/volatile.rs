@@ -1,5 +1,5 @@
-//! The volatile state of a site: what its driver holds beyond the durable state, and reads that wait. All of
-//! it can be lost at any moment.
+//! The volatile state of a site: the waiting reads, and whatever the site's leader keeps in addition to the
+//! durable state. All of it can be lost at any moment.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -12,7 +12,8 @@ use crate::proposals::Proposals;
 use crate::record::{Decision, Protocol, Record};
 use crate::work::Work;
 
-/// The driver's state. See [`Event::Drive`](crate::Event::Drive).
+/// The volatile state of the *driver*: the replica that leads the site, and so sends its messages. See
+/// [`Event::Drive`](crate::Event::Drive).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Volatile {
     pub(crate) proposals: Proposals,
@@ -45,7 +46,8 @@ pub(crate) type Yes = (Timestamp, bool, Bytes);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     Preparing,
-    /// The coordinator has proposed the record of the decision or, in three-phase commit, the `Ready` record.
+    /// The coordinator has proposed the record of its decision. In three-phase commit, it has instead
+    /// proposed the `Ready` record, which says that it has all votes.
     Deciding,
     /// Three-phase commit: the `Ready` record is applied, and the coordinator waits for acknowledgements of
     /// the pre-commit.
@@ -59,7 +61,8 @@ pub(crate) enum Stage {
 pub(crate) struct Coordination {
     pub(crate) age: Age,
     pub(crate) protocol: Protocol,
-    /// The work of each site. In a transaction taken over from an earlier driver, each `Work` is empty.
+    /// Each site's part of the transaction. If the transaction was taken over from an earlier leader, each
+    /// `Work` is empty.
     pub(crate) works: BTreeMap<SiteId, Work>,
     pub(crate) ts: Timestamp,
     pub(crate) votes: BTreeMap<SiteId, Yes>,
@@ -67,8 +70,8 @@ pub(crate) struct Coordination {
     pub(crate) stage: Stage,
     /// True if a client waits for the outcome at this replica.
     pub(crate) client: bool,
-    /// True if the client has been told the outcome. In a parallel commit that happens before the decision is
-    /// durable.
+    /// True if the client has been told the outcome. With the parallel commit protocol, that happens before
+    /// the record of the decision is durable.
     pub(crate) told: bool,
     pub(crate) at: u64,
     pub(crate) tries: u64,
@@ -95,21 +98,21 @@ pub(crate) struct Notification {
 /// A transaction in doubt: prepared, and not decided.
 #[derive(Clone, Debug)]
 pub(crate) struct Doubt {
-    /// The tick of the next enquiry or attempt.
+    /// The tick at which this site next asks for the decision, or tries to reach one itself.
     pub(crate) at: u64,
-    /// The number of enquiries and attempts.
+    /// How often this site has asked for the decision, or has tried to reach one itself.
     pub(crate) asked: u64,
-    /// True if this replica has been the driver since the transaction prepared, which shows that the site has
-    /// not failed meanwhile.
+    /// True if this replica has led the site ever since the transaction was prepared. This shows that the
+    /// site has not failed meanwhile.
     pub(crate) steady: bool,
     pub(crate) attempt: Option<Attempt>,
 }
 
-/// A participant's answer to `Query`: the latest ballot and decision that it accepted, and whether it may
-/// have been down since it voted.
+/// A participant's answer to `Query`: the latest ballot and decision that the participant accepted, and
+/// whether it may have been down since it voted.
 pub(crate) type Told = (Option<(Ballot, Decision)>, bool);
 
-/// An attempt to terminate a transaction, led by this site.
+/// An attempt, led by this site, to reach a decision on a transaction that is in doubt.
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {
     pub(crate) ballot: Ballot,
@@ -119,7 +122,8 @@ pub(crate) struct Attempt {
     pub(crate) acks: BTreeSet<SiteId>,
 }
 
-/// Reads that wait until their timestamp is closed.
+/// Reads that wait until their timestamp is *closed*, which means that no further transaction can commit at
+/// or before it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reads {
     pub(crate) waiting: BTreeMap<(Timestamp, ReadId), (Bytes, u64)>,

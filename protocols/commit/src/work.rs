@@ -78,7 +78,7 @@ impl Work {
     }
 }
 
-/// The result of evaluating a transaction's comparisons and reads when it prepares.
+/// The result of evaluating a transaction's comparisons and reads in its prepare phase.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evaluation {
     pub holds: bool,
@@ -86,15 +86,15 @@ pub struct Evaluation {
     pub answer: Bytes,
 }
 
-/// The multi-version store that carries out transactions at a site. Pure and deterministic: each replica of
-/// the site has one, and they must stay identical, to the byte.
+/// The multi-version store that carries out transactions at a site. It must be pure and deterministic: each
+/// replica of the site has its own copy, and all copies must stay identical, to the byte.
 pub trait Resource: Sized {
-    /// Evaluates comparisons and reads under locks, without changes. No other transaction changes this data
-    /// before this one is decided.
+    /// Evaluates a transaction's comparisons and reads, and changes nothing. The data is locked, so no other
+    /// transaction can change it before this transaction is decided.
     fn evaluate(&self, payload: &Bytes) -> Evaluation;
 
-    /// Commits a transaction: applies its first branch (etcd's `success`) if `first`, and otherwise its
-    /// second. Returns a result for the client, for example a revision.
+    /// Commits a transaction. If `first` is true, applies its first branch (etcd's `success`), and otherwise
+    /// its second branch. Returns a result for the client, for example a revision.
     fn commit(&mut self, txn: TxnId, ts: Timestamp, payload: &Bytes, first: bool) -> Bytes;
 
     /// Reads the state committed at or before a timestamp. `payload` is the request that the caller of the
@@ -107,7 +107,7 @@ pub trait Resource: Sized {
     /// Decodes what [`encode`](Self::encode) wrote.
     ///
     /// # Errors
-    /// The bytes are not such an encoding.
+    /// Fails if the bytes are not a valid encoding.
     fn decode(input: &mut Reader) -> Result<Self, Malformed>;
 }
 

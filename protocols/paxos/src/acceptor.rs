@@ -38,8 +38,8 @@ impl<R: Rules> Paxos<R> {
             return;
         }
         self.take_commit(commit, out);
-        // Acknowledge only the consecutive slots from `first` on that are now held: entries too far ahead
-        // (`slots::WINDOW`) were dropped, and the message may have had holes.
+        // Acknowledge only the run of stored slots that begins at `first`. The run may end before `last`:
+        // entries too far ahead (`slots::WINDOW`) were dropped, and the message may have had holes.
         let held = |index| index <= self.node.commit || self.slots.ballot(index) == Some(ballot);
         let taken = (first.0..=last.0).take_while(|index| held(Index(*index))).last();
         let (first, upto) = taken.map_or((Index(0), Index(0)), |upto| (first, Index(upto)));
@@ -67,7 +67,8 @@ impl<R: Rules> Paxos<R> {
         Some(new)
     }
 
-    /// Adopts the leader's commit index, as far as the slots are known to hold that leader's proposals.
+    /// Adopts the leader's commit index, but only up to the slots that are known to hold that leader's
+    /// proposals.
     fn take_commit(&mut self, commit: Index, out: Out) {
         let upto = R::follower_commit(commit, self.matched).min(self.slots.dense());
         self.commit_to(upto, out);
@@ -83,8 +84,8 @@ impl<R: Rules> Paxos<R> {
         self.send(from, body, self.node.meta_seq, out);
     }
 
-    /// Handles a snapshot. Every slot that it covers is chosen. Later accepted entries stay, because they may
-    /// be chosen too.
+    /// Handles a snapshot from the leader. Every slot that the snapshot covers is chosen. Entries accepted in
+    /// later slots are kept, because they may be chosen too.
     pub(crate) fn snapshot(&mut self, from: NodeId, id: LogId, membership: Membership, out: Out) {
         if !id.can_end_snapshot(u64::MAX) {
             return;
@@ -107,7 +108,7 @@ impl<R: Rules> Paxos<R> {
     }
 }
 
-/// Returns true if the entries ascend, are all proposed under this ballot, and can be decoded.
+/// Returns true if the entries have ascending indexes, are all proposed under `ballot`, and can be decoded.
 fn are_proposals(entries: &[Entry], ballot: Ballot) -> bool {
     let mut last = 0;
     entries.iter().all(|entry| {

@@ -62,8 +62,8 @@ impl<R: Rules> Paxos<R> {
         self.put_own(entries, out);
     }
 
-    /// Drops the held-back proposals when the leadership ends. The ones that came from this node's own host
-    /// are handed back to it as [`Effect::Dropped`].
+    /// Drops the proposals that were held back for a membership change. Called when the leadership ends.
+    /// Proposals from this node's own host are handed back to the host as [`Effect::Dropped`].
     pub(crate) fn drop_held_back(&mut self, out: Out) {
         let RoleState::Leader(leader) = &mut self.state else { return };
         let own = core::mem::take(&mut leader.held_back).into_iter().filter(|(is_own, _)| *is_own);
@@ -82,8 +82,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Acts once the current membership is chosen. If it is joint, schedules the entry that leaves it.
-    /// Otherwise removes the peers that are no longer members.
+    /// Does nothing until the current membership is chosen. Then, if that membership is joint, schedules the
+    /// entry that ends the joint phase. Otherwise removes the peers that are no longer members.
     pub(crate) fn on_membership_committed(&mut self, out: Out) {
         if self.members.since() > self.node.commit {
             return;

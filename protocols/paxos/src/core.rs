@@ -22,11 +22,13 @@ use crate::slots::{Slots, same_value};
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum RoleState {
     Follower,
-    /// In PreVote: the node asks whether `ballot` would be promised, without having begun it.
+    /// In the PreVote phase: the node asks whether the voters would promise `ballot`, before it starts that
+    /// ballot.
     PreCandidate {
         ballot: Ballot,
         granted: BTreeSet<NodeId>,
-        /// Voters that have compacted slots which this node would need, each with its last compacted slot.
+        /// Voters that have already compacted slots that this node needs. The value is the voter's last
+        /// compacted slot.
         compacted: BTreeMap<NodeId, Index>,
     },
     /// A candidate in phase 1.
@@ -140,8 +142,9 @@ impl<R: Rules> Consensus for Paxos<R> {
             last,
             commit: self.node.commit,
             membership: self.members.current().clone(),
-            // Callers recognise a damaged log by `held` differing from `last`. In Paxos the lost slots may
-            // all lie before `last`, so report at least the slot after `last` while entries are lost.
+            // Callers recognise a damaged log by a difference between `held` and `last`. In Paxos the lost
+            // slots may all lie before `last`, so report at least the slot after `last` while entries are
+            // lost.
             held: match self.has_lost_entries() {
                 true => LogId { index: self.lost.index.max(last.index.next()), ..self.lost },
                 false => last,

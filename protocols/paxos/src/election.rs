@@ -63,8 +63,8 @@ impl<R: Rules> Paxos<R> {
         self.has_vote() && self.has_complete_log()
     }
 
-    /// Returns true if this node is a voter in the last chosen membership or a later one: other nodes may
-    /// still be using any of these.
+    /// Returns true if this node is a voter in the last chosen membership or in a later one. All these
+    /// memberships count, because other nodes may still be using any of them.
     pub(crate) fn has_vote(&self) -> bool {
         self.members.has_voter_since(self.node.commit, self.node.id())
     }
@@ -92,8 +92,8 @@ impl<R: Rules> Paxos<R> {
 
     /// Answers a PreVote. An acceptor refuses if it has compacted slots that the candidate would need in
     /// phase 1, because it could not report them. It then also sends `Compacted`, so that the candidate can
-    /// ask the acceptor to lead instead. An acceptor whose disk has lost entries cannot lead, so it only
-    /// refuses.
+    /// ask the acceptor to lead instead. An acceptor whose disk has lost entries cannot lead, so it refuses
+    /// without sending `Compacted`.
     pub(crate) fn pre_vote(&mut self, from: NodeId, ballot: Ballot, commit: Index, out: Out) {
         if self.node.rejects_campaign(from) {
             return;
@@ -141,8 +141,8 @@ impl<R: Rules> Paxos<R> {
         if !known && !R::may_promise(self.promised, ballot) {
             return self.answer_stale(from, out);
         }
-        // A node with lost entries does not answer, even for a ballot that it has already promised. A long
-        // report is fetched in parts, and the next part could lack entries that the node had accepted.
+        // A node with lost entries does not answer, even for a ballot that it has already promised. The
+        // candidate fetches the accepted entries in parts, and the next part could lack some of them.
         if !self.has_complete_log() {
             return;
         }
@@ -156,15 +156,15 @@ impl<R: Rules> Paxos<R> {
             self.enter(ballot, None, out);
         }
         if self.node.leader.is_none() {
-            // The candidate fetches a long report in parts. Restart the election timer at each request, so
-            // that this node does not campaign meanwhile.
+            // The candidate fetches the accepted entries in parts. Restart the election timer at each
+            // request, so that this node does not campaign meanwhile.
             self.node.elapsed = 0;
             self.report(from, start, out);
         }
     }
 
-    /// Reports the entries accepted from slot `start` on, as many as fit in a message, to the candidate whose
-    /// ballot is promised.
+    /// Sends the promised ballot's candidate the entries that this node has accepted from slot `start` on, as
+    /// many as fit in a message.
     fn report(&mut self, to: NodeId, start: Index, out: Out) {
         let (mut bytes, mut more) = (0, false);
         let mut entries: Vec<Entry> = Vec::new();

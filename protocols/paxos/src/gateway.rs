@@ -57,8 +57,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Returns true if `from` can have sent this message under this ballot: candidates and leaders send under
-    /// their own ballot, and are answered under it.
+    /// Returns true if `from` can have sent this message under this ballot. Candidates and leaders send under
+    /// their own ballot, and a reply other than a refusal carries the ballot of its receiver.
     fn is_plausible(&self, from: NodeId, ballot: Ballot, body: &Body) -> bool {
         match body {
             Body::PreVote { .. }

@@ -9,8 +9,8 @@ use quorate_protocol::{Ballot, ClientMessage, Entry, Index, LogId, Membership, l
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The ballot that the message is about. In a PreVote and its grant, the ballot that would be begun; in a
-    /// refusal, the ballot that the sender has promised.
+    /// The ballot that the message is about. In a `PreVote` and in a reply that grants it, this is the ballot
+    /// that the candidate wants to begin. In a refusal, it is the ballot that the sender has promised.
     pub ballot: Ballot,
     pub body: Body,
 }
@@ -35,16 +35,17 @@ pub enum Body {
     /// Phase 1b: the acceptor promises the ballot, and reports what it has accepted from slot `from` on.
     Promise {
         from: Index,
-        /// The entries accepted, ascending.
+        /// The accepted entries, by ascending slot.
         entries: Vec<Entry>,
-        /// There are more entries, to be requested by another prepare.
+        /// True if the acceptor has more entries. The candidate requests them with another `Prepare`.
         more: bool,
         /// The acceptor's commit index: the entries up to here are chosen.
         commit: Index,
     },
     /// Phase 2a, for any number of slots.
     Accept {
-        /// The proposals, ascending. Empty in a probe, or if the message only carries the commit index.
+        /// The proposals, by ascending slot. Empty if the message only carries the commit index, or only
+        /// probes which slots the follower has.
         entries: Vec<Entry>,
         commit: Index,
     },
@@ -54,19 +55,20 @@ pub enum Body {
         from: Index,
         /// The last slot accepted just now; all slots in between were accepted too.
         upto: Index,
-        /// Every slot up to here holds what this ballot's leader proposes there.
+        /// Every slot up to this index holds the value that the leader of this ballot proposes for it.
         matched: Index,
     },
     Heartbeat {
         /// The leader's commit index, capped at the follower's match index.
         commit: Index,
-        /// The number of the leader's latest heartbeat round. The reply repeats it, which confirms reads.
+        /// The number of the leader's latest round of heartbeats. The reply echoes this number, so that the
+        /// leader knows which pending reads the reply confirms.
         round: u64,
     },
     HeartbeatReply {
         /// The `round` of the heartbeat that is answered.
         round: u64,
-        /// Every slot up to here holds what this ballot's leader proposes there.
+        /// Every slot up to this index holds the value that the leader of this ballot proposes for it.
         matched: Index,
         /// The follower's earlier acknowledgements may no longer hold. Either its disk has lost entries, or
         /// it has restarted and cannot commit up to the heartbeat's commit index.
@@ -89,11 +91,11 @@ pub enum Body {
     /// The slots that a candidate asks for are compacted up to `base`, and cannot be reported. All of them
     /// are chosen.
     Compacted {
-        /// The last compacted slot. All slots up to it were chosen under its ballot or a lesser one.
+        /// The last compacted slot. All slots up to it were chosen under `base.ballot` or a lesser ballot.
         base: LogId,
     },
-    /// Asks the receiver to campaign instead of the sender, with a ballot greater than the message's. The
-    /// sender cannot lead, because it needs slots that the receiver has compacted.
+    /// Asks the receiver to campaign instead of the sender, with a greater ballot than this message carries.
+    /// The sender cannot lead, because it needs slots that the receiver has compacted.
     CampaignInstead {
         /// The slot of the membership entry that, as far as the sender knows, makes the receiver a voter; 0
         /// if the sender has compacted that slot.

@@ -46,7 +46,8 @@ const REBUILD_GAP: u64 = 1 << 32;
 pub(crate) struct Preparing {
     transfer: bool,
     asked: BTreeMap<NodeId, Asked>,
-    /// Reported values for slots that the candidate has left empty, or has accepted under a lesser ballot.
+    /// The values that acceptors have reported, for slots in which the candidate has no value, or only a
+    /// value of a lesser ballot.
     values: BTreeMap<Index, Entry>,
     /// Ticks since the candidate last sent prepares.
     waited: u32,
@@ -94,7 +95,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Repeats unanswered prepares, which may be lost, once per heartbeat interval. Called on every tick.
+    /// Once per heartbeat interval, resends the unanswered prepares, since they may have been lost. Called on
+    /// every tick.
     pub(crate) fn prepare_again(&mut self, out: Out) {
         let RoleState::Preparing(preparing) = &mut self.state else { return };
         preparing.waited += 1;
@@ -136,8 +138,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Processes the entries of a promise. Commits the ones up to `chosen`, the acceptor's commit index. Of
-    /// the others, keeps for each slot the value of the greatest ballot, to propose it after phase 1.
+    /// Processes the entries of a promise. Commits the entries up to `chosen`, the acceptor's commit index.
+    /// For each remaining slot, keeps the value with the greatest ballot, which is proposed after phase 1.
     fn learn(&mut self, entries: Vec<Entry>, chosen: Index, out: Out) {
         let mut learned = Vec::new();
         let mut upto = self.node.commit;
@@ -148,8 +150,8 @@ impl<R: Rules> Paxos<R> {
                     return self.node.violate("ChosenSafe: another value was accepted after one was chosen");
                 }
                 upto = entry.id.index;
-                // The value is chosen, so the candidate's ballot could propose no other in this slot. Store
-                // it as accepted under that ballot.
+                // The value is chosen, so the candidate could propose no other value in this slot. Store the
+                // value as accepted under the candidate's ballot.
                 entry.id.ballot = self.promised;
                 learned.push(entry);
                 continue;
@@ -170,13 +172,15 @@ impl<R: Rules> Paxos<R> {
 
     /// Handles the reply that `from` has compacted all slots up to `base`, which are therefore chosen.
     ///
-    /// This node commits those slots as far as it holds them, without a hole, under the ballot of `base` or a
-    /// greater one. The leader of such a ballot knew the chosen value, and proposed no other.
+    /// This node commits those slots in order, and stops at the first slot that is empty or has a lesser
+    /// ballot than `base`. This is safe because the leader of the ballot of `base`, or of a greater ballot,
+    /// knew the chosen value and proposed no other.
     ///
-    /// That matters after a restart: the node may hold the chosen entries without knowing that they are
+    /// The commit matters after a restart: the node may hold the chosen entries without knowing that they are
     /// chosen. If no other node can lead, this reply is its only way to find out.
     ///
-    /// Nothing is committed if `base` is [`REBUILD_GAP`] or more slots ahead: the group was then rebuilt.
+    /// Nothing is committed if `base` is [`REBUILD_GAP`] or more slots ahead: such a gap means that the group
+    /// was rebuilt.
     pub(crate) fn on_compacted(&mut self, from: NodeId, base: LogId, out: Out) {
         let mut upto = self.node.commit;
         let is_same_log = base.index.0.saturating_sub(upto.0) < REBUILD_GAP;
@@ -210,12 +214,13 @@ impl<R: Rules> Paxos<R> {
         self.delegate_campaign(out);
     }
 
-    /// Asks the acceptor that has compacted furthest to campaign instead of this node. This happens only if
-    /// the promises missing for a quorum are those of acceptors that have compacted slots which this node
-    /// needs. The acceptor asked needs no slot that the others have compacted, so they can all promise to it.
+    /// Asks the acceptor that has compacted furthest to campaign instead of this node. An acceptor cannot
+    /// promise if it has compacted slots that this node needs. The request is sent only if the promises of
+    /// such acceptors would complete a quorum. The selected acceptor needs no slot that the others have
+    /// compacted, so they can all promise to it.
     ///
     /// The acceptor might never campaign unasked, because it may lack the slot that makes it a voter. Only
-    /// one is asked, because competing ballots would preempt each other.
+    /// one acceptor is asked, because competing ballots would preempt each other.
     pub(crate) fn delegate_campaign(&self, out: Out) {
         let own = self.node.id();
         let (ballot, elected, since, most) = match &self.state {
@@ -250,7 +255,7 @@ impl<R: Rules> Paxos<R> {
     /// `from` saw this node as a voter. The node was removed if it has committed that slot and is not a voter
     /// in any membership from its commit index on. A removed server is needed only "until the C_new entry is
     /// committed" (Ongaro's dissertation §4.2.2). After that, enough other nodes hold the new membership and
-    /// campaign by themselves. Ballots of the removed node would only preempt theirs.
+    /// campaign by themselves. A campaign of the removed node would only preempt their campaigns.
     pub(crate) fn campaign_instead(&mut self, from: NodeId, ballot: Ballot, since: Index, out: Out) {
         if ballot < self.promised {
             return self.answer_stale(from, out);

@@ -26,15 +26,15 @@ use crate::rules::Rules;
 /// peer, and treats further ones as not accepted.
 const MAX_AHEAD: usize = 64;
 
-/// The maximum number of no-ops proposed at a time for a peer whose disk has lost slots beyond the end of the
-/// leader's log. The peer must accept something in those slots before it promises again.
+/// A peer's disk may have lost slots beyond the end of the leader's log. The peer must accept values in those
+/// slots before it promises again, so the leader proposes no-ops there, at most this many at a time.
 const MAX_FILLED: u64 = 1024;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
     base: Leadership<Acceptor>,
-    /// The index of the leader's first no-op: once it is chosen, the leader knows every value that was chosen
-    /// before.
+    /// The index of the leader's first no-op. Once that no-op is chosen, the leader knows every value that
+    /// was chosen before it.
     pub caught_up: Index,
     /// A membership to be proposed once everything before it is chosen.
     pub change: Option<Membership>,
@@ -56,10 +56,11 @@ impl DerefMut for Leader {
     }
 }
 
-/// What a Paxos leader tracks for each peer, in addition to the shared [`Peer`].
+/// The state that a Paxos leader tracks for each peer, in addition to the [`Peer`] that all protocols use.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Acceptor {
-    /// The peer's disk has lost slots. The peer promises no ballot until it has accepted those slots anew.
+    /// True if the peer's disk has lost slots. The peer promises no ballot until it has accepted those slots
+    /// anew.
     pub has_lost_slots: bool,
     /// The slots that the peer has accepted beyond its first gap, as ascending, disjoint ranges.
     ahead: Vec<(Index, Index)>,
@@ -93,7 +94,8 @@ impl Acceptor {
 }
 
 impl Leader {
-    /// Starts a leadership. `others` are the other members, each with its commit index if it has promised.
+    /// Creates the state of a new leader. `others` are the other members, each with its commit index if that
+    /// member has promised this ballot.
     pub fn new(
         others: impl Iterator<Item = (NodeId, Option<Index>)>,
         commit: Index,
@@ -199,15 +201,15 @@ impl<R: Rules> Paxos<R> {
         if matched > last || upto > last || first > upto {
             return;
         }
-        // Acknowledging `matched` ends a probe, so two kinds of reply must not count. A reply with an
-        // unchanged `matched` that names slots beyond the pending probe answers an earlier message, not the
-        // probe. A reply with a lower `matched` than the leader has recorded is old, or comes from a peer
-        // that has restarted and forgotten what it acknowledged.
+        // While the leader probes for the peer's position, acknowledging `matched` ends the probe. Two kinds
+        // of reply must not end it. If `matched` is unchanged and the reply names slots beyond the probe, it
+        // answers an earlier message. If `matched` is lower than the leader has recorded, the reply is old,
+        // or the peer has restarted and forgotten what it acknowledged.
         let probing = peer.is_probing();
         let elsewhere = peer.state == ProgressState::Probe { paused: true } && first > peer.next;
         let answers = matched > peer.matched || matched == peer.matched && !elsewhere;
         let advanced = answers && (peer.acknowledged(matched) || probing);
-        // Links usually keep messages in order, so a gap suggests that slots were lost: probe for them.
+        // Links usually keep messages in order, so a gap suggests that proposals were lost: probe the peer.
         let gap = peer.extra.add(peer.matched, first, upto);
         if gap && peer.state == ProgressState::Replicate && peer.next > peer.matched.next() {
             peer.probe();
@@ -284,7 +286,7 @@ impl<R: Rules> Paxos<R> {
     }
 
     /// Proposes no-ops in the slots from the end of the leader's log up to `upto`. An acceptor whose disk has
-    /// lost those slots promises nothing until it has accepted something in them.
+    /// lost those slots makes no promises until it has accepted a value in each of them.
     fn fill_slots(&mut self, upto: Index, out: Out) {
         let last = self.slots.last().index;
         let RoleState::Leader(leader) = &self.state else { return };
@@ -332,7 +334,7 @@ impl<R: Rules> Paxos<R> {
             return false;
         }
         let (mut count, full) = self.slots.batch(next, config.max_message_bytes);
-        // End the batch where the next range begins that the peer has accepted out of order.
+        // If the peer has accepted a later range of slots out of order, end the batch before that range.
         let mut ahead = peer.extra.ahead.iter().map(|(from, _)| *from);
         if let Some(end) = ahead.find(|from| *from > next) {
             count = count.min((end - next) as usize);

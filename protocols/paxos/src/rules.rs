@@ -1,8 +1,8 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate from the core for two reasons: each is written next to the sentence of the paper it
-//! implements, and a simulator can run the same core with one rule broken, to prove that its checkers notice.
-//! Production runs [`Paper`], which overrides nothing.
+//! They are separate from the core for two reasons. Each rule stands next to the quotation from the paper
+//! that it implements. And a simulator can run the same core with one rule broken, to prove that its checkers
+//! notice. Production uses [`Paper`], which overrides nothing.
 //!
 //! PMS is Lamport's "Paxos Made Simple" (2001), PMMC is van Renesse and Altinbuken's "Paxos Made Moderately
 //! Complex" (2015).
@@ -14,42 +14,46 @@ use quorate_protocol::{Ballot, Entry, Index, Membership, NodeId, Random};
 /// keeps the round numbers from running out.
 const MAX_ROUNDS_LEFT_OUT: u64 = 64;
 
-/// The provided methods are the papers' rules; overriding one makes a known-bad variant.
+/// The safety rules of Paxos. The default methods follow the papers; overriding a method plants a bug.
 pub trait Rules {
     /// "If an acceptor receives a prepare request with number n greater than that of any prepare request to
-    /// which it has already responded, then it responds to the request with a promise" (PMS §2.2, phase 1b).
+    /// which it has already responded, then it responds to the request with a promise" ("Paxos Made Simple",
+    /// §2.2, phase 1b).
     fn may_promise(promised: Ballot, asked: Ballot) -> bool {
         asked > promised
     }
 
     /// "If an acceptor receives an accept request for a proposal numbered n, it accepts the proposal unless
-    /// it has already responded to a prepare request having a number greater than n" (PMS §2.2, phase 2b).
+    /// it has already responded to a prepare request having a number greater than n" ("Paxos Made Simple",
+    /// §2.2, phase 2b).
     fn may_accept(promised: Ballot, proposed: Ballot) -> bool {
         proposed >= promised
     }
 
-    /// With its promise, an acceptor must report "the highest-numbered proposal (if any) that it has
-    /// accepted" (PMS §2.2, phase 1b).
+    /// Returns true if an acceptor's promise reports "the highest-numbered proposal (if any) that it has
+    /// accepted", as "Paxos Made Simple" requires (§2.2, phase 1b).
     fn reports_accepted() -> bool {
         true
     }
 
-    /// Of the values reported for a slot, "the value of the highest-numbered proposal among the responses" is
-    /// proposed (PMS §2.2, phase 2a). Returns true if the value of `other` replaces that of `known`.
+    /// Returns true if `other` takes precedence over `known`, where both were reported for the same slot. The
+    /// leader must propose "the value of the highest-numbered proposal among the responses" ("Paxos Made
+    /// Simple", §2.2, phase 2a).
     fn outranks(other: &Entry, known: &Entry) -> bool {
         other.id.ballot > known.id.ballot
     }
 
     /// Returns whether a new leader closes a gap in the log by moving later values down. It must not, because
-    /// they may be chosen in their slots. A slot without a reported value gets a no-op instead (PMS §3).
+    /// those values may already be chosen in their slots. A slot without a reported value gets a no-op
+    /// instead ("Paxos Made Simple", §3).
     fn closes_gaps() -> bool {
         false
     }
 
-    /// Returns the round of a ballot to begin: "different proposers choose their numbers from disjoint sets"
-    /// and each "remembers (in stable storage) the highest-numbered proposal it has tried to issue" (PMS
-    /// §2.5). `promised` is that record on disk, because a proposer first promises each ballot to itself.
-    /// `seen`, the greatest round in any message received, is only in memory.
+    /// Returns the round of this node's next ballot. "Different proposers choose their numbers from disjoint
+    /// sets", and each "remembers (in stable storage) the highest-numbered proposal it has tried to issue"
+    /// ("Paxos Made Simple", §2.5). `promised` serves as that stored record, because a proposer first
+    /// promises each ballot to itself. `seen`, the greatest round in any message received, is only in memory.
     ///
     /// If `seen` is far ahead of `promised`, another proposer keeps beginning rounds that this node does not
     /// promise. That proposer may begin more of them before this node campaigns. So this node skips some
@@ -59,23 +63,24 @@ pub trait Rules {
         promised.round.max(seen).checked_add(1 + (missed / 4).min(MAX_ROUNDS_LEFT_OUT))
     }
 
-    /// Returns whether the nodes for which `promised` is true can elect a leader: they must intersect every
-    /// quorum that can have chosen anything (PMS §2.1; Howard and others, "Flexible Paxos", 2016).
+    /// Returns true if the nodes for which `promised` is true can elect a leader. They must intersect every
+    /// quorum that may have chosen a value ("Paxos Made Simple", §2.1; Howard and others, "Flexible Paxos",
+    /// 2016).
     fn has_election_quorum(membership: &Membership, promised: impl Fn(NodeId) -> bool) -> bool {
         membership.has_election_quorum(promised)
     }
 
-    /// Returns the commit index that a follower may adopt from its leader. It is capped at `matched`, up to
-    /// which the follower's slots are known to hold this leader's proposals. Later slots may hold other
-    /// values, accepted under a lesser ballot.
+    /// Returns the commit index that a follower may adopt from its leader. It is capped at `matched`, because
+    /// only the slots up to there are known to hold this leader's proposals. Later slots may hold other
+    /// values, accepted under a lower ballot.
     fn follower_commit(commit: Index, matched: Index) -> Index {
         commit.min(matched)
     }
 
-    /// Returns whether an acceptor whose disk has lost entries refuses to promise until all of them are
-    /// chosen or accepted anew. A promise must report what was accepted, and the acceptor no longer knows
-    /// that ("Paxos Made Live", 2007, §5.1: such a replica "participates in Paxos as a non-voting member"
-    /// until then).
+    /// Returns whether an acceptor stops making promises after its disk has lost entries. It must stop until
+    /// all lost entries are chosen or accepted anew, because a promise must report what was accepted, and the
+    /// acceptor no longer knows that. Until then it "participates in Paxos as a non-voting member" ("Paxos
+    /// Made Live", 2007, §5.1).
     fn counts_lost_entries() -> bool {
         true
     }
@@ -114,8 +119,8 @@ pub trait Rules {
         true
     }
 
-    /// A leader that transfers its leadership has no lease any more, because acceptors do not refuse the
-    /// target's campaign.
+    /// Returns true if a leader gives up its lease when it transfers its leadership. It must, because
+    /// acceptors let the chosen successor campaign even during the lease.
     fn revokes_lease_on_transfer() -> bool {
         true
     }
@@ -126,9 +131,10 @@ pub trait Rules {
         current.enter_joint(target)
     }
 
-    /// A membership is proposed only when everything before it is chosen: `last` is the last slot proposed,
-    /// and `caught_up` is the slot of the leader's first no-op. Otherwise a membership that was accepted far
-    /// ahead in the log, but not chosen, could reappear after later changes (see module `change`).
+    /// Returns true if the leader may propose a new membership, which requires that all earlier slots are
+    /// chosen. Otherwise a membership that was accepted far ahead in the log, but not chosen, could reappear
+    /// after later changes (see module `change`). `last` is the last slot proposed, and `caught_up` is the
+    /// slot of the leader's first no-op.
     fn may_change(commit: Index, last: Index, caught_up: Index) -> bool {
         commit == last && commit >= caught_up
     }

@@ -15,8 +15,8 @@ use alloc::vec::Vec;
 
 use quorate_protocol::{Ballot, Entry, Index, LogId, Run};
 
-/// How many slots past its first hole an acceptor stores entries. It drops entries further ahead, and the
-/// leader sends them again later.
+/// An acceptor stores entries up to this many slots past the first hole in its log. It drops entries further
+/// ahead, and the leader sends them again later.
 pub(crate) const WINDOW: u64 = 1 << 20;
 
 /// The accepted entries after the *base*, which is the last entry that was compacted or covered by a
@@ -42,12 +42,12 @@ impl Slots {
         self.base
     }
 
-    /// Returns the last slot that follows the base without a hole.
+    /// Returns the index of the last slot before the first hole.
     pub fn dense(&self) -> Index {
         self.base.index + self.run.entries().len() as u64
     }
 
-    /// Returns the last entry held, or the base.
+    /// Returns the id of the last stored entry. If there is none, returns the id of the last compacted entry.
     pub fn last(&self) -> LogId {
         let beyond = self.beyond.last_key_value().map(|(_, entry)| entry);
         beyond.or(self.run.entries().back()).map_or(self.base, |entry| entry.id)
@@ -66,14 +66,14 @@ impl Slots {
         self.get(index).map(|entry| entry.id.ballot)
     }
 
-    /// Returns true if the slot at `index` can be filled. It must be after the base, and at most [`WINDOW`]
-    /// slots beyond the last slot that follows the base without a hole.
+    /// Returns true if the slot at `index` can be filled. It must come after the last compacted entry, and at
+    /// most [`WINDOW`] slots after the last slot before the first hole.
     pub fn within(&self, index: Index) -> bool {
         index > self.base.index && index.0 - self.base.index.0 <= self.run.entries().len() as u64 + WINDOW
     }
 
     /// Stores the entry in its slot, replacing any entry there. Returns false, and stores nothing, if the
-    /// slot is purged or beyond the window.
+    /// slot has been compacted or is more than `WINDOW` slots past the first hole.
     pub fn put(&mut self, entry: Entry) -> bool {
         let index = entry.id.index;
         if !self.within(index) {
@@ -111,8 +111,8 @@ impl Slots {
         self.run.batch(from.0.saturating_sub(self.base.index.0 + 1) as usize, max_bytes)
     }
 
-    /// Drops all entries up to and including `id`, which becomes the base even if that entry was never stored
-    /// here. Later slots stay.
+    /// Drops all entries up to and including `id`, and keeps later slots. `id` becomes the base (the last
+    /// compacted entry), even if that entry was never stored here.
     pub fn purge(&mut self, id: LogId) {
         let gone = id.index.0.saturating_sub(self.base.index.0).min(self.run.entries().len() as u64) as usize;
         self.run.purge(gone);
@@ -146,7 +146,7 @@ mod tests {
         Entry { id, kind: EntryKind::Command, data: alloc::vec![7; len].into() }
     }
 
-    /// Compares the slots with a plain map, across puts in any order and purges.
+    /// Applies random puts and purges to the slots and to a plain map, and compares the two.
     #[test]
     fn slots_are_a_map_after_a_base() {
         let mut random = Random::new(5);

@@ -334,7 +334,7 @@ impl Reader {
         }
     }
 
-    /// Reads what [`Writer::flags`] wrote; the other bits must be 0.
+    /// Reads the booleans that [`Writer::flags`] wrote. Fails if any unused bit of the byte is set.
     pub fn flags<const N: usize>(&mut self) -> Result<[bool; N], Malformed> {
         let byte = self.u8()?;
         if u32::from(byte) >> N != 0 {
@@ -343,8 +343,8 @@ impl Reader {
         Ok(core::array::from_fn(|bit| byte & (1 << bit) != 0))
     }
 
-    /// Reads what [`Writer::bytes`] and [`Writer::slice`] wrote. The result shares the input buffer, unless
-    /// the reader was created by `Reader::copying`.
+    /// Reads bytes that [`Writer::bytes`] or [`Writer::slice`] wrote. The result shares the input buffer,
+    /// unless the reader was created by `Reader::copying`.
     pub fn bytes(&mut self) -> Result<Bytes, Malformed> {
         let len = self.u32()? as usize;
         if len > self.input.len() {
@@ -354,8 +354,8 @@ impl Reader {
         Ok(if self.is_copying { Bytes::copy_from_slice(&bytes) } else { bytes })
     }
 
-    /// Reads what [`Writer::list`] wrote. A count above the number of remaining bytes is rejected, because
-    /// every item takes at least one byte.
+    /// Reads a list that [`Writer::list`] wrote. A count above the number of remaining bytes is rejected,
+    /// because every item takes at least one byte.
     pub fn list<T: Decode>(&mut self) -> Result<Vec<T>, Malformed> {
         let count = self.u32()? as usize;
         if count > self.input.len() {

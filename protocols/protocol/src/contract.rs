@@ -43,14 +43,15 @@ pub struct Config {
     pub election_ticks: u32,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: u32,
-    /// The maximum bytes of entries in one message (one entry always fits).
+    /// The maximum total size of the entries in one message, in bytes. A single entry is sent even if it is
+    /// larger.
     pub max_message_bytes: usize,
     /// The maximum number of messages with entries in flight to one peer.
     pub max_inflight: usize,
     /// The maximum bytes of entries that are proposed but not committed. Further proposals are dropped.
     pub max_uncommitted_bytes: usize,
-    /// A leader transfers its leadership to a voter of higher priority once that voter has caught up. 0 for
-    /// no preference.
+    /// This replica's priority as leader; 0 means no preference. A leader transfers its leadership to a voter
+    /// of higher priority once that voter has caught up.
     pub priority: u8,
     /// Enables reads by lease, provided that the tick rates of any two replicas differ by at most this
     /// percentage. Must be the same in the whole group. The host must then deliver all overdue ticks before
@@ -147,14 +148,15 @@ pub enum Role {
 pub enum Effect<M> {
     /// Make these operations durable, in order, then report [`Event::Durable`].
     Write { seq: Seq, ops: Vec<WriteOp> },
-    /// Send a message once the write `after` is durable. May be lost, delayed, repeated.
+    /// Send a message once the write `after` is durable. The message may be lost, delayed or duplicated.
     Send {
         to: NodeId,
         message: M,
         /// The write that the message must wait for; 0 for none.
         after: Seq,
     },
-    /// Entries up to here are chosen; apply them. Read them with [`Consensus::entries`] before the next step.
+    /// The entries up to this index are committed, and the host must apply them. It must read them with
+    /// [`Consensus::entries`] before the next step.
     Commit(Index),
     /// The read may be served once the state machine has applied up to `index`.
     ReadReady { id: ReadId, index: Index },
@@ -210,8 +212,8 @@ pub struct Status {
     pub commit: Index,
     /// The membership in force, committed or not.
     pub membership: Membership,
-    /// The last entry that the replica is known to have held. It is after `last` while entries that the disk
-    /// has lost are not restored yet.
+    /// The last entry that the replica is known to have ever held. If the disk has lost entries that are not
+    /// restored yet, this entry lies beyond `last`.
     pub held: LogId,
     /// The replica's disk has lost entries, and it does not campaign until they are restored.
     pub repairing: bool,
@@ -239,10 +241,11 @@ impl Violation {
 /// Differences between protocols that checkers and other observers must know about. Hosts can ignore them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caps {
-    /// Slots may be filled out of order and an entry's ballot is rewritten in place (Paxos). Then logs have
-    /// holes, the same entry has different ballots at different replicas, and a round may have several
-    /// leaders, each with a ballot of its own. Otherwise an entry's id determines its content and all that
-    /// precedes it, and a round has one leader.
+    /// True if slots may be filled out of order and an entry's ballot is rewritten in place, as in Paxos.
+    /// Logs can then have holes, and the same entry can have different ballots at different replicas. A round
+    /// may also have several leaders, each with its own ballot.
+    ///
+    /// If false, an entry's id determines its content and all earlier entries, and a round has one leader.
     pub sparse_log: bool,
 }
 
@@ -264,7 +267,7 @@ pub trait Consensus: Sized {
     /// Returns the entries in `from..=upto`, which must be in the log.
     fn entries(&self, from: Index, upto: Index) -> Vec<Entry>;
 
-    /// Returns the entry at which the attached snapshot must end, if the message carries a snapshot.
+    /// If the message carries a snapshot, returns the id of the last entry that the snapshot must cover.
     fn carries_snapshot(message: &Self::Message) -> Option<LogId>;
 
     fn status(&self) -> Status;

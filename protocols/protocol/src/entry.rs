@@ -16,7 +16,8 @@ use crate::membership::Membership;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EntryKind {
-    /// Carries nothing. A new leader appends one, and Paxos also fills holes with them.
+    /// Carries nothing. A new leader appends such an entry, and Paxos also uses them to fill holes in the
+    /// log.
     Noop,
     /// Carries a command of the state machine.
     Command,
@@ -85,11 +86,11 @@ pub enum WriteOp {
     Append(Vec<Entry>),
     /// Drop the entries after this index.
     Truncate(Index),
-    /// Store these entries, which ascend but may have gaps. Each replaces the content of its own slot, and
-    /// nothing else. Slots that were never put are holes.
+    /// Store these entries. Their indexes ascend, but may have gaps. Each entry replaces the content of its
+    /// own slot, and nothing else. A slot that has never been written is a hole.
     Put(Vec<Entry>),
-    /// A snapshot has brought the state machine to `id`. The whole log is dropped, before and after that
-    /// entry.
+    /// A snapshot has brought the state machine to `id`. The whole log is dropped, including any entries
+    /// after `id`.
     Reset {
         /// The last entry the snapshot covers.
         id: LogId,
@@ -108,7 +109,8 @@ pub struct Recovered {
     pub promised: Ballot,
     /// See [`WriteOp::Meta`].
     pub joined: Ballot,
-    /// The entry before the first of `entries`: the last one purged or covered by a snapshot.
+    /// The id of the entry just before `entries`. It is the last entry that was purged, or that a snapshot
+    /// covers.
     pub base: LogId,
     /// The log, ascending, after `base.index`; dense unless it was written by [`WriteOp::Put`].
     pub entries: Vec<Entry>,
@@ -117,10 +119,10 @@ pub struct Recovered {
     pub applied: LogId,
     /// The membership at `applied`. It is empty if none was recorded yet; `Config::voters` is then in force.
     pub membership: Membership,
-    /// The last entry the log is known to have held durably, ordered by (round, index). If it is after the
-    /// last of `entries`, the entries in between are damaged and must be restored by the peers. Until then
-    /// the replica does not campaign, and it votes as if its log ended with this entry, because a quorum that
-    /// committed those entries may have included this replica.
+    /// The greatest entry, by (round, index), that is known to have been durable in the log. If it is after
+    /// the last of `entries`, the entries in between are damaged and must be restored by the peers. Until
+    /// then the replica does not campaign, and it votes as if its log ended with this entry, because a quorum
+    /// that committed those entries may have included this replica.
     ///
     /// A log written by [`WriteOp::Put`] uses this field differently. It is zero unless damage has been found
     /// in the log. After damage it combines the greatest ballot and the greatest index that the log had held,

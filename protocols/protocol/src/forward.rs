@@ -41,10 +41,10 @@ const MAX_AGE_ELECTIONS: u32 = 6;
 /// Identifies a forwarded message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ForwardId {
-    /// The round of the leadership that the message is addressed to.
+    /// The round of the leader to which the message is addressed.
     pub round: u64,
-    /// Identifies the stream: the messages from one sender to one leadership. A sender that has restarted, or
-    /// forwards to another leadership, uses a new id.
+    /// Identifies the stream: the messages from one sender to one leader in one round. A sender uses a new id
+    /// after a restart, and whenever the leader or the round changes.
     pub stream: u64,
     /// Counts the messages of the stream, from 1.
     pub number: u64,
@@ -58,7 +58,7 @@ fn total_bytes(proposals: &[Bytes]) -> usize {
 #[derive(Clone, Debug)]
 pub struct Forwards {
     next_stream: u64,
-    /// One stream for each leadership, the current one last.
+    /// One stream for each pair of a leader and its round. The current one comes last.
     streams: VecDeque<Stream>,
     /// Bytes of proposals that are not acknowledged.
     bytes: usize,
@@ -66,7 +66,7 @@ pub struct Forwards {
     now: u32,
 }
 
-/// The messages forwarded to one leadership.
+/// The messages forwarded to one leader in one round.
 #[derive(Clone, Debug)]
 struct Stream {
     leader: NodeId,
@@ -195,7 +195,8 @@ impl Forwards {
             let heartbeats = if stream.is_present { RETRY_HEARTBEATS } else { 1 };
             if was_present != stream.is_present || stream.waited >= heartbeats * config.heartbeat_ticks {
                 stream.waited = 0;
-                // A former leader needs one message only: the reply says how far it has taken the stream.
+                // A former leader needs one message only: its reply says which messages of the stream it has
+                // proposed.
                 let max_bytes = if stream.is_present { RETRY_MESSAGES * config.max_message_bytes } else { 0 };
                 again.extend(stream.messages(max_bytes));
             }
@@ -259,7 +260,8 @@ impl TakenForwards {
 
     /// Handles proposals that another node has forwarded. `can_take` is `None` if this node does not lead,
     /// and `Some(false)` if it leads but accepts no proposals now. Returns whether the caller must propose
-    /// them, and the reply to send, if any. After `(false, None)` the sender will resend them.
+    /// them, and the reply to send, if any. If the result is `(false, None)`, the sender will resend the
+    /// proposals.
     pub fn receive(
         &mut self,
         from: NodeId,

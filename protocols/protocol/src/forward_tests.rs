@@ -16,7 +16,8 @@ fn commands(text: &'static str) -> Vec<Bytes> {
     vec![Bytes::from_static(text.as_bytes())]
 }
 
-/// A sender and a leader of round 1, with the proposals that the leader has taken.
+/// A node that forwards proposals, and the leader of round 1 that receives them. `proposed` holds the
+/// proposals that the leader has accepted.
 struct Pair {
     sender: Forwards,
     leader: TakenForwards,
@@ -47,7 +48,7 @@ impl Pair {
         answer
     }
 
-    /// Delivers a reply to the sender, and returns the proposals that it must propose again.
+    /// Delivers a reply to the sender, and returns the proposals that the sender must submit again.
     fn answer(&mut self, message: ClientMessage) -> Vec<Bytes> {
         let ClientMessage::ForwardReply { upto, is_over } = message else {
             panic!("{message:?} is not an answer")

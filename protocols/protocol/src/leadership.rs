@@ -1,9 +1,9 @@
-//! A leader's state, whatever the protocol: its peers' progress, its own writes under way, the reads and
-//! proposals it has taken, its lease, and the transfer of its leadership.
+//! The state that a leader keeps in every protocol: its peers' progress, its own writes in progress, the
+//! reads and proposals that it has accepted, its lease, and the transfer of its leadership.
 //!
 //! `Leadership` sends no messages itself: a core asks it what is due, and then sends the messages of its
-//! protocol. Elections, accepting entries, catching up, and the decision which entries commit are left to
-//! each protocol.
+//! protocol. Each protocol has its own code for elections, for accepting entries, for catching up, and for
+//! deciding which entries are committed.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -202,8 +202,9 @@ impl<X> Leadership<X> {
         self.lease.is_valid(node.lease.now(), ticks, confirmed)
     }
 
-    /// Queues a read for the next round of heartbeats. If the queue is full, a read of the leader itself
-    /// fails at once, and a follower's read times out at the follower.
+    /// Queues a read for the next round of heartbeats. If the queue is full, a read that the leader itself
+    /// has requested fails at once. A read that a follower has requested is dropped, and times out at the
+    /// follower.
     pub fn queue_read<M>(&mut self, leader: NodeId, read: PendingRead, out: &mut Effects<M>) {
         if !self.reads.queue(read) && read.0 == leader {
             out.push(Effect::ReadFailed(ReadId(read.1)));
@@ -237,10 +238,10 @@ impl<X> Leadership<X> {
         to != leader && membership.is_voter(to) && self.transfer.begin(to)
     }
 
-    /// Returns the target of the transfer once the target has the leader's log up to `last`. The target is
-    /// returned only once, and the caller must then ask it to campaign. If `revoke_lease` is true, the
-    /// leader's lease ends here, because voters accept the target's campaign despite their promise to the
-    /// leader.
+    /// Returns the target of the leadership transfer as soon as it has the leader's log up to `last`. The
+    /// target is returned only once, and the caller must then ask it to campaign. If `revoke_lease` is true,
+    /// the leader's read lease ends here: voters will vote for the target even if they have promised the
+    /// leader to refuse other candidates.
     pub fn ready_transfer_target(&mut self, last: Index, revoke_lease: bool) -> Option<NodeId> {
         let peers = &self.peers;
         let is_ready = |id| peers.get(&id).is_some_and(|peer| peer.counts && peer.matched == last);
@@ -289,8 +290,8 @@ impl<X> Leadership<X> {
     }
 }
 
-/// Hashes everything except the writes in progress. Their sequence numbers must be hashed relative to the
-/// node's last durable write, which [`Leadership::hash_writing`] does.
+/// Hashes everything except the writes in progress. [`Leadership::hash_writing`] hashes those separately,
+/// because their sequence numbers must be taken relative to the node's last durable write.
 impl<X: Hash> Hash for Leadership<X> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.peers, self.own, self.uncommitted_bytes, self.heartbeat_elapsed).hash(state);

@@ -68,8 +68,9 @@ pub struct VoterLease {
 }
 
 impl VoterLease {
-    /// Creates the state of a voter that has just started. If `keeps_promises` is true, it refuses all
-    /// candidates at first, until any promise that it may have given before the restart has expired.
+    /// Creates the state of a voter that has just started. Before a restart, the voter may have promised a
+    /// leader to refuse other candidates. So if `keeps_promises` is true, it refuses all candidates until any
+    /// such promise has expired.
     pub fn new(config: &Config, keeps_promises: bool) -> Self {
         let promised_ticks = u64::from(config.election_ticks);
         let promise = match keeps_promises {
@@ -92,21 +93,21 @@ impl VoterLease {
         self.clock += 1;
     }
 
-    /// Promises to refuse all candidates but `leader` for an election timeout. Called when a heartbeat of
-    /// `leader` is answered.
+    /// Promises to refuse all candidates except `leader` for one election timeout. Called when this voter
+    /// answers a heartbeat from `leader`.
     pub fn promise_to(&mut self, leader: NodeId) {
         if self.enabled {
             self.promise = Promise { to: Some(leader), until: self.clock + self.promised_ticks };
         }
     }
 
-    /// Returns the ticks until the promise expires.
+    /// Returns the number of ticks until this voter's promise to refuse other candidates expires.
     pub fn remaining_ticks(&self) -> u32 {
         let ticks = if self.enabled { self.promise.until.saturating_sub(self.clock) } else { 0 };
         ticks.try_into().unwrap_or(u32::MAX)
     }
 
-    /// Returns true if a promise forbids voting for `candidate`.
+    /// Returns true if this voter has promised to refuse `candidate`, and the promise has not expired.
     pub fn forbids(&self, candidate: NodeId) -> bool {
         self.enabled && self.clock < self.promise.until && self.promise.to != Some(candidate)
     }

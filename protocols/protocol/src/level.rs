@@ -52,8 +52,8 @@ crate::layout!(struct Levels { min, max });
 
 /// Returns the level to which the cluster can be raised now, if any.
 ///
-/// `members` has the levels that each member supports, learners included; `None` for one that does not
-/// answer, which may run any release.
+/// `members` has the levels that each member supports, learners included. It has `None` for a member that
+/// does not answer, and so may be running any release.
 pub fn next(level: u32, members: impl IntoIterator<Item = Option<Levels>>) -> Option<u32> {
     let next = level + 1;
     let can = |levels: Option<Levels>| levels.is_some_and(|levels| levels.have(next));

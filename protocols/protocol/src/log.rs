@@ -1,13 +1,13 @@
-//! The part of the log a core holds in memory: everything after the last purged entry, the memberships in
-//! those entries, and which entries the disk has lost.
+//! The part of the log that a core holds in memory: all entries after the last purged entry, the memberships
+//! in those entries, and a record of which entries the disk has lost.
 //!
 //! Lost entries are restored by ordinary replication, which also resends all entries after them. Fetching
-//! only the lost ones would save bytes, but would need extra message types, and a log with holes.
+//! only the lost entries would save bytes, but would need extra message types, and a log with holes.
 //!
 //! # Invariants
 //!
-//! 1. Entries are dense: the one at position i has index `base.index + 1 + i`.
-//! 2. Ballots' rounds never decrease along the log.
+//! 1. Entries are dense: the entry at position i has index `base.index + 1 + i`.
+//! 2. The rounds of the entries' ballots never decrease along the log.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -18,18 +18,18 @@ use crate::ids::{Ballot, Index, LogId};
 use crate::membership::{Membership, Memberships};
 use crate::run::Run;
 
-/// The entries, without gaps, that follow the *base*: the last entry that was purged or covered by a
-/// snapshot.
+/// A run of consecutive entries. They follow the *base*, which is the last entry that was purged or covered
+/// by a snapshot.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Log {
     base: LogId,
     run: Run,
     members: Memberships,
-    /// The last entry that the log held before the disk lost entries. Zero if nothing is lost, or once the
-    /// log is restored that far.
+    /// The last entry that the log held before the disk lost entries. It is zero if nothing is lost, and
+    /// becomes zero once the log is restored that far.
     ///
-    /// Only recovery sets this field; appending entries does not advance it. Otherwise it would point beyond
-    /// the end of the log after a truncation, and the truncated entries would look lost.
+    /// Only recovery sets this field. If appending entries advanced it, it would point beyond the end of the
+    /// log after a truncation, and the truncated entries would look lost.
     lost: LogId,
     violation: Option<Violation>,
 }
@@ -62,22 +62,24 @@ impl Log {
         self.base
     }
 
-    /// Returns the last entry, or the base if the log is empty.
+    /// Returns the id of the last entry, or the base if the log is empty.
     pub fn last(&self) -> LogId {
         self.run.entries().back().map_or(self.base, |entry| entry.id)
     }
 
-    /// Returns true if the disk has lost entries that this log held, and they have not come back.
+    /// Returns true if the disk has lost entries of this log, and they have not been restored yet.
     pub fn has_lost_entries(&self) -> bool {
         self.lost.recency() > self.last().recency()
     }
 
-    /// Returns the last entry this log is known to have held, even if the disk has lost it.
+    /// Returns the id of the last entry that this log is known to have held, even if the disk has lost that
+    /// entry.
     pub fn last_known_id(&self) -> LogId {
         if self.has_lost_entries() { self.lost } else { self.last() }
     }
 
-    /// Returns the membership in force: that of the last entry which carries one, committed or not.
+    /// Returns the membership in force. It comes from the last membership entry in the log, whether or not
+    /// that entry is committed.
     pub fn membership(&self) -> &Membership {
         self.members.current()
     }
@@ -91,7 +93,8 @@ impl Log {
         self.violation
     }
 
-    /// Returns the ballot of the entry at `index`, if that entry is held or is the base.
+    /// Returns the ballot of the entry at `index`, if the log contains that entry or `index` is the log's
+    /// base.
     pub fn ballot(&self, index: Index) -> Option<Ballot> {
         if index == self.base.index {
             return Some(self.base.ballot);
@@ -108,13 +111,13 @@ impl Log {
         self.ballot(id.index) == Some(id.ballot)
     }
 
-    /// Returns the entry at `index`, if held.
+    /// Returns the entry at `index`, if the log contains it.
     pub fn get(&self, index: Index) -> Option<&Entry> {
         let at = index.0.checked_sub(self.base.index.0 + 1)?;
         self.run.entries().get(usize::try_from(at).ok()?)
     }
 
-    /// Returns the entries in `from..=upto`, clipped to those that are held.
+    /// Returns those entries in `from..=upto` that the log contains.
     pub fn range(&self, from: Index, upto: Index) -> impl Iterator<Item = &Entry> {
         let end = upto.0.saturating_sub(self.base.index.0) as usize;
         let end = end.min(self.run.entries().len());
@@ -131,7 +134,7 @@ impl Log {
         self.run.batch(self.position(from), max_bytes)
     }
 
-    /// Adds an entry at the end; a membership that it carries is in force from now on.
+    /// Adds an entry at the end. If the entry carries a membership, that membership is in force from now on.
     pub fn push(&mut self, entry: Entry) {
         let last = self.last();
         assert_eq!(entry.id.index, last.index.next(), "entries are appended densely");
@@ -168,14 +171,14 @@ impl Log {
         Some(vec![WriteOp::Purge { id }])
     }
 
-    /// Forgets everything; the log now follows `base`, where `membership` is in force.
+    /// Drops all entries, and restarts the log after `base`, with `membership` in force.
     pub fn reset(&mut self, base: LogId, membership: Membership) {
         (self.base, self.run, self.members) = (base, Run::default(), Memberships::new(membership));
         self.forget_restored();
     }
 
-    /// Returns the last entry at or before `index` whose round is at most `round`, or the base if there is
-    /// none. When two logs conflict, that is the next entry to compare.
+    /// Searches backwards from `index`, and returns the first entry found with a round of at most `round`.
+    /// Returns the base if there is none. When two logs conflict, the result is the next entry to compare.
     pub fn last_at_or_below(&self, index: Index, round: u64) -> LogId {
         let mut at = index.min(self.last().index).max(self.base.index);
         while let Some(ballot) = self.ballot(at) {

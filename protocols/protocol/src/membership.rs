@@ -28,17 +28,17 @@ use crate::quorum::Voters;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Membership {
     voters: Voters,
-    /// The voters of the configuration being left; empty unless joint.
+    /// During a joint membership change, the voters of the old configuration. Otherwise empty.
     outgoing: Voters,
     learners: BTreeSet<NodeId>,
     /// The number of voters that must accept a value; 0 for a majority. Raft and Zab support only 0.
     write_quorum: u32,
-    /// The write quorum of the configuration being left.
+    /// During a joint membership change, the write quorum of the old configuration.
     outgoing_write_quorum: u32,
 }
 
 impl Membership {
-    /// Creates a membership that is not joint. Learners that are voters too are left out.
+    /// Creates a membership that is not joint. A node that is in both lists becomes only a voter.
     pub fn new(voters: impl IntoIterator<Item = NodeId>, learners: impl IntoIterator<Item = NodeId>) -> Self {
         let voters = Voters::new(voters.into_iter().collect());
         let learners = learners.into_iter().filter(|node| !voters.contains(*node)).collect();
@@ -152,9 +152,9 @@ impl Membership {
             && (self.outgoing.is_empty() || enough(&self.outgoing, self.outgoing_write_quorum))
     }
 
-    /// Returns how many further failures the group survives, if only the voters for which `holds` is true are
-    /// up. Whichever of them fail, the rest must still be able to elect a leader and choose a value. Returns
-    /// `None` if too few voters are up even now.
+    /// Returns how many further failures the group can survive. `holds` says which voters are up now. The
+    /// group survives if the remaining voters can still elect a leader and choose a value, no matter which
+    /// voters fail. Returns `None` if too few voters are up already.
     pub fn tolerance(&self, holds: impl Fn(NodeId) -> bool) -> Option<usize> {
         let spare = |voters: &Voters, write| {
             let needed = voters.write_quorum(write).max(voters.election_quorum(write));
@@ -168,8 +168,8 @@ impl Membership {
         }
     }
 
-    /// Returns the largest `v` such that, in each configuration, a majority of the voters has a `value` of at
-    /// least `v`. Returns `None` without voters.
+    /// Returns the largest value that a majority of the voters has reached or exceeded, in each
+    /// configuration. `value` gives each voter's value. Returns `None` if there are no voters.
     pub fn reached<T: Ord>(&self, value: impl Fn(NodeId) -> T) -> Option<T> {
         let new = self.voters.reached(&value)?;
         match self.outgoing.reached(&value) {
@@ -186,7 +186,7 @@ impl Membership {
     /// Decodes a membership from the content of a `Config` entry.
     ///
     /// # Errors
-    /// The bytes do not encode a membership.
+    /// Fails if the bytes do not encode a membership.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, Malformed> {
         Reader::whole(bytes)
     }
@@ -216,8 +216,9 @@ impl Decode for Membership {
     }
 }
 
-/// Tracks the memberships that the entries of a log carry. Slots may be filled in any order and overwritten
-/// (Paxos). The membership in force is that of the last slot which carries one, committed or not.
+/// Tracks the memberships that the entries of a log carry. Slots may be filled in any order and overwritten,
+/// as in Paxos. The membership in force comes from the last slot that carries a membership, whether or not
+/// that slot is committed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Memberships {
     /// The membership where the log begins.
@@ -242,16 +243,16 @@ impl Memberships {
         self.later.last_key_value().map_or(Index(0), |(index, _)| *index)
     }
 
-    /// Returns true if `node` is a voter in the membership in force at `index`, or in a later one. With the
-    /// commit index as `index`, these are the memberships that other nodes may still be using.
+    /// Returns true if `node` is a voter in the membership in force at `index`, or in any later membership.
+    /// If `index` is the commit index, this covers all memberships that other nodes may still be using.
     pub fn has_voter_since(&self, index: Index, node: NodeId) -> bool {
         let at = self.later.range(..=index).next_back().map_or(&self.base, |(_, membership)| membership);
         let mut later = self.later.range(index.next()..);
         at.is_voter(node) || later.any(|(_, membership)| membership.is_voter(node))
     }
 
-    /// Returns the membership that would be in force if these entries replaced the contents of their slots,
-    /// and the index of the entry that carries it; 0 if none does.
+    /// Returns the membership that would be in force if `entries` were written to their slots in the log.
+    /// Also returns the index of the entry that carries this membership, or 0 if no entry carries it.
     pub fn with(&self, entries: &BTreeMap<Index, Entry>) -> (Membership, Index) {
         let new = entries.iter().rev().find_map(|(index, entry)| Some((*index, entry.membership()?)));
         let old = self.later.iter().rev().find(|(index, _)| !entries.contains_key(index));
@@ -278,8 +279,8 @@ impl Memberships {
         self.later.split_off(&index);
     }
 
-    /// Records that the log now begins after `index`. The last membership committed up to there becomes the
-    /// base.
+    /// Records that the log now begins after `index`. The last membership at or before `index` becomes
+    /// `base`.
     pub fn purge(&mut self, index: Index) {
         let later = self.later.split_off(&index.next());
         if let Some((_, membership)) = core::mem::replace(&mut self.later, later).pop_last() {
@@ -287,7 +288,8 @@ impl Memberships {
         }
     }
 
-    /// Records that the log now begins after `index`, where `base` is in force; later entries stay.
+    /// Records that the log now begins after `index`, and that `base` is the membership at that index. The
+    /// memberships of later entries are kept.
     pub fn install(&mut self, index: Index, base: Membership) {
         self.later = self.later.split_off(&index.next());
         self.base = base;
@@ -317,8 +319,8 @@ mod tests {
         assert_eq!(Membership::from_bytes(joint.to_bytes()), Ok(joint));
     }
 
-    /// Every election quorum intersects every write quorum, also across a change of the membership and of the
-    /// quorums.
+    /// Every election quorum intersects every write quorum, even while the members and the quorum sizes
+    /// change.
     #[test]
     fn election_quorums_intersect_write_quorums() {
         let group = nodes(&[1, 2, 3, 4, 5]);

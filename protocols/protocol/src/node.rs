@@ -17,7 +17,8 @@ use crate::membership::Membership;
 use crate::random::Random;
 use crate::reads::FollowerReads;
 
-/// Draws an election timeout in ticks from [`Config::election_ticks`].
+/// A function that picks a random election timeout, in ticks. Its first argument is
+/// [`Config::election_ticks`].
 pub type DrawTimeout = fn(u32, &mut Random) -> u32;
 
 #[derive(Clone, Debug)]
@@ -35,9 +36,10 @@ pub struct Node {
     pub unreachable: bool,
     /// This voter's promise not to elect another node while its leader serves reads under a lease.
     pub lease: VoterLease,
-    /// The number of the last write requested.
+    /// The sequence number of the last write that was requested.
     pub seq: Seq,
-    /// The last write of [`WriteOp::Meta`]; messages that depend on a vote or promise wait for it.
+    /// The sequence number of the last write that contained a [`WriteOp::Meta`]. Messages that depend on a
+    /// vote or promise wait until this write is durable.
     pub meta_seq: Seq,
     pub durable: Seq,
     /// The changes that must be made on disk after a restart. They are requested at the first step.
@@ -52,8 +54,8 @@ pub struct Node {
 
 impl Node {
     /// Creates a follower in `round` that has applied everything up to `commit`. `recovery` is written at the
-    /// first step. `first_read_token` maps a random number to the start of the [`FollowerReads`] tokens; it
-    /// is a parameter so that a test can plant a bug there.
+    /// first step. `first_read_token` maps a random number to the first of the tokens that identify requests
+    /// in [`FollowerReads`]. It is a parameter so that a test can plant a bug there.
     pub fn new(
         config: Config,
         mut random: Random,
@@ -233,7 +235,8 @@ impl Node {
 }
 
 /// Proposals on their way to the leader; see [`forward`](crate::forward). In these methods, `stamp` is the
-/// term, ballot or epoch that the protocol's messages carry, and `round` is the same as a plain number.
+/// term, ballot or epoch that the protocol's messages carry, and `round` is that stamp converted to a plain
+/// number.
 impl Node {
     /// Sends proposals to the leader, or drops them if none is known.
     pub fn forward<S, M: From<(S, ClientMessage)>>(
@@ -252,8 +255,9 @@ impl Node {
     }
 
     /// Handles a message about forwarded proposals. `can_take` is `None` if this node does not lead, and
-    /// `Some(false)` if it leads but accepts no proposals now. Returns the proposals that the caller must
-    /// propose now: newly forwarded ones, or this node's own that a former leader did not accept.
+    /// `Some(false)` if it leads but accepts no proposals now. Returns what the caller must propose now:
+    /// either newly forwarded proposals, or proposals that this node had forwarded and a former leader did
+    /// not accept.
     pub fn receive_forwarding<S, M: From<(S, ClientMessage)>>(
         &mut self,
         stamp: S,
@@ -274,8 +278,8 @@ impl Node {
         }
     }
 
-    /// Resends forwarded proposals that may be lost, and acknowledges those that were taken. Must be called
-    /// on every tick.
+    /// Resends forwarded proposals that may have been lost. On a leader, acknowledges the forwarded proposals
+    /// that it has accepted. Must be called on every tick.
     pub fn tick_forwards<S: Copy, M: From<(S, ClientMessage)>>(
         &mut self,
         (stamp, round): (S, u64),
@@ -308,7 +312,8 @@ fn send<S, M: From<(S, ClientMessage)>>(to: NodeId, message: (S, ClientMessage))
 
 /// Linearizable reads: asking the leader for a read index, and answering as the leader.
 impl Node {
-    /// Asks the leader for the index of a read; the read fails if no leader is known.
+    /// Asks the leader for a read index: the log index that must be applied before the read is served. The
+    /// read fails if no leader is known.
     pub fn ask_read_index<S, M: From<(S, ClientMessage)>>(
         &mut self,
         stamp: S,
@@ -320,7 +325,7 @@ impl Node {
         out.push(Effect::Send { to: leader, message: (stamp, message).into(), after: Seq(0) });
     }
 
-    /// Answers, as the leader, a read of `node`, which may be the leader itself.
+    /// On the leader, answers a read that `node` has requested. `node` may be the leader itself.
     pub fn answer_read<S, M: From<(S, ClientMessage)>>(
         &self,
         stamp: S,
@@ -336,9 +341,10 @@ impl Node {
     }
 }
 
-/// Hashes the state that determines a node's future behaviour, except its random generator, so that an
-/// exhaustive search recognises a state that it has already visited. Writes are hashed relative to the last
-/// durable one, because their absolute sequence numbers only count past writes.
+/// Hashes the state that determines a node's future behaviour, except for its random generator. An exhaustive
+/// search uses the hash to recognise states that it has already visited. The sequence numbers of writes are
+/// hashed relative to the last durable write, because their absolute values only tell how many writes came
+/// before.
 impl Hash for Node {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.commit, self.leader, self.elapsed, self.timeout, self.unreachable, &self.lease).hash(state);

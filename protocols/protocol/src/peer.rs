@@ -1,4 +1,4 @@
-//! A peer's replication progress, as its leader knows it, and what may be sent to it now.
+//! A peer's replication progress, as its leader knows it, and the rules for what may be sent to that peer.
 //!
 //! A peer is in one of three states, named as in etcd's raft. In *probe*, the leader sends one message at a
 //! time until it knows where the logs agree. In *replicate*, several messages may be in flight. In
@@ -7,15 +7,15 @@
 //! # Batching on completion
 //!
 //! While a message is in flight to a replicating peer, new proposals wait and go out as one message when the
-//! answer arrives; a second message is sent before that answer only if the waiting proposals fill it. In
-//! measurements this is faster than pipelining every proposal, wherever a round trip costs no more than an
-//! fsync (docs/learn/raft.md). On a link with high latency the messages fill up, so that several are in
-//! flight anyway.
+//! answer arrives. A second message is sent before that answer only if the waiting proposals fill a whole
+//! message. In measurements this is faster than pipelining every proposal, wherever a round trip costs no
+//! more than an fsync (docs/learn/raft.md). On a link with high latency the messages fill up, so that several
+//! are in flight anyway.
 //!
 //! # Invariants
 //!
 //! 1. `matched < next`.
-//! 2. `matched` never goes back within one leadership, except for a peer that reports that its disk has lost
+//! 2. `matched` never decreases within one leadership, unless the peer reports that its disk has lost
 //!    acknowledged entries.
 
 use alloc::collections::VecDeque;
@@ -23,9 +23,9 @@ use alloc::collections::VecDeque;
 use crate::contract::{Effect, Effects};
 use crate::ids::{Index, NodeId};
 
-/// The messages in flight count as lost after this many heartbeat intervals without an acknowledgement, if
-/// the peer still answers heartbeats. The unit is intervals and not heartbeats, because reads may cause any
-/// number of extra heartbeats.
+/// If a peer answers heartbeats but acknowledges no entries for this many heartbeat intervals, the messages
+/// in flight count as lost. The unit is intervals and not heartbeats, because reads may cause any number of
+/// extra heartbeats.
 pub const STALLED_HEARTBEATS: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -50,7 +50,7 @@ pub struct Peer<X = ()> {
     /// The next entry to send.
     pub next: Index,
     pub state: ProgressState,
-    /// The leader has heard from the peer since the last CheckQuorum.
+    /// True if the leader has heard from the peer since its last periodic check for a quorum (CheckQuorum).
     pub active: bool,
     /// The latest round of heartbeats that the peer has confirmed.
     pub round: u64,
@@ -102,7 +102,8 @@ impl<X> Peer<X> {
         matches!(self.state, ProgressState::Snapshot { .. })
     }
 
-    /// Returns true if a message with entries may go out; `full` means that it would have the maximum size.
+    /// Returns true if a message with entries may be sent now. `full` means that the message would have the
+    /// maximum size.
     pub fn may_send(&self, full: bool, max_inflight: usize) -> bool {
         match self.state {
             ProgressState::Probe { paused } => !paused,
@@ -113,7 +114,8 @@ impl<X> Peer<X> {
         }
     }
 
-    /// Records that a message was sent. `last` is its last entry, or the entry before `next` if it has none.
+    /// Records that a message was sent. `last` is the index of its last entry, or `next - 1` if the message
+    /// has no entries.
     pub fn sent(&mut self, last: Index) {
         match &mut self.state {
             ProgressState::Probe { paused } => *paused = true,
@@ -125,10 +127,11 @@ impl<X> Peer<X> {
         }
     }
 
-    /// Decides on the next message, and records it as sent. `count` entries from `next` on fit in it, and
-    /// `full` means that they fill it. Returns `None` if there is nothing to send now. Otherwise returns the
-    /// index of the last entry to send, and whether another message may follow. For a message without
-    /// entries, that index is `next - 1`.
+    /// Decides on the next message, and records it as sent. `count` is the number of entries, starting at
+    /// `next`, that fit in one message, and `full` is true if they fill it.
+    ///
+    /// Returns `None` if there is nothing to send now. Otherwise returns the index of the last entry to send,
+    /// and whether another message may follow. For a message without entries, that index is `next - 1`.
     pub fn next_append(
         &mut self,
         (count, full): (usize, bool),
@@ -176,8 +179,8 @@ impl<X> Peer<X> {
     pub fn rejected(&mut self, rejected: Index, hint: Index) -> bool {
         let stale = match self.state {
             ProgressState::Replicate => rejected <= self.matched,
-            // Entries that were acknowledged as durable are not probed for again: a peer that lacks them has
-            // lost its disk, and repeated probes would not restore it.
+            // Do not probe below `matched`. The peer has acknowledged those entries as durable, so if it
+            // lacks them it has lost its disk, and repeated probes would not help.
             ProgressState::Probe { .. } => rejected.next() != self.next || rejected <= self.matched,
             ProgressState::Snapshot { .. } => true,
         };
@@ -187,8 +190,8 @@ impl<X> Peer<X> {
         !stale
     }
 
-    /// Records that the peer's disk has lost entries, so that its log agrees up to `index` at most. Returns
-    /// true if `matched` went back.
+    /// Records that the peer's disk has lost entries, so that its log agrees with the leader's up to `index`
+    /// at most. Returns true if `matched` decreased.
     pub fn lost(&mut self, index: Index) -> bool {
         let went_back = index < self.matched;
         if went_back {
@@ -208,17 +211,17 @@ impl<X> Peer<X> {
         }
     }
 
-    /// Returns true if the unanswered messages count as lost: a probe after one heartbeat interval, other
-    /// messages after several.
+    /// Returns true if the unanswered messages count as lost. A probe counts as lost after one heartbeat
+    /// interval, and other messages after `STALLED_HEARTBEATS` intervals.
     pub fn is_stalled(&self) -> bool {
         let intervals = if self.is_probing() { 1 } else { STALLED_HEARTBEATS };
         self.awaits_answer() && self.stalled >= intervals
     }
 
-    /// Probes the peer again, because the messages in flight may be lost. If the peer was being probed, the
-    /// same probe is repeated. If it was being replicated to, the probe starts after `matched`. If it was
-    /// sent a snapshot, the probe starts after the snapshot's end, because the snapshot may have arrived and
-    /// only its acknowledgement been lost.
+    /// Probes the peer again, because the messages in flight may be lost. In the state `Probe`, the same
+    /// probe is repeated. In the state `Replicate`, the probe starts after `matched`. If the peer was sent a
+    /// snapshot, the probe starts after the snapshot's end: the snapshot may have arrived, and perhaps only
+    /// its acknowledgement was lost.
     pub fn probe(&mut self) {
         match self.state {
             ProgressState::Probe { .. } => self.state = ProgressState::Probe { paused: false },
@@ -242,10 +245,10 @@ impl<X> Peer<X> {
     }
 }
 
-/// Snapshots.
+/// The handling of snapshots.
 impl<X> Peer<X> {
-    /// Asks the host for a snapshot for a peer that needs compacted entries. Does nothing if the peer has not
-    /// been heard from recently, because a snapshot is expensive to make.
+    /// Asks the host to send a snapshot, because the entries that the peer needs are compacted. A snapshot is
+    /// expensive to make, so this does nothing if the peer has not been heard from recently.
     pub fn request_snapshot<M>(&mut self, id: NodeId, out: &mut Effects<M>) {
         if self.active && !self.awaits_snapshot() {
             self.inflight.clear();
@@ -267,7 +270,7 @@ impl<X> Peer<X> {
     }
 
     /// Records whether the snapshot was delivered. A delivered snapshot counts as in flight until the peer
-    /// acknowledges it or is considered stalled. A failed snapshot is not retried at once, but when the
+    /// acknowledges it, or until the peer is considered stalled. A failed snapshot is retried only when the
     /// leader next hears from the peer.
     pub fn snapshot_sent(&mut self, delivered: bool) {
         self.snapshot_delivered = delivered;

@@ -47,9 +47,9 @@ impl Voters {
         }
     }
 
-    /// Returns how many votes a leader needs: enough that its voters intersect every write quorum (Howard,
-    /// Malkhi and Spiegelman, "Flexible Paxos", 2016: two election quorums need not intersect). If `write` is
-    /// 0, that is a majority.
+    /// Returns how many votes a candidate needs to become leader: enough that these voters intersect every
+    /// write quorum. Two election quorums need not intersect each other (Howard, Malkhi and Spiegelman,
+    /// "Flexible Paxos", 2016). If `write` is 0, returns a majority.
     pub fn election_quorum(&self, write: u32) -> usize {
         match write {
             0 => self.quorum(),
@@ -62,8 +62,8 @@ impl Voters {
         self.0.iter().filter(|&&node| holds(node)).count() >= count
     }
 
-    /// Returns the largest `v` such that a majority of the voters has a `value` of at least `v`. Returns
-    /// `None` without voters.
+    /// Returns the largest value that a majority of the voters has reached or exceeded. `value` gives each
+    /// voter's value. Returns `None` if there are no voters.
     pub fn reached<T: Ord>(&self, value: impl Fn(NodeId) -> T) -> Option<T> {
         let mut values: Vec<T> = self.0.iter().map(|&node| value(node)).collect();
         values.sort_unstable();

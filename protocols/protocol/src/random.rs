@@ -1,7 +1,8 @@
 //! The only randomness a core may use: a seeded generator that gives the same numbers everywhere.
 //!
-//! SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", OOPSLA 2014). It spreads
-//! election timeouts and identifies streams; nothing secret depends on it.
+//! The algorithm is SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", OOPSLA
+//! 2014). It is used to randomize election timeouts and to draw ids for streams of forwarded proposals.
+//! Nothing secret depends on it.
 
 #[derive(Clone, Debug)]
 pub struct Random(u64);
@@ -36,7 +37,8 @@ impl Random {
         self.below(100) < percent
     }
 
-    /// Returns an independent generator, so that the numbers drawn by one user do not shift those of another.
+    /// Returns an independent generator, so that one user's draws do not change the numbers that another user
+    /// gets.
     pub fn fork(&mut self) -> Random {
         Random(self.next_u64())
     }

@@ -2,14 +2,14 @@
 //!
 //! A leader records its commit index, and confirms by a round of heartbeats that it still leads. Once its
 //! state machine has applied up to the recorded index, it may serve every read that arrived before the round
-//! began. The leader numbers the rounds, and one is in flight at a time: reads that arrive meanwhile share
-//! the next. A follower asks its leader for the index and serves the read itself.
+//! began. The leader numbers the rounds. Only one round is in flight at a time, and reads that arrive
+//! meanwhile share the next round. A follower asks its leader for the index and serves the read itself.
 //!
-//! A follower identifies each request by a token. After every restart it counts the tokens from a new random
-//! number, so that a late reply to a request from before the restart is not taken for the reply to a new
+//! A follower identifies each request by a token. After every restart, its tokens count up from a new random
+//! number. So a late reply to a request from before the restart is not mistaken for the reply to a new
 //! request (etcd issue 20418 is about such a mix-up).
 //!
-//! The protocols decide when a round may begin.
+//! Each protocol decides when a round may begin.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -97,12 +97,12 @@ impl LeaderReads {
 #[derive(Clone, Debug, Hash)]
 pub struct FollowerReads {
     next_token: u64,
-    /// Each read and the ticks that it has waited, by token.
+    /// Maps each request's token to its read, and to the number of ticks for which the read has waited.
     asked: BTreeMap<u64, (ReadId, u32)>,
 }
 
 impl FollowerReads {
-    /// Starts without reads. The first token comes after `first_token`.
+    /// Creates an empty set of reads. The first request gets the token `first_token + 1`.
     pub fn new(first_token: u64) -> Self {
         FollowerReads { next_token: first_token, asked: BTreeMap::new() }
     }
@@ -142,8 +142,8 @@ mod tests {
 
     use super::*;
 
-    /// Runs `act`, and returns the id of each read that it ends, with the read index, or with `None` if the
-    /// read failed.
+    /// Runs `act`, and returns the reads that it has ended. Each is a pair of the read's id and its read
+    /// index; the index is `None` if the read failed.
     fn effects(act: impl FnOnce(&mut Effects<()>)) -> Vec<(u64, Option<u64>)> {
         let mut out = Effects::new();
         act(&mut out);

@@ -9,7 +9,7 @@ use alloc::collections::VecDeque;
 
 use crate::entry::Entry;
 
-/// The size of an entry in a message without its data: its id, its kind, its length.
+/// The bytes that an entry takes in a message in addition to its data: its id, kind and length.
 const ENTRY_OVERHEAD_BYTES: u64 = 29;
 
 #[derive(Clone, Debug, Default, Hash)]

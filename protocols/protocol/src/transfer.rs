@@ -48,8 +48,8 @@ impl Transfer {
         self.0 = None;
     }
 
-    /// Returns the target if it is up to date and has not been returned before. The caller must then ask the
-    /// target to campaign.
+    /// Returns the target of the transfer once its log is up to date, but only once per transfer. The caller
+    /// must then ask the target to campaign.
     #[must_use]
     pub fn take_ready_target(&mut self, is_up_to_date: impl FnOnce(NodeId) -> bool) -> Option<NodeId> {
         let transfer = self.0.as_mut().filter(|transfer| !transfer.sent && is_up_to_date(transfer.to))?;

@@ -1,9 +1,9 @@
 //! Terms, votes and leader election (§5.2, §5.4.1; dissertation §9.6 for PreVote, §6.2 for CheckQuorum).
 //!
-//! A follower that has not heard a leader for its timeout first asks whether it *could* win, without touching
-//! its term; only when a quorum grants that does it begin a term and ask for votes. A voter that heard its
-//! leader within the shortest timeout ignores both the PreVote and the vote request, unless they come from
-//! that leader.
+//! When its election timeout expires, a follower first asks whether it *could* win, without changing its term
+//! (PreVote). It begins a term and asks for votes only after a quorum has said yes. If a voter has heard from
+//! its leader within the shortest election timeout, it ignores both the PreVote and the vote request, unless
+//! they come from that leader.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -51,10 +51,11 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Returns true if this node may begin a term: its disk has lost no entries, and it is a voter in a
-    /// membership that other nodes may still be using. "A server that is not part of its own latest
-    /// configuration should still start new elections, as it might still be needed until the C_new entry is
-    /// committed" (dissertation §4.2.2): it may be the only one whose log is long enough.
+    /// Returns true if this node may begin a term. Its disk must have lost no entries, and it must be a voter
+    /// in some membership that other nodes may still be using. That need not be the latest membership,
+    /// because this node may be the only one whose log is long enough. "A server that is not part of its own
+    /// latest configuration should still start new elections, as it might still be needed until the C_new
+    /// entry is committed" (Raft dissertation, §4.2.2).
     pub(crate) fn may_campaign(&self) -> bool {
         self.log.members().has_voter_since(self.node.commit, self.node.id()) && self.has_complete_log()
     }
@@ -137,9 +138,9 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Becomes leader if a quorum has voted for this node. Its own vote counts once it is on disk, like any
-    /// other vote. Otherwise a node that is a quorum by itself could lead, crash, forget its vote, and vote
-    /// for another node in the same term.
+    /// Becomes leader if a quorum has voted for this node. Like any other vote, its own vote counts only once
+    /// it is on disk. Otherwise a node that is a quorum by itself could lead, crash, forget its vote, and
+    /// vote for another node in the same term.
     pub(crate) fn lead_if_elected(&mut self, out: Out) {
         if let RoleState::Candidate { granted } = &self.state
             && self.node.is_meta_durable()
@@ -183,8 +184,8 @@ impl<R: Rules> Raft<R> {
         true
     }
 
-    /// Becomes leader, and appends an entry of its own term, because only such an entry lets earlier ones
-    /// commit (§8).
+    /// Becomes leader, and appends an entry of the new term. Entries of earlier terms can commit only
+    /// together with such an entry (Raft paper, §8).
     fn lead(&mut self, out: Out) {
         let (id, last) = (self.node.id(), self.log.last().index);
         self.node.leader = Some(id);

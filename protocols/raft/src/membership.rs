@@ -32,7 +32,8 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Acts on a commit: leaves a joint membership, or removes the peers that a new membership excludes.
+    /// Takes the next step once a membership is committed. The leader ends a joint membership, or else
+    /// removes the peers that the new membership excludes.
     pub(crate) fn on_membership_committed(&mut self, out: Out) {
         if self.log.members().since() > self.node.commit {
             return;

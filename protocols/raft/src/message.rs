@@ -20,14 +20,15 @@ impl Term {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The sender's term. In a PreVote and its grant, the term that the candidate would campaign in.
+    /// The sender's term. In a PreVote, and in a reply that grants it, this is instead the term that the
+    /// candidate would campaign in.
     pub term: Term,
     pub body: Body,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// Asks whether a vote would be granted. Dissertation §9.6.
+    /// Asks whether a vote would be granted. See Ongaro's dissertation, §9.6.
     PreVote {
         /// The sender's last entry.
         last: LogId,
@@ -35,18 +36,18 @@ pub enum Body {
     PreVoteReply {
         granted: bool,
     },
-    /// RequestVote, §5.2.
+    /// Asks for a vote. This is RequestVote in the Raft paper, §5.2.
     Vote {
         /// The candidate's last entry.
         last: LogId,
-        /// True if the leader itself requested the campaign (dissertation §3.10). Voters then do not refuse
-        /// the candidate just because they still hear from that leader.
+        /// True if the leader itself requested the campaign (Ongaro's dissertation, §3.10). Voters then do
+        /// not refuse the candidate just because they still hear from that leader.
         transfer: bool,
     },
     VoteReply {
         granted: bool,
     },
-    /// Entries that follow `prev`. AppendEntries, §5.3.
+    /// Carries the entries that follow `prev`. This is AppendEntries in the Raft paper, §5.3.
     Append {
         /// The entry just before the first of `entries`.
         prev: LogId,
@@ -70,28 +71,30 @@ pub enum Body {
     Heartbeat {
         /// The leader's commit index, capped at the follower's match index.
         commit: Index,
-        /// The number of the leader's latest heartbeat round. The reply repeats it, which confirms reads
-        /// (dissertation §6.4).
+        /// The number of the leader's latest round of heartbeats. The reply repeats the number, so that the
+        /// leader knows which reads it confirms (Ongaro's dissertation, §6.4).
         round: u64,
     },
     HeartbeatReply {
         /// The `round` of the heartbeat that is answered.
         round: u64,
-        /// The follower must be probed: it has restarted and no longer knows that its log agrees up to the
-        /// heartbeat's commit index, or its disk has lost entries.
+        /// True if the leader must probe the follower's log. Either the follower has restarted and no longer
+        /// knows that its log agrees up to the heartbeat's commit index, or its disk has lost entries.
         unsure: bool,
         /// The follower's [`Config::priority`](quorate_protocol::Config::priority).
         priority: u8,
     },
-    /// InstallSnapshot, §7. The attached snapshot of the state machine ends at `id`.
+    /// InstallSnapshot in the Raft paper, §7. The attached snapshot of the state machine ends at `id`.
     Snapshot {
         id: LogId,
         membership: Membership,
     },
-    /// Rejects a message from the leader of an older term, which thereby learns the current term.
+    /// Rejects a message from the leader of an older term. From this reply, that leader learns the current
+    /// term.
     Stale,
     Client(ClientMessage),
-    /// Leadership transfer: the leader asks the receiver to campaign at once. Dissertation §3.10.
+    /// Leadership transfer: the leader asks the receiver to campaign at once. See Ongaro's dissertation,
+    /// §3.10.
     TimeoutNow,
 }
 

@@ -85,8 +85,8 @@ impl<R: Rules> Raft<R> {
             return self.replicate(from, out);
         }
         // Skip back over whole terms in which the logs cannot agree, so that each rejection rules out at
-        // least one term (§5.3). Always move to before the rejected entry. Otherwise a rejected probe at the
-        // base of the leader's log would be repeated for ever.
+        // least one term (Raft paper, §5.3). Always move to before the rejected entry. Otherwise a rejected
+        // probe at the start of the leader's compacted log would be repeated for ever.
         let agree = self.log.last_at_or_below(hint.index.min(prev), hint.ballot.round);
         if peer.rejected(prev, agree.index.min(hint.index).min(prev.prev())) {
             peer.stalled = 0;
@@ -106,7 +106,7 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Commits what a quorum holds durably, if the rules allow it.
+    /// Commits the entries that a quorum holds durably, if the rules allow it.
     fn advance_commit(&mut self, out: Out) {
         let (id, commit) = (self.node.id(), self.node.commit);
         let RoleState::Leader(leader) = &mut self.state else { return };

@@ -37,7 +37,8 @@ pub trait Rules {
     }
 
     /// Returns the commit index that a follower may adopt from its leader: "min(leaderCommit, index of last
-    /// new entry)" (figure 2), and no further than its log has been found to agree with this leader's.
+    /// new entry)" (figure 2). `matched` is the index up to which the follower's log is known to agree with
+    /// this leader's log.
     fn follower_commit(commit: Index, matched: Index) -> Index {
         commit.min(matched)
     }
@@ -81,8 +82,8 @@ pub trait Rules {
         true
     }
 
-    /// A leader that transfers its leadership has no lease any more, because voters do not refuse the
-    /// target's campaign.
+    /// A leader loses its lease when it transfers its leadership. The lease relies on voters refusing other
+    /// candidates, but they do not refuse the target of a transfer.
     fn revokes_lease_on_transfer() -> bool {
         true
     }

@@ -1,6 +1,6 @@
-//! Leadership transfer (dissertation §3.10). The mechanism is shared with the other protocols:
-//! [`quorate_protocol::transfer`]. The target's vote requests have the flag `transfer` set, so that voters do
-//! not refuse them just because they still hear from the leader.
+//! Leadership transfer (Ongaro's dissertation, §3.10). The mechanism is shared with the other protocols:
+//! [`quorate_protocol::transfer`]. The target of a transfer sets the flag `transfer` in its vote requests, so
+//! that voters do not refuse them just because they still hear from the leader.
 
 use quorate_protocol::NodeId;
 
@@ -22,7 +22,7 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Asks the target of a transfer to campaign, once it has the whole log.
+    /// Asks the target of a leadership transfer to campaign, once the target has the whole log.
     pub(crate) fn send_timeout_now(&mut self, out: Out) {
         if let RoleState::Leader(leader) = &mut self.state
             && let Some(to) =

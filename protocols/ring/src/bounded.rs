@@ -17,8 +17,8 @@
 //! # Invariants
 //!
 //! 1. No node exceeds its capacity.
-//! 2. No key could be nearer the start of its walk: every node that precedes the key's owner on the walk is
-//!    full of keys that this node prefers.
+//! 2. No key could be nearer the start of its walk: every earlier node on the walk is full, and prefers all
+//!    of its keys to this key.
 //!
 //! # Caveats
 //!
@@ -177,8 +177,8 @@ pub(crate) fn place(
         let mut asking = Some(*key);
         while let Some(key) = asking.take() {
             let met = refused.get(&key).copied().unwrap_or(0);
-            // The capacities add up to at least the number of keys. So the walk can end without a node only
-            // if the ring is empty, or if `may_hold` excludes nodes.
+            // The capacities add up to at least the number of keys. So the walk along the ring finds a node,
+            // unless the ring is empty or `may_hold` excludes nodes.
             let Some(node) = ring.walk(key).filter(|node| may_hold(key, node.id)).nth(met) else { break };
             let Some(holder) = holders.get_mut(&node.id) else { break };
             // Each node ranks the keys differently. With a common ranking, every full node would displace

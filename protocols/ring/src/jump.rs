@@ -79,7 +79,8 @@ impl Placement for Jump {
         self.nodes.get(jump(key, self.nodes.len() as u32) as usize).map(|node| node.id)
     }
 
-    /// Picks each next node by rehashing the key, and applying [`jump`] to the nodes not picked yet.
+    /// Picks the nodes one by one. For each pick, rehashes the key and applies [`jump`] to the remaining
+    /// nodes.
     fn walk(&self, key: Key) -> impl Iterator<Item = Node> {
         let mut left: Vec<Node> = self.nodes.clone();
         let mut key = key;

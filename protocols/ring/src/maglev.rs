@@ -28,10 +28,10 @@ const ENTRIES: u32 = 65_537;
 /// Marks a free entry.
 const FREE: u32 = u32::MAX;
 
-/// Seeds of the two hashes that make a permutation.
+/// The seeds of the two hashes (offset and skip) that define a node's order of preference for the entries.
 const SEEDS: [u64; 2] = [0, 1];
 
-/// Nodes and their table.
+/// A Maglev placement: the nodes, and the lookup table that maps hashes to them.
 #[derive(Clone, Debug)]
 pub struct Maglev {
     size: u32,
@@ -46,8 +46,8 @@ impl Maglev {
         Self::sized(ENTRIES, nodes)
     }
 
-    /// Creates a placement with a table of this size, which must be a prime. The paper recommends a hundred
-    /// times the number of nodes.
+    /// Creates a placement with a table of this size, which must be an odd prime. The paper recommends a
+    /// hundred times the number of nodes.
     pub fn sized(size: u32, nodes: &[Node]) -> Result<Self, Refused> {
         let divides = |n: &u64| u64::from(size).is_multiple_of(*n);
         if size < 3 || (2..).take_while(|n| n * n <= u64::from(size)).any(|n| divides(&n)) {
@@ -81,8 +81,9 @@ impl Maglev {
     }
 }
 
-/// Builds a Maglev table of `size` entries, which must be a prime. Each of `nodes` is (offset, skip, weight),
-/// and each entry is an index into `nodes`. The table is empty if all weights are 0.
+/// Builds a Maglev table of `size` entries; `size` must be a prime. Each element of `nodes` is (offset, skip,
+/// weight), where offset and skip define the node's order of preference for the entries. Each entry of the
+/// table is an index into `nodes`. The table is empty if all weights are 0.
 pub fn fill(size: u32, nodes: &[(u32, u32, u32)]) -> Vec<u32> {
     let heaviest = nodes.iter().map(|(_, _, weight)| *weight).max().unwrap_or(0);
     if heaviest == 0 {
@@ -145,8 +146,8 @@ impl Placement for Maglev {
         self.table.get(at as usize).map(|number| self.nodes[*number as usize].id)
     }
 
-    /// Returns the owner, then the nodes found by rehashing the key repeatedly. Nodes that are still missing
-    /// after many tries follow in the order of their ids.
+    /// Returns the key's owner, then the nodes found by rehashing the key repeatedly. Any nodes that many
+    /// rehashes have not found come last, in the order of their ids.
     fn walk(&self, key: Key) -> impl Iterator<Item = Node> {
         let mut seen = alloc::vec![false; self.nodes.len()];
         let mut tries = 32 * self.nodes.len();

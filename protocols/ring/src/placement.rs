@@ -1,12 +1,12 @@
-//! Definitions shared by all methods: keys, nodes, zones, and preference lists.
+//! Definitions shared by all placement methods: keys, nodes, zones, and preference lists.
 //!
 //! # Preference lists
 //!
 //! "The list of nodes that is responsible for storing a particular key is called the preference list"
-//! (Dynamo, §4.6). Each method defines a *walk* for a key: all nodes, each once, the owner first. A
-//! preference list takes nodes from the walk, but a node whose zone is already in the list waits until every
-//! other zone has had its turn. So copies share a zone only if there are fewer zones than copies, and the
-//! first in the list is always the owner.
+//! (Dynamo, §4.6). Each method defines a *walk* for a key: a sequence that has every node once, beginning
+//! with the key's owner. A preference list takes nodes from the walk, but a node whose zone is already in the
+//! list waits until every other zone has had its turn. So copies share a zone only if there are fewer zones
+//! than copies, and the first node in the list is always the owner.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ use quorate_protocol::NodeId;
 
 use crate::hash::xxh64;
 
-/// The hash of a key, the input of all methods.
+/// The hash of a key. All placement methods take it as their input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub u64);
 
@@ -61,7 +61,8 @@ pub enum Refused {
     Known(NodeId),
     /// This method supports only weight 1: use the ring, rendezvous or Maglev.
     Weight(NodeId),
-    /// More nodes, or more weight, than the table has space for: use a larger table, or smaller weights.
+    /// There are more nodes, or more weight, than the lookup table has space for: use a larger table, or
+    /// smaller weights.
     Full,
     /// The table's size must be a prime above 2.
     NotPrime(u32),

@@ -74,17 +74,17 @@ impl Score {
     }
 }
 
-/// Returns -ln(u) for u = (raw + ½) / 2^64, of which 53 bits are used.
+/// Returns -ln(u), where u is `raw` scaled to (0, 1]. Only the top 53 bits of `raw` are used.
 fn waiting(raw: u64) -> f64 {
     // An odd multiple of 2^-54, rounded to an `f64` in (0, 1].
     let uniform = ((raw >> 11) as f64 + 0.5) * (1.0 / 9_007_199_254_740_992.0);
     -ln(uniform)
 }
 
-/// Returns the natural logarithm of a positive normal number, within a few units of the last place.
+/// Returns the natural logarithm of a positive normal number, with an error of a few units in the last place.
 ///
-/// x = m · 2^e with m in √½..√2; ln m = 2 artanh(s) with s = (m-1)/(m+1), |s| < 0.172, so the eleventh term
-/// of artanh's series is below 2^-56 of the first.
+/// Write x = m · 2^e with m in √½..√2. Then ln m = 2 artanh(s), where s = (m-1)/(m+1). Since |s| < 0.172, the
+/// eleventh term of the series for artanh is less than 2^-56 times the first.
 fn ln(x: f64) -> f64 {
     const MANTISSA: u64 = (1 << 52) - 1;
     let bits = x.to_bits();

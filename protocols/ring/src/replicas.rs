@@ -1,9 +1,10 @@
 //! The replicas of many groups on the nodes of a cluster, and the choice of their leaders.
 //!
 //! This is consistent hashing with bounded loads (see [`Bounded`](crate::Bounded)), but each key gets several
-//! nodes. A group's replicas go to the first nodes after its key on the ring that have room, in different
-//! zones if there are enough zones. An existing replica holds data, so it stays where it is unless its node
-//! should have no replicas, or exceeds the bound. So the placement depends on history, and few replicas move.
+//! nodes. Starting at a group's key, the ring is searched for nodes that have room. The first such nodes get
+//! the group's replicas, in different zones if there are enough zones. An existing replica holds data, so it
+//! stays where it is unless its node should have no replicas, or exceeds the bound. So the placement depends
+//! on history, and few replicas move.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -32,8 +33,8 @@ pub fn rebalance(ring: &Ring, factor: Factor, groups: &mut [Group]) {
 }
 
 /// Runs [`rebalance`] so that each node has its share, rounded up or down, as far as zones allow. An upper
-/// bound alone would not achieve that: a joining node would get only the replicas by which other nodes exceed
-/// the bound. With few groups that is much less than its share.
+/// bound alone would not achieve that: a joining node would get only the excess replicas of the nodes above
+/// the bound. With few groups, that is much less than its share.
 pub fn equalize(ring: &Ring, groups: &mut [Group]) {
     rebalance(ring, Factor::percent(100), groups);
     // A second pass, with shares rounded down, moves replicas from nodes above that share to nodes below it.

@@ -96,7 +96,8 @@ impl Ring {
         Ok(())
     }
 
-    /// Rebuilds `starts`, the table from the uppermost bits of a position to the first token to examine.
+    /// Rebuilds `starts`, which maps the uppermost bits of a position to the first token that a lookup
+    /// examines.
     fn index(&mut self) {
         let bits = self.tokens.len().next_power_of_two().trailing_zeros().max(1);
         self.shift = 64 - bits;

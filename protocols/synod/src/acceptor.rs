@@ -41,7 +41,7 @@ impl<V: Clone, R: Rules> Acceptor<V, R> {
         self.accepted.as_ref()
     }
 
-    /// Handles a message, and returns the answer, if any. A prepare of the ballot already promised is
+    /// Handles a message, and returns the answer, if any. A repeated `Prepare` for the promised ballot is
     /// answered again, because the first answer may have been lost.
     pub fn receive(&mut self, message: &Message<V>) -> Option<AfterSave<V>> {
         match message {

@@ -1,5 +1,5 @@
-//! The proposer. It begins a ballot, and then proposes the value with the greatest ballot among those that
-//! the acceptors' promises report, or its own value if they report none.
+//! The proposer. It begins a ballot, and collects the acceptors' promises. If any of them report an accepted
+//! value, it proposes the value with the greatest ballot. Otherwise it proposes its own value.
 
 use alloc::collections::BTreeSet;
 use core::marker::PhantomData;
@@ -13,7 +13,8 @@ use crate::{AfterSave, Message, Proposal};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Phase<V> {
     Idle,
-    /// Phase 1: the promises received, and the proposal with the greatest ballot that they report.
+    /// Phase 1. `promised` has the acceptors that have promised. `reported` is the proposal with the greatest
+    /// ballot among those in their promises.
     Preparing {
         promised: BTreeSet<NodeId>,
         reported: Option<Proposal<V>>,

@@ -1,6 +1,6 @@
 //! Searches small worlds exhaustively. Messages may be lost, repeated or reordered, proposers may start over,
 //! and nodes may crash between any two steps. The search itself is tested, too: it must find a violation when
-//! a rule that safety needs is broken, and when a `Mistake` is planted in the host.
+//! a safety rule is broken, and when a `Mistake` is planted in the host.
 //!
 //! A message once sent may be delivered at any later time, any number of times, or never: the network is the
 //! set of all messages ever sent. There are two kinds of worlds. In a *prompt* world an acceptor's state is
@@ -8,9 +8,9 @@
 //! later, and the answer waits until then. A crash before the save loses both the change and the answer.
 //! (Until its state is saved, the acceptor takes no other message.)
 //!
-//! The model leaves out three things that add no new behaviour: refusals, because a proposer may abandon a
-//! ballot at any time; the crash of a proposer that remembers its round, which is the same as abandoning its
-//! ballot; promises that no proposer waits for any more.
+//! The model leaves out three things that add no new behaviour. First, refusals: a proposer may abandon a
+//! ballot at any time anyway. Second, the crash of a proposer that remembers its round: that is the same as
+//! abandoning its ballot. Third, promises that no proposer waits for any more.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
@@ -178,7 +178,7 @@ impl<R: Rules + Clone + Eq + Hash + std::fmt::Debug> World<R> {
         state.sent |= 1 << number;
     }
 
-    /// Forgets the promises that no proposer waits for any more.
+    /// Removes the `Promise` messages that no proposer waits for any more.
     fn tidy(&self, state: &mut State) {
         let waits = |ballot: Ballot| {
             let proposer = &self.proposers.1[usize::from(state.proposers[place(ballot.node)])];
@@ -400,8 +400,9 @@ fn three_proposers() {
     sound(Shape { proposers: 3, rounds: 1, ..SMALL }, 43_193, 24);
 }
 
-/// Write quorums need not intersect each other. Tests a write quorum of two among four acceptors (election
-/// quorum three) and among five (election quorum four), and majorities of five for comparison.
+/// Write quorums need not intersect each other. This tests a write quorum of two, first among four acceptors
+/// (with an election quorum of three) and then among five (with an election quorum of four). For comparison,
+/// it also tests majorities among five acceptors.
 #[test]
 fn flexible_quorums() {
     let shape = Shape { rounds: 1, write_quorum: 2, ..SMALL };
@@ -485,8 +486,8 @@ fn an_answer_that_leaves_before_it_is_saved_is_caught() {
     caught::<Paper>(Shape { rounds: 1, slow: true, mistake: Mistake::SendsEarly, ..SMALL }, "ChosenSafe");
 }
 
-/// The rule `may_promise` is not needed for safety. An acceptor that answers a prepare of a lesser ballot
-/// does no harm, because it still checks proposals against the greatest ballot that it has promised.
+/// The rule `may_promise` is not needed for safety. An acceptor does no harm by answering a `Prepare` for a
+/// lower ballot than it has promised, because it still checks proposals against its highest promise.
 #[test]
 fn promising_less_again_does_no_harm() {
     broken!(PromisesAnything {

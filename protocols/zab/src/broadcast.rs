@@ -93,7 +93,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Commits what a quorum holds durably.
+    /// Commits the entries that a quorum has stored durably.
     pub(crate) fn advance_commit(&mut self, out: Out) {
         let (id, commit) = (self.node.id(), self.node.commit);
         let RoleState::Leading(leader) = &mut self.state else { return };
@@ -248,7 +248,8 @@ impl<R: Rules> Zab<R> {
     }
 
     /// Processes the messages that arrived out of order and no longer have a gap before them. Then
-    /// acknowledges the entries received so far in this session.
+    /// acknowledges the entries received so far in this session (the leader's current stream of entries to
+    /// this follower).
     pub(crate) fn take_early(&mut self, from: NodeId, out: Out) {
         loop {
             let last = self.log.last().index;
@@ -307,7 +308,8 @@ impl<R: Rules> Zab<R> {
         self.take_commit(out);
     }
 
-    /// Commits what the leader has reported as committed, as far as the log agrees with the leader's.
+    /// Commits the entries that the leader has reported as committed, as far as this log agrees with the
+    /// leader's.
     fn take_commit(&mut self, out: Out) {
         let RoleState::Following(following) = &self.state else { return };
         let last = self.log.last().index;
@@ -315,8 +317,8 @@ impl<R: Rules> Zab<R> {
         self.commit_to(R::follower_commit(following.commit, matched).min(last), out);
     }
 
-    /// Handles a heartbeat, in which `sent` is the last index that the leader has sent in this follower's
-    /// session.
+    /// Handles a heartbeat. `sent` is the last index that the leader has sent in this follower's session, the
+    /// numbered stream of entries from the leader to this follower.
     pub(crate) fn pinged(
         &mut self,
         from: NodeId,
@@ -343,7 +345,8 @@ fn is_dense(prev: Index, entries: &[Entry], accepted: u64) -> bool {
     !entries.is_empty() && Entry::are_dense(prev, entries, accepted)
 }
 
-/// Returns `entry` with its index set to `at`. The index changes only if a test breaks [`Rules::place`].
+/// Returns `entry` with its index set to `at`. The two indexes differ only if a test has planted a bug in
+/// [`Rules::place`].
 fn moved(entry: Entry, at: u64) -> Entry {
     Entry { id: LogId { index: Index(at), ..entry.id }, ..entry }
 }

@@ -19,15 +19,15 @@ use crate::rules::{Paper, Rules};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum RoleState {
-    /// The node has not heard a leader yet.
+    /// The node has not heard from a leader yet.
     Waiting,
     /// Phase 0: leader election.
     Looking(Looking),
-    /// Phases 1 to 3, as a follower.
+    /// Zab's phases 1 to 3 (discovery, synchronization and broadcast), as a follower.
     Following(Following),
-    /// Phase 1, as the elected node.
+    /// Zab's phase 1 (discovery), as the prospective leader.
     Discovering(Discovery),
-    /// Phases 2 and 3, as the leader.
+    /// Zab's phases 2 and 3 (synchronization and broadcast), as the leader.
     Leading(Box<Leader>),
 }
 
@@ -44,7 +44,7 @@ pub struct Zab<R: Rules = Paper> {
     /// that epoch's leader.
     pub(crate) joined: Ballot,
     pub(crate) log: Log,
-    /// The greatest election round seen in phase 0. It is independent of epochs, and not persisted.
+    /// The greatest round seen during leader election. It is independent of epochs, and not persisted.
     pub(crate) round: u64,
     rules: PhantomData<R>,
 }
@@ -269,7 +269,7 @@ impl<R: Rules> Zab<R> {
         out.push(Effect::Send { to, message: Message { epoch: self.promised.round, body }, after });
     }
 
-    /// Requests a write of acceptedEpoch and currentEpoch.
+    /// Requests a write of `promised` and `joined`, which Zab calls acceptedEpoch and currentEpoch.
     pub(crate) fn write_meta(&mut self, out: Out) {
         self.node.write_meta(self.promised, self.joined, out);
     }

@@ -21,22 +21,22 @@ use crate::core::{Out, RoleState, Zab};
 use crate::message::{Body, History, State, Vote};
 use crate::rules::Rules;
 
-/// The state of the elected node.
+/// The state of the elected node during phase 1 (discovery), before it leads.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Discovery {
-    /// The latest epoch that each follower has accepted, as reported in its CEPOCH.
+    /// The latest epoch that each follower has accepted, as reported in its CEPOCH (current epoch) message.
     pub heard: BTreeMap<NodeId, u64>,
     pub picked: bool,
-    /// Followers that have accepted the new epoch, each with its last entry that may agree with this node's
-    /// log.
+    /// The followers that have accepted the new epoch. For each, the last entry of its log that may agree
+    /// with this node's log.
     pub acknowledged: BTreeMap<NodeId, LogId>,
-    /// Followers that have accepted the new epoch and have a better history than this node.
+    /// The followers that have accepted the new epoch and whose history is more recent than this node's.
     pub better: BTreeMap<NodeId, History>,
 }
 
-// The elected node's side.
+// The side of the node that has won the election.
 impl<R: Rules> Zab<R> {
-    /// Begins phase 1, after this node was elected.
+    /// Begins phase 1 (discovery), after this node was elected.
     pub(crate) fn discover(&mut self, out: Out) {
         let votes = match &self.state {
             RoleState::Looking(looking) => looking.votes.clone(),
@@ -56,7 +56,7 @@ impl<R: Rules> Zab<R> {
         self.hear(own, self.promised.round, out);
     }
 
-    /// Handles CEPOCH: the epoch that a follower has accepted.
+    /// Handles CEPOCH, in which a follower reports the latest epoch that it has accepted.
     pub(crate) fn follower_info(&mut self, from: NodeId, accepted: Ballot, out: Out) {
         let own = Ballot { round: self.promised.round, node: self.node.id() };
         let above = accepted.round > own.round || (accepted.round == own.round && accepted.node != own.node);
@@ -102,7 +102,7 @@ impl<R: Rules> Zab<R> {
     }
 
     /// Records the epoch that a follower has accepted. Once the epochs of a quorum are known, picks a greater
-    /// one and sends NEWEPOCH.
+    /// epoch and proposes it to the followers (NEWEPOCH).
     fn hear(&mut self, from: NodeId, accepted: u64, out: Out) {
         let id = self.node.id();
         let RoleState::Discovering(discovery) = &mut self.state else { return };
@@ -153,16 +153,16 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Becomes leader if a quorum has accepted the epoch. The node's own acceptance counts once it is on
-    /// disk, like any other.
+    /// Becomes leader if a quorum has accepted the epoch. Like every other acceptance, the node's own counts
+    /// only once it is on disk.
     pub(crate) fn lead_if_acknowledged(&mut self, out: Out) {
         let id = self.node.id();
         let RoleState::Discovering(discovery) = &self.state else { return };
         let accepted = |node| node == id || discovery.acknowledged.contains_key(&node);
         if discovery.picked && self.node.is_meta_durable() && self.log.membership().has_quorum(accepted) {
             let mut ends = discovery.acknowledged.clone();
-            // Followers with a better history are synchronised too. A quorum lacks their extra entries, so
-            // these are not committed and may be truncated.
+            // Followers with a more recent history are synchronised too. A quorum lacks their extra entries,
+            // so those entries are not committed and may be truncated.
             ends.extend(discovery.better.iter().map(|(node, history)| (*node, history.last)));
             self.lead(ends, out);
         }
@@ -221,7 +221,8 @@ impl<R: Rules> Zab<R> {
         self.acknowledge_epoch(self.log.last(), out);
     }
 
-    /// Sends ACK-E. `end` is this node's last entry that may agree with the leader's log.
+    /// Sends ACK-E, which acknowledges the leader's new epoch. `end` is the last entry in this node's log
+    /// that may agree with the leader's log.
     pub(crate) fn acknowledge_epoch(&mut self, end: LogId, out: Out) {
         let history = self.history();
         let RoleState::Following(following) = &mut self.state else { return };

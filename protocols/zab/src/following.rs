@@ -36,21 +36,21 @@ pub(crate) struct Following {
     pub synced: bool,
     /// The last session whose first message (`Sync` or `Snapshot`) was processed; 0 before the first.
     pub session: u64,
-    /// NEWLEADER was processed in `session`.
+    /// Whether Zab's NEWLEADER message has been processed in `session`.
     pub led: bool,
     /// The last session of which any message has arrived: `session` or a later one.
     pub heard: u64,
-    /// The last entry sent in session `heard`, as far as is known.
+    /// The index of the last entry that the leader is known to have sent in session `heard`.
     sent: Index,
-    /// NEWLEADER was sent in session `heard`.
+    /// Whether the leader has sent Zab's NEWLEADER message in session `heard`.
     sent_led: bool,
     /// Messages of session `heard` that arrived early.
     pub early: Early,
     /// The leader's commit index, as last received.
     pub commit: Index,
-    /// The ticks that the follower has waited; it asks the leader again when this reaches a heartbeat
-    /// interval. The count restarts when it sends a request, when a message arrives in order, and when it
-    /// first finds a message missing.
+    /// The number of ticks that the follower has waited. When this reaches a heartbeat interval, the follower
+    /// repeats its request to the leader. The count restarts when the follower sends a request, when a
+    /// message arrives in order, and when the follower first notices that a message is missing.
     pub asked: u32,
 }
 
@@ -82,7 +82,8 @@ impl Following {
         (self.synced, self.session, self.led, self.asked) = (true, session, false, 0);
     }
 
-    /// Counts a tick in `asked`, up to `heartbeat_ticks`: a longer wait makes no difference.
+    /// Adds a tick to the timer `asked`. The timer stops at `heartbeat_ticks`, since a longer wait makes no
+    /// difference.
     pub fn tick(&mut self, heartbeat_ticks: u32) {
         if self.asked < heartbeat_ticks {
             self.asked += 1;
@@ -96,9 +97,10 @@ impl Following {
         self.session == 0 || self.session < self.heard || behind
     }
 
-    /// Records the leader's progress, as learned from a message: in `session` it has sent the entries up to
-    /// `sent`, and also NEWLEADER if `led` is true. Returns false if a later session is known. When a message
-    /// is first found missing, `asked` restarts, so that the message has a heartbeat interval to arrive.
+    /// Records what a message reveals about the leader's progress: in `session`, the leader has sent the
+    /// entries up to `sent`, and also NEWLEADER if `led` is true. Returns false if a later session is known.
+    /// If this is the first sign of a missing message, the timer `asked` restarts, which gives that message a
+    /// heartbeat interval to arrive.
     pub fn observe(&mut self, session: u64, sent: Index, led: bool, last: Index) -> bool {
         let was_complete = !self.is_missing_any(last);
         let newer = session > self.heard;

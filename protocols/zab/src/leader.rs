@@ -8,7 +8,7 @@ use core::ops::{Deref, DerefMut};
 use quorate_protocol::peer::STALLED_HEARTBEATS;
 use quorate_protocol::{Entry, Index, Leadership, NodeId, Peer, ProgressState, Seq, Violation};
 
-/// The leader of an epoch, in phases 2 and 3.
+/// The leader of an epoch, in Zab's phases 2 (synchronization) and 3 (broadcast).
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
     base: Leadership<Session>,
@@ -17,8 +17,8 @@ pub(crate) struct Leader {
     pub initial: Index,
     /// A quorum has acknowledged NEWLEADER.
     pub established: bool,
-    /// The number of the write that stores the leader's currentEpoch. The history was written earlier, so it
-    /// is durable once this write is.
+    /// The sequence number of the write that stores the leader's currentEpoch. The history was written
+    /// earlier, so the history is durable once this write is durable.
     joins: Seq,
     pub has_joined: bool,
     /// The number of sessions begun in this epoch.
@@ -98,7 +98,7 @@ pub(crate) fn rewind(peer: &mut Peer<Session>) {
     (peer.extra.led, peer.stalled) = (peer.counts, 0);
 }
 
-/// Returns the last entry sent in the session.
+/// Returns the index of the last entry sent in the session, or 0 if the peer is not in the state `Replicate`.
 pub(crate) fn sent_upto(peer: &Peer<Session>) -> Index {
     if peer.state == ProgressState::Replicate { peer.next.prev() } else { Index(0) }
 }

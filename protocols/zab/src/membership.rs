@@ -20,7 +20,7 @@ use crate::message::Body;
 use crate::rules::Rules;
 
 impl<R: Rules> Zab<R> {
-    /// Begins a change to `target`, if that is possible now.
+    /// Begins a membership change to `target`, if that is possible now.
     pub(crate) fn change(&mut self, target: &Membership, out: Out) {
         let committed = (self.node.commit, self.log.round(self.node.commit));
         if matches!(&self.state, RoleState::Leading(leader) if leader.established)
@@ -33,7 +33,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Acts on a commit: leaves a joint membership, or removes the peers that a new membership excludes.
+    /// Acts once the current membership is committed. If it is joint, ends the joint phase. Otherwise removes
+    /// the peers that are no longer members.
     pub(crate) fn on_membership_committed(&mut self, out: Out) {
         if self.log.members().since() > self.node.commit {
             return;

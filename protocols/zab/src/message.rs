@@ -65,7 +65,7 @@ pub enum Body {
     /// again.
     AckEpoch {
         history: History,
-        /// The last entry that may agree with the leader's log.
+        /// The last entry of the follower's log that may agree with the leader's log.
         end: LogId,
         /// The last session the follower has heard of in this epoch; 0 for none.
         heard: u64,
@@ -117,16 +117,17 @@ pub enum Body {
     },
     /// A leader's heartbeat.
     Ping {
-        /// The follower's session; 0 if there is none.
+        /// The number of the follower's synchronization session; 0 if there is none.
         session: u64,
-        /// The last entry sent in the session.
+        /// The index of the last entry sent in the follower's synchronization session.
         sent: Index,
         /// NEWLEADER was sent in the session.
         led: bool,
         /// The epoch is established.
         established: bool,
         commit: Index,
-        /// The number of the leader's latest heartbeat round. The reply repeats it, which confirms reads.
+        /// The number of the leader's latest heartbeat round. The reply echoes this number, so that the
+        /// leader can confirm the reads that waited for the round.
         round: u64,
     },
     /// Answers a heartbeat: the follower has accepted no later epoch.

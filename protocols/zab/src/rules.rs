@@ -13,13 +13,14 @@ use crate::message::History;
 pub trait Rules {
     /// Returns whether a node with the history `leader` may lead a node with the history `own`. The leader's
     /// history is that of a node f such that "either f'.a < f.a, or f'.a = f.a and f'.zxid <= f.zxid" for
-    /// every other node f' in the quorum, where `a` is currentEpoch (§V-A, phase 1). The rule is checked when
-    /// voting, where an error would be harmless, and on ACK-E, where safety depends on it.
+    /// every other node f' in the quorum, where `a` is currentEpoch (§V-A, phase 1). The rule is checked
+    /// twice: in the vote, where an error would be harmless, and when a follower acknowledges the new epoch
+    /// (ACK-E), where safety depends on it.
     fn may_lead(leader: History, own: History) -> bool {
         leader.rank() >= own.rank()
     }
 
-    /// A follower writes its promise not to follow earlier leaders to disk before it sends that promise
+    /// A follower promises not to follow earlier leaders. It writes that promise to disk before it sends it
     /// (§V-A, phase 1: acceptedEpoch is persistent).
     fn promise_is_durable() -> bool {
         true
@@ -59,9 +60,9 @@ pub trait Rules {
         (told <= next).then_some(told)
     }
 
-    /// Returns the leader's commit index. `quorum` is the index up to which a quorum has the log durably, and
-    /// `own` is the same for the leader alone. A leader commits "upon receiving acknowledgements from a
-    /// quorum" (§V-A, phase 3).
+    /// Returns the leader's commit index. A quorum has stored the log durably up to the index `quorum`, and
+    /// the leader itself up to `own`. A leader commits "upon receiving acknowledgements from a quorum" (§V-A,
+    /// phase 3).
     fn may_commit(quorum: Index, _own: Index) -> Index {
         quorum
     }
@@ -72,9 +73,9 @@ pub trait Rules {
         commit.min(matched)
     }
 
-    /// Returns whether a replica whose disk has lost entries votes as if it still had them, and does not
-    /// campaign. This is necessary because the replica may have been part of the quorum that committed those
-    /// entries (Alagappan and others, "Protocol-Aware Recovery", FAST 2018).
+    /// Returns whether a replica that has lost entries from its disk must vote as if it still had them, and
+    /// must not campaign. This is necessary because the replica may have been part of the quorum that
+    /// committed those entries (Alagappan and others, "Protocol-Aware Recovery", FAST 2018).
     fn counts_lost_entries() -> bool {
         true
     }
@@ -92,9 +93,9 @@ pub trait Rules {
         true
     }
 
-    /// Returns the first token (request id) for a follower's reads: `drawn`, a random number that is new at
-    /// each start. With a fixed first token, a reply to a request from before a restart could match a new
-    /// request.
+    /// Returns the first token (request id) for a follower's reads. This is `drawn`, a random number that is
+    /// new at each start. If the first token were fixed, a reply to a request from before a restart could
+    /// match a new request.
     fn first_read_token(drawn: u64) -> u64 {
         drawn
     }
@@ -112,14 +113,14 @@ pub trait Rules {
         true
     }
 
-    /// A leader that transfers its leadership gives up its lease, because voters do not refuse the target's
-    /// campaign.
+    /// A leader that transfers its leadership gives up its lease, because voters vote for the transfer's
+    /// target even while the lease lasts.
     fn revokes_lease_on_transfer() -> bool {
         true
     }
 
-    /// Returns the intermediate membership on the way from `current` to `target`. It is joint, so that
-    /// quorums of both are needed.
+    /// Returns the intermediate membership on the way from `current` to `target`. It is a joint membership,
+    /// so decisions need a quorum of `current` and a quorum of `target`.
     fn enter_joint(current: &Membership, target: &Membership) -> Membership {
         current.enter_joint(target)
     }

@@ -1,14 +1,18 @@
-//! Phase 2: a quorum adopts the leader's history, which commits that history. A follower that arrives later,
-//! or has missed a message, begins a new session in the same way.
+//! Phase 2: a quorum adopts the leader's history, which commits that history. Each follower is synchronised
+//! in a numbered *session*. A follower that arrives later, or has missed a message, begins a new session in
+//! the same way.
 //!
-//! The leader finds where the follower's history diverges from its own. From the follower's last entry it
-//! derives the latest entry at which they can agree. If the follower does not have that entry it names an
-//! earlier one, and each such exchange rules out at least one epoch. The follower then truncates its log
-//! after the common entry (TRUNC), and is sent the entries that follow it (DIFF). If the leader's log does
-//! not reach back that far, a snapshot of the state machine is sent first (SNAP). NEWLEADER marks the end of
-//! the leader's history as of when the session began. The follower writes the entries first, and then the
-//! leader's epoch as its currentEpoch. It acknowledges NEWLEADER once both are durable. With a quorum of
-//! acknowledgements, the leader's own included, the epoch is established.
+//! The leader first finds where the follower's history diverges from its own. From the follower's last entry
+//! it derives the latest entry at which the two histories can agree. If the follower does not have that
+//! entry, it names an earlier one. Each such exchange rules out at least one epoch.
+//!
+//! The follower then truncates its log after the common entry (TRUNC), and is sent the entries that follow
+//! (DIFF). If the leader's log does not reach back that far, a snapshot of the state machine is sent first
+//! (SNAP).
+//!
+//! NEWLEADER marks where the leader's history ended when the session began. The follower first writes the
+//! entries, and then stores the leader's epoch as its `currentEpoch`. It acknowledges NEWLEADER once both are
+//! durable. The epoch is established once a quorum, counting the leader, has acknowledged.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -27,7 +31,8 @@ use crate::rules::Rules;
 // The leader's side.
 impl<R: Rules> Zab<R> {
     /// Begins phase 2 once a quorum has accepted the epoch: synchronises the followers with the leader's
-    /// history. `ends` has each follower's last entry that may agree with that history.
+    /// history. For each follower, `ends` gives the last entry up to which its log may agree with that
+    /// history.
     pub(crate) fn lead(&mut self, ends: BTreeMap<NodeId, LogId>, out: Out) {
         self.node.elapsed = 0;
         self.joined = self.promised;
@@ -42,7 +47,8 @@ impl<R: Rules> Zab<R> {
     }
 
     /// Begins a session with a follower whose log may agree with the leader's up to `end`. `heard` is the
-    /// last session that the follower knew of when it asked; if a later one has begun since, nothing is done.
+    /// last session that the follower knew of when it asked to be synchronised. Does nothing if a later
+    /// session has begun since.
     pub(crate) fn synchronise(&mut self, to: NodeId, end: LogId, heard: u64, out: Out) {
         let last = self.log.last().index;
         let RoleState::Leading(leader) = &mut self.state else { return };
@@ -72,7 +78,8 @@ impl<R: Rules> Zab<R> {
             return;
         }
         match contained {
-            // The follower has reported this entry, so its log is durable up to `prev`.
+            // The follower has itself reported that it has the entry `prev`, so its log is durable up to
+            // there.
             true => _ = peer.acknowledged(prev.index),
             false => peer.sent(prev.index),
         }
@@ -104,7 +111,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Sends NEWLEADER, once per session, when all entries up to the session's `goal` have been sent.
+    /// Sends NEWLEADER, once per session. It is due when the follower has been sent all entries up to `goal`,
+    /// the last index of the leader's log when the session began.
     pub(crate) fn send_new_leader(&mut self, to: NodeId, out: Out) {
         let RoleState::Leading(leader) = &mut self.state else { return };
         let Some(peer) = leader.peers.get_mut(&to) else { return };
@@ -238,9 +246,9 @@ impl<R: Rules> Zab<R> {
         true
     }
 
-    /// Asks the leader for its epoch, or to be synchronised. Does nothing within a heartbeat interval of the
-    /// last request, or of the moment when a message was first found missing. The answer, or the missing
-    /// message, may still be on its way.
+    /// Asks the leader to send its epoch or to synchronise this node. Does nothing if less than a heartbeat
+    /// interval has passed since the last request, or since this node first noticed that a message was
+    /// missing. The answer, or the missing message, may still be on its way.
     pub(crate) fn ask(&mut self, out: Out) {
         let accepted = self.promised;
         let patience = self.node.config.heartbeat_ticks;
@@ -256,7 +264,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Enters a session. The log is now a prefix of the leader's history.
+    /// Enters a session of synchronisation with the leader. This node's log is now a prefix of the leader's
+    /// history.
     fn enter_session(&mut self, session: u64) {
         if let RoleState::Following(following) = &mut self.state {
             following.begin(session);
@@ -325,8 +334,8 @@ impl<R: Rules> Zab<R> {
                 false => self.acknowledge_epoch(self.log.last(), out),
             };
         }
-        // The log does not have the snapshot's last entry, which is committed. So whatever the log holds
-        // after that index cannot be committed, and the whole log is dropped.
+        // The log lacks the snapshot's last entry, which is committed. So no entry in the log after that
+        // index can be committed. The snapshot covers all earlier entries, so the whole log is dropped.
         self.enter_session(session);
         if !R::history_before_epoch() {
             self.join(out);
@@ -338,7 +347,7 @@ impl<R: Rules> Zab<R> {
         self.take_early(from, out);
     }
 
-    /// Sets currentEpoch to the leader's epoch.
+    /// Sets `joined`, which the Zab paper calls `currentEpoch`, to the leader's epoch.
     fn join(&mut self, out: Out) {
         if self.joined != self.promised {
             self.joined = self.promised;

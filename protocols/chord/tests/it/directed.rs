@@ -35,7 +35,7 @@ fn sent(to: u64, message: Message) -> Effect {
     Effect::Send { to: NodeId(to), message }
 }
 
-/// Returns the token of a node's query.
+/// Returns the token (request id) of the node's pending query.
 fn asking(node: &Chord<Corrected>) -> Token {
     node.view().asking.expect("it asks").2
 }

@@ -78,16 +78,19 @@ struct Rings<R: Rules> {
     places: Vec<u64>,
     nodes: Numbered<Option<View>, Option<(Chord<R>, View)>>,
     messages: Numbered<(usize, usize, Message), (usize, usize, Message)>,
-    /// A cache for `effective`. The key is an interned node and an interned answer. The value is the interned
-    /// node after it has received that answer.
+    /// A cache for the method `effective`. It maps a node's state and an answer to the node's state after it
+    /// has received that answer, all as interned numbers.
     heard: HashMap<(u16, u16), u16>,
-    /// Caches the invariant's violation, if any, for each result of `effective`, which many states share.
+    /// Caches the invariant check: the violation, if any, for each ring that the method `effective` returns.
+    /// Many search states have the same ring.
     verdicts: HashMap<[u16; 5], Option<String>>,
-    /// Caches steps: maps an interned node and its input to the resulting node and the messages that it sent.
+    /// A cache of steps. It maps a node's state and an input to the resulting state and the messages sent,
+    /// all as interned numbers.
     steps: HashMap<(u16, u32), (u16, Vec<u16>)>,
 }
 
-/// Numbers for the inputs that are not messages. In the keys of `steps` they stand in for a message's number.
+/// Codes for the inputs that are not messages. In the keys of the cache `steps`, they take the place of a
+/// message's interned number.
 const STABILISES: u32 = 1 << 16;
 const TICKS: u32 = STABILISES + 1;
 
@@ -148,9 +151,9 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         self.places.iter().position(|place| *place == node.0).expect("known")
     }
 
-    /// Returns the nodes as they will be once the answers in flight have arrived. A pointer change counts
-    /// from the moment when the answer that causes it is sent. No node can observe the difference, because
-    /// the receiver does not reveal its pointers while it waits.
+    /// Returns the nodes as they will be once the answers in flight have arrived. So a change of a node's
+    /// pointers (its predecessor and successors) counts as soon as the answer that causes it is sent. No node
+    /// can observe the difference, because the receiver does not reveal its pointers while it waits.
     fn effective(&mut self, state: &State) -> [u16; 5] {
         let mut nodes = state.nodes;
         for number in &state.flight {
@@ -214,7 +217,7 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         self.carried_out(at, chord, effects)
     }
 
-    /// Interns a node after a step, and the distinct messages that it sent, and returns their numbers.
+    /// Interns a node's state after a step, and each distinct message that it sent. Returns their numbers.
     fn carried_out(&mut self, at: usize, chord: Chord<R>, effects: Vec<Effect>) -> (u16, Vec<u16>) {
         let mut sent = Vec::new();
         for effect in effects {
@@ -245,8 +248,8 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         state.flight.sort_unstable();
     }
 
-    /// Lets a node join. The lookup of its position changes no other node, so it runs to completion in this
-    /// step.
+    /// Lets a node join. Looking up its position on the ring changes no other node, so the whole lookup runs
+    /// within this one step.
     fn join(&mut self, state: &State, at: usize, through: usize) -> Option<State> {
         let mut chord: Chord<R> = Chord::new(self.config(at), at as u64);
         let mut effects = Vec::new();
@@ -271,8 +274,8 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         Some(next)
     }
 
-    /// Lets the member `at` fail, or leave in a graceful scenario. Returns `None` if that would break Zave's
-    /// assumptions.
+    /// Makes the member `at` fail, or leave if the scenario is graceful. Returns `None` if that would break
+    /// the assumptions of Zave's correctness proof.
     fn lose(&mut self, state: &State, at: usize) -> Option<State> {
         let mut next = State { losses: state.losses + 1, ..state.clone() };
         if self.scenario.graceful {
@@ -415,7 +418,8 @@ fn found<R: Rules + Clone + Debug>(scenario: Scenario, what: &str) {
     assert!(story.what.contains(what), "{story}");
 }
 
-/// A ring of three with successor lists of length 2, so three principals are needed.
+/// A ring of three with successor lists of length 2. Chord then needs three *principals* (members that no
+/// successor list skips).
 const THREE: Scenario = Scenario {
     members: &[10, 30, 50],
     joiners: &[35, 40],
@@ -425,10 +429,12 @@ const THREE: Scenario = Scenario {
     exchanges: 1,
 };
 
-/// A ring with one member more than the three principals that are needed, so that one can fail or leave.
+/// A ring of four. Chord needs three *principals* (members that no successor list skips), so one member can
+/// fail or leave.
 const FOUR: Scenario = Scenario { members: &[10, 20, 30, 50], joiners: &[40], losses: 1, ..THREE };
 
-/// A ring with successor lists of length 1, so two principals are needed and no node has a spare successor.
+/// A ring with successor lists of length 1, so no node has a spare successor. Chord then needs two
+/// *principals* (members that no successor list skips).
 const SINGLE: Scenario = Scenario { successors: 1, losses: 2, ..THREE };
 
 #[test]

@@ -23,7 +23,8 @@ fn check<R: Rules, const SUCCESSORS: usize>(world: &World<R>) -> Option<String> 
     wrong(&world.views(), SUCCESSORS + 1)
 }
 
-/// Returns true if this member can leave without breaking Zave's assumptions.
+/// Returns true if this member can leave without breaking the assumptions of Zave's proof: every member keeps
+/// a live successor, and enough members remain that no successor list skips.
 fn may_go<R: Rules>(world: &World<R>, gone: Peer, successors: usize) -> bool {
     chord_ring::may_go(&nodes(&world.views()), gone.id.0, successors + 1)
 }

@@ -1,7 +1,9 @@
-//! Tests of the checks: each broken rule of `rules.rs` must be detected by the storms (random fault runs)
-//! within a thousand seeds, or by the script for its scenario. In these storms the observer (`Ghost`) checks
-//! neither the core's own invariants nor durability, so a bug counts as detected only if it causes wrong
-//! decisions, reads or data. The same storms pass with the correct rules (`storms.rs`).
+//! Tests that the checks find bugs. Each test breaks one rule of `rules.rs`. The bug must then be detected
+//! within a thousand *storms* (runs with random faults), or by a script written for it.
+//!
+//! In these storms the observer (`Ghost`) checks neither the core's own invariants nor durability. So a bug
+//! counts as detected only if it causes wrong decisions, reads or data. The same storms pass with the correct
+//! rules (`storms.rs`).
 
 use std::path::Path;
 
@@ -11,13 +13,14 @@ use crate::common::storm::{Weather, storm};
 use crate::common::world::World;
 use quorate_commit::{Age, Outcome, Paper, Protocol, Rules, SiteId, Termination, TxnId};
 
-/// Every bug must be detected within this many storms.
+/// Every bug must be detected within this many random fault runs.
 const SEEDS: u64 = 1_000;
 
 const TWO: Protocol = Protocol::TwoPhase;
 const QUORUM: Protocol = Protocol::ThreePhase(Termination::Quorum);
 
-/// Runs storms, alternately with one and three replicas per site, and returns the first violation.
+/// Runs random fault simulations (`storm`), alternately with one and three replicas per site, and returns the
+/// first violation.
 #[track_caller]
 fn caught<R: Rules>(protocol: Protocol) -> String {
     let broken = |seed: u64| {
@@ -59,7 +62,8 @@ broken! {
     an_attempt_always_aborts: takes_up_latest_attempt, QUORUM, "AC1";
 }
 
-/// The termination protocols other than Quorum fail if their assumptions do not hold.
+/// In three-phase commit, the termination protocols `Classical` and `Skeen` assume that the network does not
+/// partition. With partitions, sites reach different decisions (a violation of AC1).
 #[test]
 fn classical_and_skeen_break_under_partitions() {
     for termination in [Termination::Classical, Termination::Skeen] {

@@ -1,13 +1,15 @@
-//! Compares the numbers of messages and rounds with those in the textbook. With n participants, two-phase
-//! commit takes 4n messages (BHG §7.4 counts 3n, without the acknowledgement that lets the coordinator
-//! forget), and three-phase commit takes 6n.
+//! Compares the numbers of messages and message delays with those in the textbook by Bernstein, Hadzilacos
+//! and Goodman (BHG). With n participants, two-phase commit takes 4n messages, and three-phase commit takes
+//! 6n. BHG §7.4 counts only 3n for two-phase commit, because it leaves out the acknowledgements that let the
+//! coordinator forget the transaction.
 
 use crate::common::store::work;
 use crate::common::world::World;
 use quorate_commit::{Age, Outcome, Paper, Protocol, SiteId, Termination, TxnId};
 
-/// Counts the messages, the rounds until the client learns the outcome, and the rounds until the transaction
-/// can be forgotten, for one transaction with `n` participants other than the coordinator's site.
+/// Runs one transaction with `n` participants besides the coordinator's site. Returns the number of messages,
+/// the number of message delays until the client learns the outcome, and the number of message delays until
+/// the transaction can be forgotten.
 fn count(protocol: Protocol, n: u64) -> (usize, usize, usize) {
     let mut world: World<Paper> = World::new(n + 1, 1, crate::common::config);
     let txn = TxnId { epoch: 0, coordinator: SiteId(1), number: 1 };

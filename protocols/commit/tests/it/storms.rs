@@ -1,17 +1,19 @@
 //! Random fault runs (storms) of two-phase and three-phase commit, with single-process and replicated sites.
-//! AC1 to AC3 (see the crate's documentation) hold after every step; afterwards every transaction is decided
-//! (AC5), and the result is serializable and the same at all replicas.
+//! The safety properties of atomic commit (AC1 to AC3 in the crate's documentation) hold after every step.
+//! After a storm, every transaction is decided (AC5), and the result is serializable and the same at all
+//! replicas.
 //!
 //! `COMMIT_SEEDS=n` runs n storms of each kind. The storms have found the following bugs. All were in
-//! three-phase commit, and none caused a wrong decision:
+//! three-phase commit, and none caused a wrong decision. A site's *floor* is the oldest epoch whose
+//! transactions it accepts.
 //!
-//! * Each repeated PreCommit postponed the participant's own attempt, even when the coordinator did not
-//!   receive the answers, or the participant had joined a later attempt.
-//! * A participant needed for a majority had not voted, and could not answer because the transaction was
-//!   below its floor. The coordinator could have answered, but was not asked.
+//! * Each repeated PreCommit postponed the participant's own attempt to terminate the transaction, even when
+//!   the coordinator did not receive the answers, or the participant had joined a later attempt.
+//! * A majority depended on a participant that had not voted. That participant could not answer, because the
+//!   transaction was below its floor. The coordinator could have answered, but was not asked.
 //! * Participants that had committed without the coordinator forgot the transaction when their floor rose,
 //!   before the coordinator knew of the commit.
-//! * A decision to abort a transaction that had a `Ready` record and was below the floor was remembered for
+//! * If a transaction had a `Ready` record and was below the floor, a decision to abort it was remembered for
 //!   ever.
 
 use crate::common::storm::{Tally, Weather, storm};

@@ -1,6 +1,6 @@
 //! Tests that the checks catch bugs. One bug is planted at a time: a broken rule of `rules.rs`, or one of two
-//! bugs in the host. Random runs must catch the bug within a thousand seeds, or a script must catch it. The
-//! same scripts and seeds pass under the papers' rules (`scripts.rs`, `random.rs`).
+//! bugs in the host. Each bug must be caught by a scripted scenario, or by random runs within a thousand
+//! seeds. The same scenarios and seeds pass with the correct rules (`scripts.rs`, `random.rs`).
 
 use crate::common::Adapter;
 use quorate_golden::broken::assert_chaos_fails;
@@ -78,7 +78,7 @@ broken_rules! {
     }
 }
 
-/// Parts of the error messages with which the checks report that a value was lost or replaced.
+/// If an error message of the checks contains one of these strings, a value was lost or replaced.
 const UNSAFE: [&str; 7] = [
     "Chosen stays",
     "ChosenSafe",
@@ -122,8 +122,8 @@ fn leading_with_too_few_promises_is_caught() {
     Bug::ElectsTooEarly.fails_chaos(&UNSAFE);
 }
 
-/// Returns the commit index of node 3, which has accepted x in slot 1 under ballot 1, and hears from the
-/// leader of ballot 2 that slot 1 is chosen.
+/// Returns the commit index of node 3 after this scenario: node 3 accepts x in slot 1 under ballot 1, and
+/// then the leader of ballot 2 tells it that slot 1 is chosen.
 fn told_of_unmatched_commit(bug: Bug) -> Index {
     BUG.set(bug);
     let mut paxos: Paxos<Broken> = Paxos::recover(

@@ -90,8 +90,9 @@ fn lead(paxos: &mut Paxos) {
     assert_eq!(paxos.status().role, Role::Leader);
 }
 
-/// Feeds random events to node 1 of a group of three. Nothing may panic; a violation that the node itself
-/// detects ends the run, as a host would stop the replica.
+/// Feeds random events to node 1 of a group of three, which must not panic. If the node detects a protocol
+/// violation, the run ends, because a host would stop the replica. Returns the number of steps in which the
+/// node was leader, and whether it detected a violation.
 fn bombarded(seed: u64) -> (usize, bool) {
     let mut random = Random::new(seed);
     let config = Config { election_ticks: 10, ..Config::new(NodeId(1), (1..=3).map(NodeId).collect()) };

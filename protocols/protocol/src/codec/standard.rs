@@ -118,7 +118,8 @@ impl<K: Decode + Ord, V: Decode> Decode for BTreeMap<K, V> {
     }
 }
 
-/// Collects the items of a set or map. They must ascend, so that each set or map has exactly one encoding.
+/// Collects the items of a set or map. The items must be in ascending order, so that each set or map has
+/// exactly one encoding.
 fn ascending<T, C: FromIterator<T>>(items: Vec<T>, is_less: fn(&T, &T) -> bool) -> Result<C, Malformed> {
     match items.is_sorted_by(is_less) {
         true => Ok(items.into_iter().collect()),

@@ -25,7 +25,7 @@ broken_rules! {
         ReadsBeforeItKnows => true,
     }
     fn read_needs_quorum() -> bool {
-        /// A leader does not check whether it still leads.
+        /// A leader serves reads without checking that it still leads.
         ReadsAlone => false,
     }
     fn can_vote_for(vote: Option<NodeId>, candidate: NodeId) -> bool {
@@ -37,7 +37,7 @@ broken_rules! {
         ExtendsAnything => known.is_some(),
     }
     fn enter_joint(current: &Membership, target: &Membership) -> Membership {
-        /// The voters are replaced in one step.
+        /// The voters are replaced in one step, without joint consensus.
         SkipsJoint => target.clone(),
     }
     fn may_change(committed: (Index, Term), since: Index, current: Term) -> bool {
@@ -50,7 +50,8 @@ broken_rules! {
         ForgetsWhatItHeld => false,
     }
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
-        /// The lease lasts as long as the voters' promise, as if clocks were equal and ticks began together.
+        /// The leader's lease lasts as long as the voters' promise to elect no other node. This wrongly
+        /// assumes that all clocks run at the same rate and tick at the same moments.
         TrustsClocks => election_ticks,
     }
     fn revokes_lease_on_transfer() -> bool {

@@ -47,8 +47,8 @@ fn append(prev: LogId, entries: Vec<Entry>, commit: u64) -> Body {
     Body::Append { prev, entries, commit: Index(commit) }
 }
 
-/// Tells a follower that the leader has committed indexes 2 and 3, where the follower holds other entries.
-/// Returns its commit index after a heartbeat and after an append.
+/// Tells a follower that the leader has committed indexes 2 and 3, although the follower holds different
+/// entries at those indexes. Returns the follower's commit index after a heartbeat and after an append.
 fn told_of_unmatched_commits<R: Rules>() -> (Index, Index) {
     let mut raft = follower::<R>(&[1, 1, 1]);
     receive(&mut raft, 1, 2, Body::Heartbeat { commit: Index(3), round: 0 });

@@ -1,11 +1,13 @@
 //! Tests how evenly a million keys are distributed over a hundred nodes. The results are compared with
 //! reference figures that were measured outside this crate.
 //!
-//! The reference is a single measurement of each method. A *draw* is the same measurement of this crate's
-//! implementation, with its own set of node ids. The reference must be within four standard deviations of the
-//! mean of our draws, plus 0.002 for its rounding. And our mean must agree with theory: for n nodes and m
-//! keys, a relative deviation of √(1/V + n/m) on a ring with V virtual nodes, and √(n/m) for a method with
-//! sampling error only.
+//! The reference is a single measurement of each hashing method. A *draw* is the same measurement of this
+//! crate's implementation, with its own set of node ids. The reference must be within four standard
+//! deviations of the mean of our draws, plus 0.002 because the reference is rounded.
+//!
+//! Our mean must also agree with theory. For n nodes and m keys, theory predicts a relative deviation of
+//! √(1/V + n/m) on a ring with V virtual nodes, and √(n/m) for a method whose only imbalance is sampling
+//! error.
 
 use crate::common::{keys, loads, moments, nodes, spread};
 use quorate_protocol::NodeId;
@@ -60,8 +62,8 @@ fn the_ring_is_as_even_as_predicted() {
 #[test]
 fn rendezvous_and_jump_are_as_even_as_the_sample() {
     compare(|nodes| Rendezvous::of(nodes).unwrap(), (0.009, Some(1.03)), theory(f64::INFINITY), 4);
-    // Jump ignores the nodes' ids, so all draws would be equal, and show no spread. Measure one draw, and
-    // take the standard error from theory.
+    // Jump hashing ignores the nodes' ids, so repeated measurements with other ids would all be equal.
+    // Measure only once, and take the standard error from theory.
     let (deviation, _) = spread(&loads(&Jump::of(&draw(0)).unwrap(), KEYS));
     let error = theory(f64::INFINITY) / (2.0 * NODES as f64).sqrt();
     assert!((deviation - 0.010).abs() < 4.0 * error, "{deviation}");

@@ -1,5 +1,5 @@
-//! Tests placement with bounded loads: no bound is exceeded, the result is independent of history, and each
-//! key is as near the start of its walk as possible.
+//! Tests placement with bounded loads: no node exceeds its capacity, the result is independent of the order
+//! of operations, and each key goes to the first node along the ring that has room.
 
 use std::collections::BTreeMap;
 

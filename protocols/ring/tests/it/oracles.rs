@@ -116,7 +116,8 @@ fn weighted_rendezvous_agrees_with_another_implementation() {
 
 #[test]
 fn the_table_is_the_papers() {
-    // Maglev, table 1: offsets and skips (3, 4), (0, 2), (3, 1) in a table of seven.
+    // The example from table 1 of the Maglev paper: three nodes with (offset, skip) = (3, 4), (0, 2) and (3,
+    // 1), in a lookup table of seven slots.
     assert_eq!(fill(7, &[(3, 4, 1), (0, 2, 1), (3, 1, 1)]), [1, 0, 1, 0, 2, 2, 0]);
     // The paper's table after the second node is removed.
     assert_eq!(fill(7, &[(3, 4, 1), (3, 1, 1)]), [0, 0, 0, 0, 1, 1, 1]);

@@ -44,7 +44,7 @@ fn left<P: Placement>(mut placement: P, node: NodeId) -> (f64, f64) {
     (had / KEYS as f64, others / KEYS as f64)
 }
 
-/// Checks the guarantees of every method for small sets of nodes.
+/// Checks, on small sets of nodes, the guarantees that every placement method must give.
 fn promises<P: Placement>(make: impl Fn(&[Node]) -> P) {
     let mut none = make(&[]);
     assert_eq!((none.owner(Key(7)), none.walk(Key(7)).count()), (None, 0));
@@ -71,8 +71,8 @@ fn preferences(placement: &impl Placement, key: Key) {
         assert_eq!(list.len(), count.min(walk.len()));
         assert_eq!(list.first(), walk.first().filter(|_| count > 0), "the owner is first");
         assert_eq!(list.iter().collect::<BTreeSet<_>>().len(), list.len(), "each once");
-        // A naive model: always take the first node on the walk among those whose zones have been chosen
-        // least.
+        // A naive model: take a node from a zone that has been chosen least often so far. Among such nodes,
+        // take the first in `walk`.
         let (mut twin, mut left) = (Vec::new(), walk.clone());
         while twin.len() < list.len() {
             let chosen = |node: &NodeId| twin.iter().filter(|other| zone_of[other] == zone_of[node]).count();
@@ -81,7 +81,7 @@ fn preferences(placement: &impl Placement, key: Key) {
             let node = left.remove(at);
             twin.push(node);
         }
-        // The order must agree too: among equally used zones, both follow the order of the walk.
+        // The order must agree too: among equally used zones, both lists follow the order of `walk`.
         assert_eq!(list, twin);
     }
 }

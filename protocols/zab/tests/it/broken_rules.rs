@@ -69,7 +69,7 @@ broken_rules! {
     }
 }
 
-/// The properties violated by a leader that lacks committed entries.
+/// The properties that are violated if a leader lacks committed entries.
 const LOST: [&str; 6] = [
     "LeaderCompleteness",
     "StateMachineSafety",

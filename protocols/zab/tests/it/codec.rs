@@ -1,5 +1,5 @@
-//! The encoding of messages: a message decodes to what was encoded, and damaged bytes are rejected without a
-//! panic.
+//! Tests of the encoding of messages: decoding returns the message that was encoded, and damaged bytes are
+//! rejected without a panic.
 
 use quorate_golden::encodings::variant;
 use quorate_golden::messages::{self, ballot, client_message, entries, id, membership};

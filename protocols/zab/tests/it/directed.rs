@@ -20,8 +20,8 @@ fn entry(index: u64, round: u64) -> Entry {
     Entry { id: id(index, round), kind: EntryKind::Command, data: Bytes::from_static(b"x") }
 }
 
-/// Creates node 3 of a group of three, with one log entry for each of `epochs`. Its currentEpoch is the last
-/// of them. It has accepted the epoch `accepted` from node 1.
+/// Creates node 3 of a group of three, with one log entry for each of `epochs`. The last of `epochs` is its
+/// current epoch (`currentEpoch` in Zab). It has accepted the epoch `accepted` from node 1.
 fn follower<R: Rules>(epochs: &[u64], accepted: u64) -> Zab<R> {
     let entries: Vec<Entry> = (1..).zip(epochs).map(|(index, epoch)| entry(index, *epoch)).collect();
     let joined = ballot(epochs.last().copied().unwrap_or(0));
@@ -47,8 +47,8 @@ fn propose(session: u64, prev: u64, entries: Vec<Entry>, commit: u64) -> Body {
     Body::Propose { session, prev: Index(prev), entries, commit: Index(commit) }
 }
 
-/// Tells a follower that entries 2 and 3 are committed, before it is synchronised. Its own entries 2 and 3
-/// differ from the leader's. Returns the follower's commit index.
+/// Tells a follower that is not yet synchronised that entries 2 and 3 are committed. The follower's own
+/// entries 2 and 3 differ from the leader's. Returns the follower's commit index.
 fn told_before_it_is_synchronised<R: Rules>() -> Index {
     let mut zab = follower::<R>(&[1, 1, 1], 2);
     let ping =
@@ -94,8 +94,8 @@ fn messages_of_another_session_or_out_of_order_are_not_taken() {
     // Once the gap is filled, the held-back entry is taken too.
     receive(&mut zab, 1, 2, propose(5, 1, vec![entry(2, 2)], 0));
     assert_eq!((zab.status().last, zab.status().commit), (id(3, 2), Index(3)));
-    // The follower takes no proposal of a session before that session's `Sync` has arrived. Once it knows of
-    // a later session, it takes no proposal of an earlier one either.
+    // The follower accepts no proposal of a session before that session's `Sync` has arrived. Once it knows
+    // of a later session, it also accepts no proposal of an earlier session.
     receive(&mut zab, 1, 2, propose(6, 4, vec![entry(5, 2)], 0));
     receive(&mut zab, 1, 2, propose(5, 3, vec![entry(4, 2)], 0));
     assert_eq!(zab.status().last, id(3, 2));
@@ -156,8 +156,8 @@ fn dropped_early_messages_are_requested_again() {
     assert!(matches!(said[..], [Body::AckEpoch { end, heard: 1, .. }] if end == id(3, 2)), "{said:?}");
 }
 
-/// A request that arrives twice, or late, begins no second session. Otherwise requests and sessions can
-/// trigger each other endlessly (`sim --protocol zab --seed 418`).
+/// A follower's request to be synchronised must not begin a second session if it arrives twice, or late.
+/// Otherwise requests and sessions can trigger each other endlessly (`sim --protocol zab --seed 418`).
 #[test]
 fn one_request_begins_one_session() {
     let (mut zab, _) = leader();
@@ -244,13 +244,14 @@ fn a_leader_that_contradicts_what_is_committed_is_a_violation() {
     assert!(zab.check().is_err() && zab.broken().is_some());
 }
 
-/// Returns the number of the last write requested. `before` is the number of writes that preceded `effects`.
+/// Returns the sequence number of the last write that the node has requested. `before` is the number of
+/// writes that preceded `effects`.
 fn last_write(effects: &Effects<Message>, before: u64) -> u64 {
     before + effects.iter().filter(|effect| matches!(effect, Effect::Write { .. })).count() as u64
 }
 
-/// Returns node 3 as the leader of epoch 3, which it has established with node 1 as its follower, and the
-/// number of writes that it has requested.
+/// Returns node 3 as the established leader of epoch 3, with node 1 as its follower. Also returns the number
+/// of writes that node 3 has requested.
 fn leader() -> (Zab, u64) {
     let mut zab = follower::<Paper>(&[1, 1, 2], 2);
     let mut effects = Vec::new();

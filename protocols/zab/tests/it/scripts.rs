@@ -11,7 +11,7 @@ fn own_scripts() {
     each_script("tests/scripts", |path| run::<Adapter>(path, Detail::Full));
 }
 
-/// Runs the scripts that every core must pass with the same transcript.
+/// Runs the conformance scripts. Every consensus core must produce the same transcript for them.
 #[test]
 fn conformance_scripts() {
     each_script("../../proof/golden/scripts/conformance", conform::<Adapter>);

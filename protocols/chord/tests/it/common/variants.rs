@@ -27,7 +27,7 @@ variant!(
     joins_whole
 );
 variant!(
-    /// A lookup returns the key's predecessor as its owner, instead of its successor.
+    /// A lookup names the key's predecessor as the owner, instead of the key's successor.
     PredecessorOwns,
     owner_is_successor
 );

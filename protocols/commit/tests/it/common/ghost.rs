@@ -1,6 +1,6 @@
-//! The observer: after every step it checks AC1 to AC3 (see the crate's documentation) and the outcomes
-//! reported to clients. At the end it checks that the state equals that of a serial execution in the order of
-//! the commit timestamps.
+//! The observer of the tests. After every step it checks the atomic commit properties AC1 to AC3 (see the
+//! crate's documentation) and the outcomes reported to clients. At the end it checks that the state equals
+//! that of a serial execution in the order of the commit timestamps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,8 +102,8 @@ impl Ghost {
                     Record::Floor { epoch } => *epoch > txn.epoch,
                     _ => false,
                 };
-                // In three-phase commit, the leader of an attempt knows the decision from a quorum, and needs
-                // no record.
+                // In three-phase commit, the site that leads an attempt to decide learns the decision from a
+                // quorum, and needs no record.
                 let led = self
                     .begun
                     .get(&txn)
@@ -134,8 +134,8 @@ impl Ghost {
         }
         let durable = |record: &Record| match record {
             Record::Decide { txn: of, .. } | Record::Local { txn: of, .. } => *of == txn,
-            // A parallel commit is durable once the staging record and all Yes votes are. `sends` has checked
-            // that each Yes was durable when it was sent.
+            // A parallel commit is durable once its `Ready` record and all Yes votes are durable. `sends` has
+            // checked that each Yes was durable when it was sent.
             Record::Ready { txn: of, protocol: Protocol::Parallel, participants, .. } => {
                 *of == txn
                     && self.yes.get(of).is_some_and(|yes| participants.iter().all(|site| yes.contains(site)))

@@ -10,7 +10,7 @@ pub mod world;
 
 use quorate_commit::{Config, SiteId};
 
-/// Returns the configuration of a site with short timeouts.
+/// Returns a configuration with short timeouts for the site `own`.
 pub fn config(own: SiteId) -> Config {
     Config {
         vote_ticks: 20,

@@ -17,7 +17,8 @@ use super::world::{Packet, World};
 
 #[derive(Debug, goldenscript::Command)]
 pub enum Verb {
-    /// Create sites with replicas. The first replica of each site is its driver.
+    /// Create sites with replicas. The first replica of each site is its driver, which sends the site's
+    /// messages.
     World {
         #[arg(key)]
         sites: u64,
@@ -34,7 +35,8 @@ pub enum Verb {
         #[arg(key)]
         protocol: Option<String>,
     },
-    /// Deliver the selected messages to the receiving site's driver, or to the replica that `r=` names.
+    /// Deliver the selected messages to the receiving site's driver (the replica that acts for the site), or
+    /// to the replica that `r=` names.
     Deliver(#[arg(key, many, optional)] Keys),
     /// Deliver the selected messages, and keep a copy of each in flight.
     Dup(#[arg(key, many, optional)] Keys),
@@ -65,18 +67,18 @@ pub enum Verb {
         r: Option<usize>,
     },
     /// Start the replica `r`, or all stopped replicas if none is named, and apply the log. If the site has no
-    /// driver, replica `r` (by default 0) becomes the driver.
+    /// driver (a replica that acts for the site), replica `r` (by default 0) becomes the driver.
     Restart {
         site: u64,
         #[arg(key)]
         r: Option<usize>,
     },
-    /// Make this replica a driver, even if another one still drives.
+    /// Make this replica a driver (a replica that acts for the site), even if another replica still is one.
     Drive {
         site: u64,
         r: usize,
     },
-    /// Make this replica stop driving.
+    /// Make this replica stop acting for the site as its driver.
     Yield {
         site: u64,
         r: usize,
@@ -108,7 +110,7 @@ pub enum Verb {
     },
     /// Restore all links.
     Heal,
-    /// The driver proposes to raise the floor, the oldest epoch that the site accepts.
+    /// The site proposes to raise its floor, the oldest epoch that it accepts.
     Floor {
         site: u64,
         epoch: u64,
@@ -127,8 +129,8 @@ pub enum Verb {
         #[arg(key)]
         r: Option<usize>,
     },
-    /// Assert that a transaction is committed at all its sites, aborted at all that know of it, or undecided
-    /// everywhere.
+    /// Assert a transaction's fate: `committed` at all its sites, `aborted` at all sites that know of it, or
+    /// `undecided` everywhere.
     Expect {
         txn: String,
         fate: String,

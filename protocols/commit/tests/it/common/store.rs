@@ -1,8 +1,9 @@
-//! The tests' resource: a multi-version store with readable payloads.
+//! The `Resource` (the data that transactions act on) of the tests: a multi-version store whose payloads are
+//! readable text.
 //!
-//! A payload is a list of operations separated by `;`: `get k`, `range a b` (`b` may be `-` for no end),
-//! `if k v` (a comparison; `-` for absent), `put k v`, `add k n`, and after `else` the puts and adds of the
-//! second branch.
+//! A payload is a list of operations separated by `;`: `get k`, `range a b` (`b` may be `-` for no end), `if
+//! k v` (a comparison; `-` for absent), `put k v` and `add k n`. The puts and adds after the word `else` form
+//! a second branch, which runs if a comparison fails.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,7 @@ enum Op<'a> {
     Add(&'a str, i64),
 }
 
-/// Returns the operations, and whether each belongs to the first branch.
+/// Parses a payload into its operations. Each comes with a flag that is true if it precedes the word `else`.
 fn ops(payload: &str) -> Vec<(bool, Op<'_>)> {
     let mut first = true;
     let mut ops = Vec::new();

@@ -9,20 +9,21 @@ use quorate_protocol::codec::Writer;
 use super::store::{Store, work};
 use super::world::World;
 
-/// The kinds of faults in a storm.
+/// The settings of a storm, which is one test run under random faults.
 #[derive(Clone, Copy, Debug)]
 pub struct Weather {
     pub sites: u64,
     pub replicas: usize,
     pub protocol: Protocol,
     pub partitions: bool,
-    /// If true, replicas fail and drivers change.
+    /// If true, replicas fail, and the role of sending a site's messages (the driver) moves between replicas.
     pub failures: bool,
     /// If true, messages are lost, repeated and reordered.
     pub losses: bool,
     /// If true, all messages in flight arrive before the next tick.
     pub prompt: bool,
-    /// If true, the observer checks neither the core's own invariants nor durability; see `Ghost::blind`.
+    /// If true, the test's observer (`Ghost`) checks neither the core's own invariants nor durability; see
+    /// `Ghost::blind`.
     pub blind: bool,
     pub steps: usize,
 }
@@ -35,7 +36,7 @@ impl Weather {
     }
 }
 
-/// The statistics of a storm.
+/// The statistics of a storm, which is one test run under random faults.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
     pub committed: usize,
@@ -130,8 +131,8 @@ impl<R: Rules> Storm<R> {
         let works = sites.into_iter().map(|site| (site, work(&self.payload(txn.number)))).collect();
         let age = Age(self.number.saturating_sub(self.random.below(4)));
         let protocol = match self.weather.protocol {
-            // Quorum termination and two-phase commit are both safe under any faults, so a quorum storm runs
-            // a quarter of its transactions with two-phase commit.
+            // Three-phase commit with quorum termination is safe under any faults, and so is two-phase
+            // commit. So a test of the former runs a quarter of its transactions with the latter.
             Protocol::ThreePhase(Termination::Quorum) if self.random.percent(25) => Protocol::TwoPhase,
             protocol => protocol,
         };
@@ -223,8 +224,8 @@ impl<R: Rules> Storm<R> {
         Ok(())
     }
 
-    /// Makes a random replica the driver of its site. Sometimes the previous driver is not told, so that two
-    /// replicas drive at once.
+    /// Makes a random replica its site's driver, the replica that sends the site's messages. Sometimes the
+    /// previous driver is not told, so that the site has two drivers at once.
     fn drive(&mut self, failures: bool) -> Result<(), String> {
         let id = self.any_site();
         let at = self.random.below(self.weather.replicas as u64) as usize;
@@ -239,8 +240,8 @@ impl<R: Rules> Storm<R> {
         self.world.step(id, at, Event::Drive(true))
     }
 
-    /// Injects a rare event: a clock jumps, a new epoch begins, the floor rises, or a replica is restored
-    /// from a snapshot.
+    /// Injects a rare event: a clock jumps, a new epoch of transaction ids begins, a site raises the oldest
+    /// epoch that it accepts (its floor), or a replica is restored from a snapshot.
     fn odd(&mut self) -> Result<(), String> {
         let id = self.any_site();
         match self.random.below(4) {

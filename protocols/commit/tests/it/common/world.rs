@@ -1,9 +1,9 @@
-//! A small simulator of sites, driven by scripts or at random. A message stays in the network until it is
+//! A small simulator of sites, controlled by scripts or at random. A message stays in the network until it is
 //! delivered, a crash loses the records that are not durable yet, and time advances only by ticks.
 //!
 //! A site is a [`SiteHost`]: a permanent log, and replicas that apply it. A site with one replica models a
-//! single process. A site with several models a group: any of its replicas may be the driver, even two at
-//! once.
+//! single process. A site with several replicas models a group. Any of them may be the *driver*, which sends
+//! the site's messages and proposes its records. Two replicas may even be drivers at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +57,8 @@ pub struct World<R> {
 }
 
 impl<R: Rules> World<R> {
-    /// Creates sites 1 to `sites`, each with `replicas` replicas, of which the first is the driver.
+    /// Creates sites 1 to `sites`, each with `replicas` replicas. The first replica of each site is its
+    /// driver (its leader).
     pub fn new(sites: u64, replicas: usize, config: impl Fn(SiteId) -> Config) -> Self {
         let mut world = World {
             places: BTreeMap::new(),
@@ -152,15 +153,15 @@ impl<R: Rules> World<R> {
         self.places.keys().copied().collect()
     }
 
-    /// Returns the index of a site's driver, if one is up. If several replicas drive, returns the highest
-    /// index.
+    /// Returns the index of the replica that is the site's driver (its leader), if one is up. If several
+    /// replicas act as the driver, returns the highest index.
     pub fn driver(&self, id: SiteId) -> Option<usize> {
         let drives =
             |replica: &Option<Replica<R>>| replica.as_ref().is_some_and(|replica| replica.site.drives());
         self.places[&id].replicas.iter().rposition(drives)
     }
 
-    /// Returns the replica that drives, or any that is up.
+    /// Returns the site's driver (its leading replica), or else any replica that is up.
     pub fn site(&self, id: SiteId) -> Option<&Site<Store, R>> {
         let place = &self.places[&id];
         let at = self.driver(id).or_else(|| place.replicas.iter().position(Option::is_some))?;
@@ -192,7 +193,7 @@ impl<R: Rules> World<R> {
         self.step(id, by, Event::Lost(record))
     }
 
-    /// Makes all proposed records of a site durable if `keep`, and otherwise loses them.
+    /// If `keep` is true, makes all proposed records of a site durable. Otherwise discards them.
     pub fn settle_all(&mut self, id: SiteId, keep: bool) -> Result<(), String> {
         while !self.places[&id].proposed.is_empty() {
             self.settle_record(id, 0, keep)?;
@@ -259,14 +260,15 @@ impl<R: Rules> World<R> {
         Err("the world does not fall quiet".into())
     }
 
-    /// Stops a replica, and loses its proposals that are not durable.
+    /// Stops a replica, and discards its proposals that are not durable yet.
     pub fn crash(&mut self, id: SiteId, at: usize) {
         let place = self.places.get_mut(&id).expect("the site is there");
         place.replicas[at] = None;
         place.proposed.retain(|(by, _)| *by != at);
     }
 
-    /// Starts a replica, and lets it apply the log. The replica does not become the driver.
+    /// Starts a replica, and lets it apply the log. The replica does not become the site's driver (its
+    /// leader).
     pub fn restart(&mut self, id: SiteId, at: usize) -> Result<(), String> {
         let place = self.places.get_mut(&id).expect("the site is there");
         let site = Site::new(place.config, Store::default());
@@ -277,7 +279,7 @@ impl<R: Rules> World<R> {
         Ok(())
     }
 
-    /// Starts a replica from another's image, without the earlier log.
+    /// Starts the replica `to` from a snapshot of the replica `from`, without replaying the earlier log.
     pub fn install(&mut self, id: SiteId, from: usize, to: usize) -> Result<(), String> {
         let place = self.places.get_mut(&id).expect("the site is there");
         let source = place.replicas[from].as_ref().ok_or("the source is down")?;

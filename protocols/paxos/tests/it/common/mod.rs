@@ -7,7 +7,7 @@ use quorate_golden::{Claims, CoreAdapter, show_client_message, show_data, show_m
 use quorate_paxos::{Body, Message, Paper, Paxos, Rules};
 use quorate_protocol::{Ballot, Entry, LogId, NodeId};
 
-/// Adapts Paxos, under the rules `R`, to the shared scripts.
+/// Adapts Paxos, with the rules `R`, to the test scripts that all consensus cores share.
 pub struct Adapter<R = Paper>(PhantomData<R>);
 
 fn show_ballot(ballot: Ballot) -> String {

@@ -22,7 +22,7 @@ pub fn loads(placement: &impl Placement, count: u64) -> BTreeMap<NodeId, u64> {
     loads
 }
 
-/// Returns the standard deviation and the maximum, relative to the mean.
+/// Returns the standard deviation and the maximum of the loads, both divided by the mean load.
 pub fn spread(loads: &BTreeMap<NodeId, u64>) -> (f64, f64) {
     let mean = loads.values().sum::<u64>() as f64 / loads.len() as f64;
     let square = loads.values().map(|load| (*load as f64 - mean).powi(2)).sum::<f64>() / loads.len() as f64;
