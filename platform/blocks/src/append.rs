@@ -5,9 +5,9 @@
 //! sync of the open pack is done while holding the turn, so that after a failed sync all blocks that it may
 //! have affected can be reported as failed. The unsynced data is bounded by the size of a pack.
 //!
-//! After a failed write or sync, only the space of blocks that were never acknowledged is freed. If a block
-//! [in doubt](crate#nothing-is-freed-on-a-guess) is written again, its old copy is freed once the new copy is
-//! durable.
+//! After a failed write or sync, space is freed only for blocks that were never acknowledged. A block is [in
+//! doubt](crate#nothing-is-freed-on-a-guess) after a failed read. If it is then written again, its old copy
+//! is freed once the new copy is durable.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,8 +21,8 @@ use crate::error::BlockError;
 use crate::format::{Checksums, Key, Location, MAX_BLOCK_BYTES, PackName, Slot, piece_checksums};
 use crate::pack::Pack;
 
-/// A pack's header records up to which slot all blocks are durable. The header is updated each time this many
-/// more bytes have been written, which bounds the data that must be checked on opening.
+/// A pack's header records up to which entry of the slot table all blocks are durable. The header is updated
+/// after every `CHECKPOINT_BYTES` written, which bounds the data that must be checked on opening.
 const CHECKPOINT_BYTES: u32 = 16 << 20;
 
 /// A block that is written, but perhaps not durable.
@@ -216,8 +216,9 @@ impl<D: Disk> Blocks<D> {
         synced
     }
 
-    /// Completes a sync that covers the slots before `durable`: adds their blocks to the index and reports
-    /// success to their writers. After a `failure`, abandons the pack instead.
+    /// Completes a sync. The sync covered the entries of the pack's slot table before `durable`: their blocks
+    /// are added to the index, and their writers are told of the success. After a `failure`, abandons the
+    /// pack instead.
     fn complete(&self, _: &Turn<'_>, tail: &mut Tail<D>, durable: u32, failure: Option<&io::Error>) {
         if let Some(error) = failure {
             return self.abandon(tail, error);

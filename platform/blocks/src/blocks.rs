@@ -3,7 +3,7 @@
 //! A block is freed here only if the caller removes it, or if a new copy is durable. A read never frees
 //! anything.
 //!
-//! Locks are taken in this order: `unloaded`, the turn to sync, `tail`, `reclaiming`, `index`.
+//! Locks are taken in this order: `unloaded`, `turn` (the right to sync), `tail`, `reclaiming`, `index`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -45,8 +45,8 @@ pub struct Blocks<D: Disk> {
     pub(crate) has_room: Box<dyn Fn() -> bool + Send + Sync>,
     pub(crate) turn: SyncTurn,
     pub(crate) tail: Mutex<Tail<D>>,
-    /// Held while a thread changes and syncs a closed pack. Without it, one thread's sync could receive the
-    /// error for another thread's writes.
+    /// Held while a thread changes and syncs a closed pack. Without this lock, one thread's sync could
+    /// receive the error for another thread's writes.
     pub(crate) reclaiming: Mutex<()>,
     index: Mutex<Index>,
     /// The packs that could not be loaded, in ascending order; `None` until the disk has been listed.
@@ -90,7 +90,7 @@ impl<D: Disk> Blocks<D> {
         &self.disk
     }
 
-    /// Returns what loading has found and done since the last call, for the caller to log.
+    /// Returns the notices that loading packs has produced since the last call. The caller should log them.
     pub fn take_notices(&self) -> Vec<Notice> {
         std::mem::take(&mut lock(&self.notices))
     }
@@ -113,8 +113,8 @@ impl<D: Disk> Blocks<D> {
         self.index().doubts()
     }
 
-    /// Returns up to `limit` keys, starting at `from`, in ascending order. Blocks in doubt are included.
-    /// Never waits for the disk.
+    /// Returns up to `limit` keys, starting at `from`, in ascending order. This includes blocks that are in
+    /// doubt, for example after a failed read. Never waits for the disk.
     pub fn keys(&self, from: Key, limit: usize) -> Vec<Key> {
         self.index().keys(from, limit)
     }
@@ -157,8 +157,8 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// Clears the doubt about a block. `data` is the whole block, and has passed its check. If the block may
-    /// exist only in the page cache, it is first rewritten and synced.
+    /// Marks a suspect block as sound again. `data` is the whole block, and has passed its check. If the
+    /// block may exist only in the page cache, it is first rewritten and synced.
     fn end_doubt(&self, key: Key, name: PackName, location: Location, data: &Bytes) {
         let Some(doubt) = self.index().doubt(&key) else { return };
         if doubt == Doubt::Unsynced {

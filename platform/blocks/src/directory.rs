@@ -1,9 +1,9 @@
 //! Blocks on the file system, in a folder that is created only when the first file is written.
 //!
-//! Before a file is created, opened for writing or removed, the path must still lead to the folder that was
-//! locked, and the *label*, the file that names the member to which the folder belongs, must still be there.
-//! So a folder that is removed, emptied or unmounted is not created again, and whatever has taken its place
-//! is not touched. A pack is never created over a file that exists.
+//! Two things are checked before a file is created, opened for writing or removed. The path must still lead
+//! to the folder that was locked. And the *label*, the file that says to which member the folder belongs,
+//! must still be there. So a folder that is removed, emptied or unmounted is not created again, and whatever
+//! has taken its place is not touched. A new pack never overwrites an existing file.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -38,7 +38,8 @@ impl DiskBlocks {
         Ok(blocks)
     }
 
-    /// Like `open_directory`, but the store is [unloaded](Blocks::unloaded).
+    /// Like `open_directory`, but does not touch the disk: the store is [unloaded](Blocks::unloaded) until
+    /// `load` is called.
     pub fn unloaded_directory(path: &Path, cluster: u64) -> Self {
         let (disk, has_label, space) = Default::default();
         let directory = Directory { path: path.into(), disk, has_label, space };
@@ -49,8 +50,8 @@ impl DiskBlocks {
     }
 
     /// Finds packs whose files were deleted externally, marks their blocks as [in
-    /// doubt](crate#nothing-is-freed-on-a-guess), and returns the number of these blocks. Without this check,
-    /// each of them would count as stored until it is read.
+    /// doubt](crate#nothing-is-freed-on-a-guess) (possibly lost), and returns the number of these blocks.
+    /// Without this check, each such block would count as stored until it is read.
     pub fn doubt_vanished_packs(&self) -> Result<usize, BlockError> {
         // Get the packs from the index before listing the folder. In the other order, a pack created in
         // between would look deleted.
@@ -118,8 +119,8 @@ impl Directory {
         }
     }
 
-    /// Tests the disk: writes, syncs and removes a small file. Creates the folder if there never was one.
-    /// Returns true if the file system can punch holes.
+    /// Tests the disk: writes, syncs and removes a small file. Creates the folder if it has never existed.
+    /// Returns true if the file system can punch holes in files.
     pub fn probe(&self) -> Result<bool, BlockError> {
         let probe = |disk: RealDisk| {
             let (file, mut first) = (disk.create(PROBE)?, [1]);
@@ -160,7 +161,8 @@ impl Directory {
         if known.is_none() {
             let disk = open_locked(&self.path)?;
             if disk.list()?.iter().any(|file| file.starts_with(PREFIX) || file == LABEL) {
-                // Another process has written here, or a disk was mounted, after the folder was found absent.
+                // The folder was absent earlier, but another process has since written here, or a disk was
+                // mounted.
                 return Err(io::ErrorKind::ResourceBusy.into());
             }
             *known = Some(disk);

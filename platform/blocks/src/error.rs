@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-/// None of these errors destroys a block's bytes. A read that fails leaves its block [in
-/// doubt](crate#nothing-is-freed-on-a-guess).
+/// An error of the block store. None of these errors destroys a block's bytes. A read that fails leaves its
+/// block [in doubt](crate#nothing-is-freed-on-a-guess): the bytes are kept, since they may be readable later.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum BlockError {
     #[error("the disk is too full for more objects: delete some, enlarge the disk or add a member")]
@@ -43,7 +43,7 @@ impl BlockError {
     }
 }
 
-/// Returns true if a read has failed its check, or has found the file too short.
+/// Returns true if the data that was read is invalid, or the file is too short.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }

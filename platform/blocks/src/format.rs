@@ -1,4 +1,4 @@
-//! The names of packs and the bytes of slots, as the crate's documentation describes them.
+//! The names of pack files and the encoding of their slots. The crate's documentation describes both.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ pub const MAX_BLOCK_BYTES: usize = 1 << 20;
 pub(crate) const PIECE_BYTES: usize = 1 << 16;
 pub(crate) const SLOT_BYTES: usize = 128;
 
-/// The page size. File systems free whole pages only.
+/// The page size. A file system can free disk space only in whole pages.
 pub(crate) const PAGE_BYTES: u32 = 4096;
 
 pub(crate) const MAX_PACK_BYTES: u32 = 1 << 30;
@@ -135,7 +135,8 @@ fn put_words(bytes: &mut [u8], words: &[u32]) {
     }
 }
 
-/// Returns the checksums of the pieces in `data`, which begins with piece number `first` of its block.
+/// Returns a checksum for each piece (`PIECE_BYTES` bytes) of `data`. `first` is the number of the first of
+/// these pieces within its block.
 pub(crate) fn piece_checksums(key: &Key, first: usize, data: &[u8]) -> impl Iterator<Item = u32> {
     let seed = crc32c(key);
     let pieces = data.chunks(PIECE_BYTES).zip(first as u32..);

@@ -5,28 +5,29 @@ use std::collections::BTreeMap;
 
 use crate::format::{Key, Location, PackName};
 
-/// The totals of the listed blocks, in doubt or not. `bytes` is the blocks' total length, without padding and
-/// without the packs' slot tables.
+/// The number and size of the blocks in the index, including blocks that are marked as unreliable. `bytes` is
+/// the blocks' total length, without padding and without the slot tables of the pack files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub blocks: u64,
     pub bytes: u64,
 }
 
-/// Why a listed block is not relied on.
+/// The reason why a block in the index is not trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Doubt {
     /// A read of the block has failed, with an I/O error or a wrong checksum.
     Unread,
-    /// The block was among the last written before a restart and could not be checked and synced, so it may
-    /// be in the page cache only.
+    /// The block was among the last blocks written before a restart. It could not be checked and synced after
+    /// the restart, so it may exist only in the page cache.
     Unsynced,
 }
 
 struct PackEntry {
     name: PackName,
     blocks: u32,
-    /// The pack may hold blocks that could not be loaded into the index, so it is never deleted.
+    /// True if the pack file must never be deleted, because it may hold blocks that could not be loaded into
+    /// the index.
     is_pinned: bool,
     /// The pack's file was found to be gone.
     has_vanished: bool,
@@ -38,7 +39,8 @@ pub(crate) struct Index {
     doubts: BTreeMap<Key, Doubt>,
     /// Every pack that is loaded.
     packs: BTreeMap<u32, PackEntry>,
-    /// The old copies of blocks that were written again durably. They stay here until a writer frees them.
+    /// The old copies of blocks that have since been rewritten durably. These copies stay in this list until
+    /// a writer frees their space.
     replaced: Vec<(PackName, Location)>,
     bytes: u64,
 }
@@ -73,8 +75,8 @@ impl Index {
         self.doubts.len() as u64
     }
 
-    /// Marks a block as not reliable, for the reason `doubt`. Returns false, and changes nothing, if the key
-    /// is no longer at this location.
+    /// Marks a block as unreliable, for the reason `doubt`. Returns false, and changes nothing, if the block
+    /// with this key is no longer stored at `location`.
     pub fn add_doubt(&mut self, key: Key, location: Location, doubt: Doubt) -> bool {
         let is_there = self.is_at(&key, location);
         if is_there {
@@ -89,8 +91,8 @@ impl Index {
         }
     }
 
-    /// Adds a block to the index. An earlier copy with the same key is queued to be freed. The caller must
-    /// therefore replace a copy only with one that is sound and durable.
+    /// Adds a block to the index. If there is an earlier copy with the same key, that copy is queued to be
+    /// freed. So when the caller replaces a copy, the new copy must be intact and durable.
     pub fn insert(&mut self, key: Key, location: Location) {
         self.replaced.extend(self.get(&key));
         self.remove(&key);
@@ -123,8 +125,8 @@ impl Index {
         self.packs.values().map(|pack| pack.name).collect()
     }
 
-    /// Records whether a pack's file is missing. When it first goes missing, marks all its blocks as in doubt
-    /// and returns their number; otherwise returns 0.
+    /// Records whether a pack's file is missing. If the file has just gone missing, marks all blocks of the
+    /// pack as unreliable and returns how many there are. Otherwise returns 0.
     pub fn set_vanished(&mut self, number: u32, has_vanished: bool) -> usize {
         let Some(pack) = self.packs.get_mut(&number) else { return 0 };
         if std::mem::replace(&mut pack.has_vanished, has_vanished) || !has_vanished {

@@ -1,4 +1,4 @@
-//! What loading a pack has found and done, for the caller's log.
+//! Notices about what was found and done while a pack file was loaded. The caller logs them.
 
 use std::fmt;
 
@@ -15,11 +15,12 @@ pub enum Finding {
     LeftOut { cause: String },
     /// A retry has loaded a pack that could not be read before.
     Loaded { blocks: usize },
-    /// Slots that cannot be read or decoded, or whose block is a duplicate that could not safely be freed.
+    /// The number of slots (entries in the pack's table of blocks) that cannot be read or decoded, or that
+    /// hold a duplicate which could not safely be freed.
     Unknown { slots: usize },
     /// Blocks that cannot be read, fail their check, or cannot be synced.
     InDoubt { blocks: usize },
-    /// A disk operation on the pack has failed, so loading has stopped short of freeing its unused space.
+    /// A disk operation on the pack has failed during loading, so the pack's unused space has not been freed.
     Failed { cause: String },
     /// Copies that were freed because another copy of the block is sound and durable.
     Freed { blocks: usize },

@@ -1,4 +1,5 @@
-//! One open pack file: checked reads, and the order of writes that frees space.
+//! Operations on one pack file: reading blocks with their checksums verified, and freeing space in a
+//! crash-safe order.
 //!
 //! Only the pack that takes new blocks stays open. The others are opened for each use, which costs
 //! microseconds and keeps a disk of thousands of packs within the limit of file descriptors.
@@ -29,8 +30,9 @@ impl<D: Disk> Pack<D> {
         Ok(Pack { name, file: disk.open_read_only(&name.file())? })
     }
 
-    /// Creates a pack. The header is synced before any data is written. So a pack that has data, but only
-    /// zeros in its table, is known to be damaged, and is never taken for an empty one.
+    /// Creates a pack. The header is synced before any data is written. So if a pack has data but its slot
+    /// table (which includes the header) is all zeros, the pack is known to be damaged, and is never mistaken
+    /// for an empty one.
     pub fn create(disk: &D, name: PackName) -> io::Result<Self> {
         let pack = Pack::<D> { name, file: disk.create(&name.file())? };
         pack.write_slot(0, Slot::Header { durable: 1, closed: false })
@@ -81,20 +83,21 @@ impl<D: Disk> Pack<D> {
         Ok(Bytes::from_owner(data).slice(start - from..end - from))
     }
 
-    /// Writes a verified block and its slot again, in place. After a failed sync, they may be in the page
-    /// cache only, and the next sync would skip them unless they are written again.
+    /// Writes a verified block and its entry in the slot table again, in place. After a failed sync, they may
+    /// be in the page cache only, and the next sync would skip them unless they are written again.
     pub fn rewrite(&self, location: Location, data: Bytes) -> io::Result<()> {
         let slot = self.read_slot(location.slot)?.ok_or(io::ErrorKind::InvalidData)?;
         let written = self.file.write_at(&[data], location.offset.into());
         match written.and_then(|()| self.write_slot(location.slot, slot)) {
-            // A full copy-on-write file system cannot even overwrite. Ignore that, so that the member can
-            // still start and delete blocks.
+            // On a full copy-on-write file system, even overwriting fails. Ignore the error, so that the
+            // member can still start and delete blocks.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
             written => written,
         }
     }
 
-    /// Frees slots and the space of their blocks. `sync` must make the file durable.
+    /// Frees entries of the pack's slot table, and the space of their blocks. `sync` must make the file
+    /// durable.
     pub fn reclaim(
         &self,
         slots: &[u32],

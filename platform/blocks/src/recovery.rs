@@ -67,7 +67,7 @@ impl<D: Disk> Blocks<D> {
         Ok(left_out.len())
     }
 
-    /// Loads a pack, and returns its number of blocks. After an error, nothing has changed.
+    /// Loads a pack file, and returns its number of blocks. If it fails, nothing has changed.
     fn load_pack(&self, name: PackName) -> io::Result<usize> {
         let pack = Pack::open_read_only(&self.disk, name)?;
         let mut table = Table::read(&pack)?;
@@ -141,8 +141,8 @@ impl<D: Disk> Blocks<D> {
         found
     }
 
-    /// Adds a copy of a block to the index. If the index already has a copy, that one is replaced only if it
-    /// is not sound and the new one is. Returns true if the new copy was added.
+    /// Adds a copy of a block to the index. If the index already has a copy, the new copy replaces it only if
+    /// the new copy is intact and durable and the old copy is not. Returns true if the new copy was added.
     fn list(&self, pack: &Pack<D>, (key, location, doubt): Found) -> bool {
         let mut index = self.index();
         if index.get(&key).is_none() {
@@ -169,8 +169,8 @@ impl<D: Disk> Blocks<D> {
         Pack::open_read_only(&self.disk, name).and_then(|pack| pack.read(key, location, 0, u32::MAX)).is_ok()
     }
 
-    /// Frees the space that is known to be unused, and marks the pack as closed if all its slots could be
-    /// decoded and all its blocks are known to be intact and durable (`is_confirmed`).
+    /// Frees the space that is known to be unused. Also marks the pack file as closed if every slot of its
+    /// table of blocks could be decoded, and `is_confirmed` says that all its blocks are intact and durable.
     fn finish(
         &self,
         name: PackName,

@@ -1,6 +1,7 @@
-//! Tracks the disk space that packs use, and keeps a reserve of free space on their file system.
+//! Tracks the disk space that pack files use, and keeps a reserve of free space on their file system.
 //!
-//! The folder usually shares its disk with the store's log, which must never find it full.
+//! The folder of pack files usually shares its disk with the member's log, and the log must never run out of
+//! space.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use std::sync::Mutex;
 
 use crate::blocks::lock;
 
-/// The disk space that each pack used when the folder was listed or the pack was last synced.
+/// The disk space that each pack file used when the folder was listed or the file was last synced.
 #[derive(Debug, Default)]
 pub(crate) struct Space(Mutex<BTreeMap<PathBuf, u64>>);
 
@@ -26,9 +27,9 @@ impl Space {
     }
 }
 
-/// Returns false if the file system of `path`, or of its nearest ancestor that exists, has less free space
-/// than its reserve: 5 %, but at least 16 MiB and at most 2 GiB. A file system that does not report its size
-/// counts as having room.
+/// Returns false if the file system of `path` has less free space than its reserve. The reserve is 5 % of its
+/// size, but at least 16 MiB and at most 2 GiB. If `path` does not exist, its nearest existing ancestor is
+/// used. A file system that does not report its size counts as having room.
 pub fn has_room(path: &Path) -> bool {
     let mut ancestors = path.ancestors().chain([Path::new(".")]);
     ancestors.find_map(|ancestor| rustix::fs::statvfs(ancestor).ok()).is_none_or(|space| {

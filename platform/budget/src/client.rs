@@ -1,5 +1,5 @@
-//! The state of a connection that limits depend on: whether its client is known, and how long the member has
-//! been waiting for that client.
+//! The per-connection state on which the limits depend: whether the client is authenticated, and how long the
+//! member has been waiting for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,8 +20,8 @@ pub enum Standing {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// A transfer is aborted when it is this far behind a transfer at the minimum rate,
-    /// `least_bytes_per_second`. So a transfer that moves no bytes is aborted after exactly this time.
+    /// A transfer is aborted when it lags this far behind the minimum rate, `least_bytes_per_second`. So a
+    /// transfer that moves no bytes is aborted after exactly this time.
     pub stall: Duration,
     pub least_bytes_per_second: u32,
     /// An unauthenticated client whose transfer is this far behind the minimum rate counts as stalled. It may
@@ -68,8 +68,9 @@ struct Activity {
     requests: usize,
     /// When the last request ended.
     idle_since: Instant,
-    /// For each [`Direction`] in which the member is waiting for the client: the start of the wait, moved
-    /// back by the lag that the transfer already had. The time elapsed since then is the current lag.
+    /// For each [`Direction`] in which the member is waiting for the client: the start of the wait, minus the
+    /// time by which the transfer was already behind the minimum rate. The time elapsed since this instant is
+    /// the current lag.
     behind_since: [Option<Instant>; 2],
 }
 
@@ -82,7 +83,8 @@ pub(crate) struct Condition {
     pub delay: Duration,
     /// The client has had no request for longer than the grace period.
     pub is_idle: bool,
-    /// The client's transfer is so far behind the minimum rate that it may be evicted for other clients.
+    /// The client's transfer is so far behind the minimum rate that the client may be evicted to make room
+    /// for others.
     pub is_stalled: bool,
 }
 

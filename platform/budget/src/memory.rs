@@ -123,11 +123,11 @@ impl Budget {
         }))
     }
 
-    /// Queues for the bytes, and meanwhile evicts lease holders that have stalled. Needs a
-    /// runtime with timers.
+    /// Waits in the queue until `bytes` are free, and meanwhile evicts lease holders that have stalled. Needs
+    /// a runtime with timers.
     ///
     /// # Errors
-    /// The bytes were not granted within [`Timeouts::queue`](crate::Timeouts::queue).
+    /// Fails if the bytes are not granted within [`Timeouts::queue`](crate::Timeouts::queue).
     pub async fn acquire(&self, client: &Client, bytes: usize) -> Result<Lease, Exhausted> {
         if let Some(lease) = self.take_now(client, bytes) {
             return Ok(lease);
@@ -154,7 +154,7 @@ impl Budget {
     /// nothing.
     ///
     /// # Errors
-    /// The bytes are not free now.
+    /// Fails if the bytes are not free now.
     pub fn try_acquire(&self, client: &Client, bytes: usize) -> Result<Lease, Exhausted> {
         self.take_now(client, bytes).ok_or_else(|| {
             self.evict(client.standing(), bytes, Instant::now());
@@ -213,8 +213,8 @@ impl Budget {
     }
 
     /// Evicts stalled lease holders until the evicted leases add up to `bytes`. Unauthenticated holders are
-    /// evicted before authenticated ones. Within each class, the holder furthest behind the minimum rate goes
-    /// first. Authenticated holders are evicted only if `waiter` is authenticated, too.
+    /// evicted before authenticated ones. Within each class, the holder that is furthest behind the minimum
+    /// transfer rate goes first. Authenticated holders are evicted only if `waiter` is authenticated, too.
     fn evict(&self, waiter: Standing, mut bytes: usize, now: Instant) {
         let stalled = |(client, held): &(Client, usize)| {
             let condition = client.condition(now);

@@ -170,7 +170,8 @@ mod tests {
     use super::*;
     use crate::Timeouts;
 
-    /// Returns the debt after each step. A step is a wait in seconds, followed by a transfer of some bytes.
+    /// Returns `Pace::debt`, in seconds, after each step. A step is a wait in seconds, followed by a transfer
+    /// of some bytes.
     fn debts(steps: &[(u64, usize)]) -> Vec<u64> {
         let mut pace = Pace::new(&Client::default(), Direction::FromClient);
         let step = |&(seconds, bytes): &(u64, usize)| {

@@ -18,8 +18,8 @@ pub struct FileSettings {
     pub adopt: bool,
     /// The URLs that serve S3. With `https`, they use the same certificate as the client ports.
     pub listen_s3_urls: Vec<Url>,
-    /// Domains for virtual-hosted requests: the host `BUCKET.DOMAIN` addresses that bucket. They are in lower
-    /// case, without ports.
+    /// Domains for virtual-hosted requests: the host `BUCKET.DOMAIN` addresses the bucket `BUCKET`. The
+    /// domains are in lower case, without ports.
     pub s3_domains: Vec<String>,
     /// The id and the secret of an access key that has all permissions. The key is not stored in the cluster.
     /// No flag sets it.
@@ -30,11 +30,11 @@ pub struct FileSettings {
 /// Limits on the time and the memory that requests may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestLimits {
-    /// How long running transfers on the S3 ports may continue once the member has been told to stop.
+    /// How long transfers in progress on the S3 ports may continue once the member has been told to stop.
     pub s3_stop_timeout: Duration,
     /// How long a transfer may stall; 0 selects the default.
     pub s3_stall_timeout: Duration,
-    /// The memory for the bodies and blocks that requests hold; 0 selects the default.
+    /// The limit on the memory that requests hold for bodies and blocks; 0 selects the default.
     pub request_memory_bytes: usize,
 }
 

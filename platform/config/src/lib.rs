@@ -117,8 +117,8 @@ pub struct Config {
     pub files: FileSettings,
     pub listen_client_urls: Vec<Url>,
     pub advertise_client_urls: Vec<Url>,
-    /// URLs that serve plain HTTP (not gRPC) in place of the client URLs. If empty, the client
-    /// URLs serve both.
+    /// Separate URLs for plain HTTP (not gRPC). If any are given, the client URLs serve only gRPC. Otherwise
+    /// the client URLs serve both.
     pub listen_client_http_urls: Vec<Url>,
     /// Additional URLs that serve metrics and health.
     pub listen_metrics_urls: Vec<Url>,
@@ -178,7 +178,7 @@ pub struct Config {
     pub strict_reconfig_check: bool,
     /// Serve the API as JSON.
     pub enable_grpc_gateway: bool,
-    /// Serve the console, which needs the API as JSON.
+    /// Serve the web console. It needs `enable_grpc_gateway`.
     pub enable_console: bool,
     pub max_learners: u32,
     /// This member's priority in elections: the voter with the highest priority should lead. 0 means no
@@ -187,7 +187,7 @@ pub struct Config {
     /// Enables read leases, assuming that the clocks of two members drift apart by at most this percentage.
     /// Must be the same on all members.
     pub read_lease_drift_percent: Option<u8>,
-    /// The maximum bytes of snapshots sent per second; 0 for no limit.
+    /// The maximum rate at which snapshots are sent, in bytes per second; 0 for no limit.
     pub snapshot_rate_bytes: u64,
     /// This member lost its disk: replace it by a new member.
     pub replace_lost_disk: bool,
@@ -214,12 +214,13 @@ pub struct Config {
     /// The highest [level](quorate_protocol::level) that this member supports. Tests lower it to simulate an
     /// earlier release.
     pub max_level: u32,
-    /// Acknowledge writes before they are on disk. Loses data at a power failure; for tests.
+    /// Acknowledge writes before they are on disk. A power failure then loses data, so this is only for
+    /// tests.
     pub unsafe_no_fsync: bool,
     pub auth_token: AuthToken,
-    /// How long a simple token stays valid after its last use.
+    /// How long a token of the kind `AuthToken::Simple` stays valid after its last use.
     pub auth_token_ttl: Duration,
-    /// The cost of hashing a password, as a power of two: 4 to 31.
+    /// The bcrypt cost, from 4 to 31: hashing a password takes 2^cost rounds.
     pub bcrypt_cost: u32,
 }
 
@@ -312,7 +313,7 @@ impl Config {
         if own == 0 { self.quota_bytes() } else { Some(own) }
     }
 
-    /// Returns the size at which writes are refused, or `None` for no limit.
+    /// Returns the storage quota, the size of the data at which writes are refused, or `None` for no limit.
     pub fn quota_bytes(&self) -> Option<u64> {
         match self.quota_backend_bytes {
             0 => Some(DEFAULT_QUOTA_BYTES),
@@ -320,7 +321,7 @@ impl Config {
         }
     }
 
-    /// Returns the listening URLs that use the clients' TLS settings, by flag.
+    /// Returns the listening URLs that use the TLS settings for clients, grouped by the name of their flag.
     pub fn client_listeners(&self) -> [(&'static str, &[Url]); 4] {
         [
             ("listen-client-urls", &self.listen_client_urls),

@@ -1,5 +1,5 @@
-//! A table of refusals. Each row breaks one setting of a valid configuration, and lists the phrases that the
-//! error message must contain.
+//! Tests a table of configurations that must be refused. Each row breaks one setting of a valid
+//! configuration, and lists the phrases that the error message must contain.
 
 use super::*;
 

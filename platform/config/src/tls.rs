@@ -36,8 +36,8 @@ impl Prefix {
 }
 
 impl Tls {
-    /// Validates the flags. `listening` has the listen URLs that use these TLS settings, each list with the
-    /// name of its flag.
+    /// Validates the flags. `listening` has the listen URLs that use these TLS settings, as pairs of a flag's
+    /// name and its URLs.
     pub(super) fn validate(
         &self,
         prefix: &Prefix,
@@ -74,8 +74,8 @@ impl Tls {
         ];
         match needs_authority.into_iter().find(|(_, is_set)| *is_set) {
             Some((flag, _)) => {
-                // For clients, these flags begin with `client-`, which `client-cert-auth` does already. For
-                // peers, `prefix` adds `peer-` instead.
+                // For client connections, the flag's name needs the prefix `client-`; only `client-cert-auth`
+                // already has it. For peer connections, `prefix` adds `peer-` instead.
                 let flag = if prefix.0.is_empty() && flag != "client-cert-auth" {
                     format!("client-{flag}")
                 } else {

@@ -10,8 +10,11 @@ use super::{
 };
 
 impl Config {
+    /// Checks all settings.
+    ///
     /// # Errors
-    /// The first invalid setting, in etcd's order: timing, URLs, limits, cluster.
+    /// Returns an error for the first invalid setting. The checks run in etcd's order: timing, URLs, limits,
+    /// cluster.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.validate_again()?;
         self.validate_cluster()
@@ -234,7 +237,7 @@ fn bind_address(flag: &'static str, url: &Url) -> Result<SocketAddr, ConfigError
 }
 
 /// Checks that there is at least one URL, and that others can dial each of them. `least_port` is the lowest
-/// port allowed: normally 1, but 0 where port 0 does no harm, as in etcd.
+/// port allowed. It is normally 1. As in etcd, it is 0 for a URL in which port 0 does no harm.
 fn check_dialled(flag: &'static str, urls: &[Url], least_port: u16) -> Result<(), ConfigError> {
     check_given(flag, urls)?;
     let leads_nowhere =

@@ -44,7 +44,7 @@ pub const DEFAULT_KEYSPACE: &str = "default";
 /// The maximum number of keyspaces besides the default one.
 pub const MAX_KEYSPACES: usize = 10_000;
 
-/// The maximum length of a keyspace's name, which is that of a DNS label.
+/// The maximum length of a keyspace's name. It equals the maximum length of a DNS label.
 const MAX_NAME_BYTES: usize = 63;
 
 /// The id of the first group.
@@ -72,7 +72,8 @@ pub enum DirectoryChange {
     /// longer exist are skipped.
     Place(Vec<Placement>),
     /// Reports that the groups now have exactly these members, which ends their moves. A report is ignored if
-    /// that placement is no longer wanted. From level 5 on it is always ignored: `SettleMoves` replaces it.
+    /// its placement is no longer wanted. From level 5 on, all these reports are ignored, because
+    /// `SettleMoves` replaces this variant.
     Settle(Vec<Placement>),
     /// Reports that these moves are complete. A report is ignored if another move has begun since. Requires
     /// level 5.
@@ -81,8 +82,8 @@ pub enum DirectoryChange {
         member: u64,
         settings: NodeSettings,
     },
-    /// Like [`Create`](Self::Create) with default settings, but creates all of these entries, each with its
-    /// replicas, or none of them. Requires level 5.
+    /// Like [`Create`](Self::Create) with default settings, but creates several entries atomically: either
+    /// all or none. `groups` has the name and the replicas of each. Requires level 5.
     CreateAll {
         kind: GroupKind,
         write_quorum: u32,
@@ -113,7 +114,8 @@ pub enum DirectoryChange {
         write_quorum: u32,
         replicas: Vec<u64>,
     },
-    /// Sets the number of replicas of an entry of any kind; 0 for the cluster's default. Requires level 6.
+    /// Sets the number of replicas for a group or volume. A value of 0 selects the cluster's default.
+    /// Requires level 6.
     SetReplicas {
         id: u32,
         replicas: u32,
@@ -170,8 +172,8 @@ impl Default for Directory {
 }
 
 impl Directory {
-    /// Builds a directory from its stored form. Returns `None` unless every id is unique, above that of the
-    /// first group, and at most `last_id`.
+    /// Builds a directory from its stored form. Returns `None` unless every id is unique, greater than the
+    /// first group's id, and at most `last_id`.
     pub fn from_parts(
         last_id: u32,
         keyspaces: BTreeMap<String, DirectoryEntry>,
@@ -185,13 +187,13 @@ impl Directory {
         is_sound.then_some(Directory { last_id, keyspaces, nodes, ..Directory::default() })
     }
 
-    /// Returns the greatest id that any entry has had.
+    /// Returns the greatest id that was ever given to an entry.
     pub fn last_id(&self) -> u32 {
         self.last_id
     }
 
-    /// Returns the id that distinguishes this object store from that of every other cluster, even one that
-    /// was founded or restored with the same flags.
+    /// Returns the id of this cluster's object store. The id differs from that of every other cluster, even
+    /// if the other cluster was founded or restored with the same flags.
     pub fn store_id(&self) -> Option<u64> {
         self.store_id
     }
@@ -241,14 +243,15 @@ impl Directory {
         self.nodes.get(&member).is_some_and(|node| node.is_drained)
     }
 
-    /// Returns the entries of one kind, by their names without the kind's prefix.
+    /// Returns the entries of one kind, each with its name. The names are returned without the kind's prefix.
     pub fn of_kind(&self, kind: GroupKind) -> impl Iterator<Item = (&str, &DirectoryEntry)> {
         let from = self.keyspaces.range::<str, _>((Bound::Included(kind.prefix()), Bound::Unbounded));
         from.map_while(move |(name, group)| Some((name, name.strip_prefix(kind.prefix())?, group)))
             .filter_map(move |(name, own, group)| (GroupKind::of(name) == kind).then_some((own, group)))
     }
 
-    /// Returns the keyspace with this name, but never an entry of another kind.
+    /// Returns the keyspace with this name. Returns `None` if there is no such entry, or if it is not a
+    /// keyspace.
     pub fn keyspace(&self, name: &str) -> Option<&DirectoryEntry> {
         self.get(name).filter(|_| GroupKind::of(name) == GroupKind::Keyspace)
     }
@@ -416,7 +419,7 @@ impl Directory {
         self.keyspaces.extract_if(.., |_, entry| entry.replicas.is_empty()).map(|(name, _)| name).collect()
     }
 
-    /// Removes a member that has left the cluster from all placements.
+    /// Removes a member from all placements, after it has left the cluster.
     pub fn remove_member(&mut self, member: u64) {
         self.nodes.remove(&member);
         for keyspace in self.keyspaces.values_mut() {
@@ -451,7 +454,7 @@ impl Directory {
     }
 }
 
-/// Returns the members of `wanted` that are voters, or all voters if none of them is.
+/// Returns the members of `wanted` that are voters. If `wanted` contains no voter, returns all voters.
 fn founders(wanted: &[u64], voters: &[u64]) -> Vec<u64> {
     let chosen: Vec<u64> = voters.iter().copied().filter(|id| wanted.contains(id)).collect();
     if chosen.is_empty() { voters.to_vec() } else { chosen }

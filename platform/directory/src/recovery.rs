@@ -17,25 +17,27 @@ pub struct Rebuild {
     pub member: u64,
     /// The index of the entry that makes the replica the only voter. The log has a gap before this index, so
     /// every other replica needs a snapshot, and thereby drops any entries that the chosen replica lacks. The
-    /// index also shows whether the order has been carried out.
+    /// index also shows whether the rebuild has been carried out.
     pub index: u64,
 }
 
 impl Rebuild {
-    /// Returns the order to rebuild a group from the replica on `member`, whose log ends at index `last`.
+    /// Returns the instruction to rebuild a group from the replica on `member`, whose log ends at index
+    /// `last`.
     pub fn after(member: u64, last: u64) -> Self {
         Rebuild { member, index: (last / INDEX_STEP + 1).saturating_mul(INDEX_STEP) }
     }
 }
 
-/// Lost members and orders to rebuild. In a command, this describes one recovery; in the directory, it
-/// accumulates all recoveries so far.
+/// Lost members, and instructions to rebuild groups. In a command, this describes one recovery; in the
+/// directory, it accumulates all recoveries so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
     /// The members that are declared lost. Unlike other former members, they may not even vote on their own
-    /// removal from a group: together they could continue a group that has been rebuilt without them.
+    /// removal from a group. Otherwise they could form a quorum, and keep alive the old version of a group
+    /// that has been rebuilt without them.
     pub lost: BTreeSet<u64>,
-    /// The latest order to rebuild each group, by group id.
+    /// For each group id, the latest instruction to rebuild that group.
     pub rebuilds: BTreeMap<u32, Rebuild>,
 }
 
@@ -55,7 +57,7 @@ impl Directory {
         self.recovery = recovery;
     }
 
-    /// Removes the lost members, and records the orders to rebuild groups.
+    /// Removes the lost members, and records the orders (instructions) to rebuild groups.
     ///
     /// An order is ignored if its member has no replica. It is also ignored if the group already has an order
     /// with the same or a higher index, and that order's member still has its replica. So two concurrent

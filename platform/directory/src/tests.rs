@@ -122,7 +122,8 @@ fn each_kind_has_names_of_its_own() {
         |directory: &Directory, kind| Vec::from_iter(directory.of_kind(kind).map(|(_, group)| group.id));
     assert_eq!(GroupKind::ALL.map(|kind| ids(&directory, kind)), [vec![2], vec![4, 3], vec![5]]);
 
-    // A client of the keyspace API can put any name into `Set` and `Delete`, so they must not match a bucket.
+    // A client of the keyspace API can pass any name to `Set` and `Delete`, so these changes must never match
+    // a bucket.
     let (name, settings) = (GroupKind::Bucket.name("logs"), GroupSettings::default());
     for change in [DirectoryChange::Set { name: name.clone(), settings }, DirectoryChange::Delete { name }] {
         assert_eq!(directory.change(&change, &[]), Err(Error::NotFound));

@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-/// Parses a duration in Go's notation. Returns `None` for negative ones: no flag accepts them.
+/// Parses a duration in Go's notation. Returns `None` if it is invalid or negative: no flag accepts a
+/// negative duration.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let mut rest = text.strip_prefix('+').unwrap_or(text);
     if rest == "0" {
@@ -49,7 +50,8 @@ fn scaled(number: &str, nanos: u64) -> Option<Duration> {
         return None;
     }
     let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    // Keep only fifteen decimals. Even in hours, the largest unit, the rest is far less than a nanosecond.
+    // Keep only fifteen decimals. Even in hours, the largest unit, the dropped digits amount to far less than
+    // a nanosecond.
     let fraction = &fraction[..fraction.len().min(15)];
     let mut part: u128 = if fraction.is_empty() { 0 } else { fraction.parse().ok()? };
     part = part * u128::from(nanos) / 10u128.pow(fraction.len() as u32);

@@ -14,8 +14,10 @@ use quorate_protocol::codec::Malformed;
 pub trait Replicated: Sized {
     type Storage: Storage;
 
+    /// Rebuilds the state from the store that a checkpoint or snapshot contained.
+    ///
     /// # Errors
-    /// The data that [`save`](Self::save) wrote to the store cannot be decoded.
+    /// Fails if the data that [`save`](Self::save) wrote to the store cannot be decoded.
     fn restore(store: State<Self::Storage>) -> Result<Self, Malformed>;
 
     fn store(&self) -> &State<Self::Storage>;
@@ -80,7 +82,7 @@ pub trait Kind {
     /// member supports.
     ///
     /// # Errors
-    /// This release does not know the command.
+    /// Fails if this release does not know the command.
     fn decode(entry: Bytes, max_level: u32) -> Result<Self::Command, Malformed>;
 
     /// Executes the command of an entry. Implementations change the store through [`State::execute_by`]. The
@@ -95,8 +97,8 @@ pub trait Kind {
 
     fn step(&mut self, _state: &Self::State, _input: Self::Input, _context: &mut Context<Self::Output>) {}
 
-    /// Called when the role has changed or the leader has become established. By then, all entries that were
-    /// committed earlier have been applied.
+    /// Called when the role has changed, or when this leader has applied the first entry of its own round. By
+    /// then, all entries that were committed earlier have been applied.
     fn on_role(&mut self, _state: &Self::State, _context: &mut Context<Self::Output>) {}
 
     /// Called when the orderer has dropped a proposal instead of adding it to the log.

@@ -54,8 +54,10 @@ impl fmt::Display for UnknownEntry {
 
 impl core::error::Error for UnknownEntry {}
 
+/// Decodes a committed entry.
+///
 /// # Errors
-/// The entry cannot be decoded. The caller must then apply neither this entry nor any later one.
+/// Fails if the entry cannot be decoded. The caller must then apply neither this entry nor any later one.
 pub fn decode<K: Kind>(entry: Entry, max_level: u32) -> Result<Decoded<K::Command>, UnknownEntry> {
     let Entry { id, kind, data } = entry;
     let content = match kind {
@@ -101,7 +103,7 @@ pub enum Output<O> {
         table: Arc<Members>,
         membership: Membership,
     },
-    /// The orderer needs a new [`Target`](crate::Target).
+    /// The orderer needs a new [`Target`](crate::Target), the desired membership of the group.
     NeedsTarget,
     /// A new leader's first entry has been applied, and so has everything that earlier leaders committed.
     NewLeader(NodeId),

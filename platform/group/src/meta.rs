@@ -13,7 +13,7 @@ pub fn membership(meta: &Meta) -> Membership {
     }
 }
 
-/// Returns the last entry that a state contains.
+/// Returns the id of the last log entry that was applied to a state.
 pub fn applied_id(meta: &Meta) -> LogId {
     let (round, node) = meta.applied_ballot;
     LogId { ballot: Ballot { round, node: NodeId(node) }, index: Index(meta.applied_index) }

@@ -36,7 +36,8 @@ use reads::Reads;
 use reconciler::{Action, Reconciler};
 use retention::Retention;
 
-/// The id of the read by which the reconciler confirms that this replica still leads.
+/// The id of the read that confirms that this replica still leads. The `Reconciler`, which changes the
+/// membership, issues this read.
 const OWN_READ: ReadId = ReadId(0);
 
 type Outputs<C> = Vec<Output<<C as Consensus>::Message>>;
@@ -140,14 +141,14 @@ impl<C: Consensus> Orderer<C> {
         self.quiescence.is_resting()
     }
 
-    /// Returns true if the orderer needs ticks. Otherwise the host may omit them until it next delivers an
-    /// input that is not a tick.
+    /// Returns true if the orderer needs ticks. If it does not, the host may omit ticks until it delivers
+    /// some other input.
     pub fn needs_ticks(&self) -> bool {
         !self.quiescence.is_silent()
     }
 
-    /// Returns the [version](crate::Target::version) of the target, if this replica leads and has completed
-    /// the move to it.
+    /// Returns the [version](crate::Target::version) of the target membership, if this replica leads and the
+    /// group has reached that membership.
     pub fn settled(&self) -> Option<u64> {
         self.reconciler.settled()
     }
@@ -365,8 +366,8 @@ impl<C: Consensus> Orderer<C> {
         }
     }
 
-    /// Translates one effect of the core. Returns true if the effect announces a leader. That includes the
-    /// previous leader being elected again in a later round.
+    /// Translates one effect of the core. Returns true if the effect announces a leader, even if that is the
+    /// previous leader, re-elected in a later round.
     fn translate(&mut self, effect: Effect<C::Message>, out: &mut Outputs<C>) -> bool {
         let found_leader = matches!(effect, Effect::Role { leader: Some(_), .. });
         // Sends do not count as activity while the group is awake: an idle leader still sends heartbeats.
@@ -399,7 +400,7 @@ impl<C: Consensus> Orderer<C> {
     }
 
     fn apply(&mut self, upto: Index, out: &mut Outputs<C>) {
-        // A snapshot installed in the same step may cover entries that were committed before it.
+        // If a snapshot was installed in the same step, it may already cover these committed entries.
         if upto <= self.applied {
             return;
         }

@@ -22,15 +22,16 @@ pub struct Target {
     /// Whether new voters join as learners until they have caught up. It is false in the first group, where
     /// the operator decides whether a member joins as a learner.
     learners_first: bool,
-    /// The directory records a move of this group, and must be told when the target is reached.
+    /// True if the directory records a move of this group. The directory must then be told when the target is
+    /// reached.
     pub(crate) is_moving: bool,
-    /// The applied index of the first group at which the target was read from the directory. Targets can
-    /// arrive out of order, so one with a lower version never replaces one with a higher version.
+    /// The applied index of the first group when this target was read from the directory. Targets can arrive
+    /// out of order, so a target never replaces another that has a higher `version`.
     pub version: u64,
 }
 
 impl Target {
-    /// Returns the target of the first group.
+    /// Returns the desired membership of the first group, according to the members table.
     pub fn of_members(table: &Members) -> Self {
         let members = Membership::new(table.voters().map(NodeId), table.learners().map(NodeId));
         Target { members, ..Target::default() }
@@ -49,8 +50,8 @@ impl Target {
         })
     }
 
-    /// Returns the membership that the group has once the target is reached. It keeps the write quorum of
-    /// `present`, but lowers it to the number of voters if there are fewer voters than that.
+    /// Returns the membership that the group has once the target is reached. Its write quorum is that of
+    /// `present`, capped at the number of voters.
     pub fn membership(&self, present: &Membership) -> Membership {
         with_quorum_of(self.members.clone(), present)
     }
@@ -59,9 +60,9 @@ impl Target {
         self.membership(present) == *present
     }
 
-    /// Returns the membership for a leader's next step. New voters stay learners until all of them have
-    /// caught up, so a group never waits for a voter without data. The membership also stays as it is while
-    /// too few of the target's voters answer to form a quorum.
+    /// Returns the membership that a leader should propose next on the way to the target. New voters stay
+    /// learners until all of them have caught up, so a group never waits for a voter without data. Even then,
+    /// the membership stays as it is until a quorum of the target's voters is responding.
     pub(crate) fn next_membership(&self, status: &Status) -> Membership {
         let present = &status.membership;
         let is_new = |node: &NodeId| self.learners_first && !present.is_voter(*node);
@@ -80,8 +81,8 @@ impl Target {
         }
     }
 
-    /// Returns the peer to which a departing leader transfers its leadership: the one with the longest log
-    /// among the active voters that stay.
+    /// Chooses the peer that takes over from a departing leader. Among the active voters that stay in the
+    /// group, it is the one with the longest log.
     pub fn successor(&self, present: &Membership, peers: &[PeerStatus]) -> Option<NodeId> {
         let stays = |peer: &&PeerStatus| {
             peer.active && self.members.is_voter(peer.node) && present.is_voter(peer.node)
@@ -109,8 +110,8 @@ pub(crate) mod tests {
         Target { members: members(voters, &[]), learners_first: true, ..Target::default() }
     }
 
-    /// Returns the status of member 1, the leader of voters 1 to 3, which has committed all its 500 entries.
-    /// `matched` has the match indexes of its peers, from member 2 on.
+    /// Returns the status of member 1 as the leader of voters 1 to 3. It has 500 entries, all committed.
+    /// `matched` has the match indexes of its peers, starting with member 2.
     pub fn leader(learners: &[u64], matched: &[u64]) -> Status {
         let peer = |(id, &matched)| PeerStatus {
             node: NodeId(id),

@@ -1,5 +1,5 @@
-//! Tests the assessment of a cluster, the guards and the recovery plan on small clusters, by comparing them
-//! with what those clusters can really serve.
+//! Tests the assessment of a cluster, the guards against unsafe commands, and the recovery plan. On small
+//! clusters, their results are compared with what the cluster can really serve.
 
 use std::sync::Arc;
 
@@ -88,8 +88,8 @@ fn subsets() -> impl Iterator<Item = Vec<u64>> {
     (0..32).map(|bits| (1..=5).filter(|member| bits >> (member - 1) & 1 == 1).collect())
 }
 
-/// Tries every placement with every set of stopped members. Checks the tolerance against every set of members
-/// that could be lost in addition.
+/// Tries every placement with every set of stopped members. The tolerance is the number of further members
+/// that may be lost; it is checked by trying every set of further losses.
 #[test]
 fn the_state_and_the_tolerance_are_exact() {
     for replicas in subsets().skip(1) {
@@ -255,8 +255,8 @@ fn new_replicas_of_a_volume_count_only_when_they_have_its_blocks() {
     assert_eq!(names(cluster.0.against_stop(&[1, 2])), ["0"]);
 }
 
-/// A block that only members 1 and 2 have is unreadable without them, even if the volume is shrinking to
-/// member 3 alone.
+/// A block may be stored on members 1 and 2 only. So these two must not both be stopped, even if the volume
+/// is shrinking to member 3 alone.
 #[test]
 fn a_volume_that_shrinks_needs_a_majority_of_its_earlier_replicas() {
     let mut cluster = Cluster::of(3);

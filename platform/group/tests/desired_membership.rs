@@ -1,8 +1,9 @@
-//! Tests that a leader does not add former members again because its applied state lags behind its log.
+//! Tests that a leader does not add former members again when its applied state lags behind its log.
 //!
-//! Tested with Multi-Paxos, which makes the error likely: a new leader re-proposes the old entries that it
+//! The test uses Multi-Paxos, which makes the error likely: a new leader re-proposes the old entries that it
 //! finds, so they are applied under its own ballot. A state that has applied some of those entries can still
-//! be stale. A target read from that state could give a vote to a member that was removed and switched off.
+//! be stale. A target membership derived from that state could give a vote to a member that was removed and
+//! switched off.
 
 use bytes::Bytes;
 use quorate_group::Target;
@@ -81,14 +82,14 @@ fn a_state_that_lags_behind_the_log_may_not_change_the_membership() {
     );
     assert_eq!(status.membership.voters().nodes().len(), 1);
 
-    // The state lags behind the log, so the target read from it, in which member 2 votes, may be obsolete.
-    // The leader must ignore that target.
+    // The state lags behind the log, so the target membership derived from it may be obsolete. In that target
+    // member 2 votes. The leader must ignore it.
     for at in [2, 4] {
         step(&mut replica, Input::Target { target: both.clone(), at: Index(at) });
         assert_eq!(replica.core().status().membership, status.membership, "at {at}");
     }
-    // The leader follows a target once the state has applied all entries that the log held when this
-    // leadership began.
+    // The leader accepts a target membership once the state has applied all entries that the log held when
+    // this leadership began.
     step(&mut replica, Input::Target { target: both.clone(), at: Index(5) });
     assert!(replica.core().status().membership.is_joint());
 }

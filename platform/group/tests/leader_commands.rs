@@ -61,8 +61,8 @@ impl<C: Consensus> Group<C> {
         }
     }
 
-    /// Makes the leader begin a leadership transfer, and then proposes a leader command and a client's
-    /// command.
+    /// Makes the leader begin a leadership transfer. Then proposes one command of the leader's own, and one
+    /// of a client.
     fn propose_during_transfer(&mut self, leader: usize) {
         let round = self.replicas[leader].core().status().promised.round;
         self.step(leader, Event::Transfer(VOTERS[(leader + 1) % 3]).into());

@@ -1,4 +1,5 @@
-//! A report that a move is complete settles that move and no later one, however late it arrives.
+//! Tests the report that a move is complete. However late the report arrives, it must settle only that move,
+//! and never a later one.
 
 use quorate_group::cluster::Replicas;
 use quorate_kv::{

@@ -35,7 +35,8 @@ pub use change::AuthChange;
 
 use key_set::KeySet;
 
-/// The user that must exist before authentication is turned on, and the role that allows everything.
+/// The name of both a user and a role. The user must exist before authentication is turned on, and the role
+/// allows everything.
 pub const ROOT: &str = "root";
 
 /// Bytes that must not appear in logs: a password's hash, or a token.

@@ -247,7 +247,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns the lowest level whose releases can read the command.
+    /// Returns the lowest cluster level at which members can read the command.
     pub fn level(&self) -> u32 {
         match self {
             Command::Level(level) => *level,

@@ -36,7 +36,7 @@ pub enum Error {
     PeerUrlExists,
     /// The maximum number of learners is reached.
     TooManyLearners,
-    /// Only a learner can be promoted.
+    /// The member to be promoted is not a learner.
     MemberNotLearner,
     /// The change would leave no quorum of started voters.
     NotEnoughStarted,
@@ -72,7 +72,7 @@ pub enum Error {
     /// The change would take away the only complete replica of a group or volume, or leave no member that may
     /// hold replicas.
     LastReplica,
-    /// A snapshot can only be loaded into a store that has never been written.
+    /// A snapshot cannot be loaded, because the store has already been written to.
     NotEmpty,
     /// The records do not continue the snapshot that is being loaded: another load has begun, or the
     /// snapshot is malformed.

@@ -1,4 +1,5 @@
-//! The encoding of commands, and of the tables that a state stores and members exchange.
+//! The encoding of commands and of the state's tables. Members store these tables and send them to each
+//! other.
 //!
 //! Logs and checkpoints contain these bytes, so a layout never changes: a new variant gets a new tag. The
 //! tests of `quorate-keyspace` and `quorate-storage` compare the encodings with recorded bytes. Passwords
@@ -153,8 +154,8 @@ layout!(enum AuthChange "users and roles: unknown change" {
     12 => Authenticate { name, token, revision },
 });
 
-// The content of a snapshot. Records and users have one encoding in these commands and another in
-// checkpoints. So they have no `Encode` impls, and the modules below encode them.
+// The commands that load a snapshot. They encode records and users differently than checkpoints do. So those
+// two types have no `Encode` impls, and the modules below encode them.
 
 layout!(struct Revision { main, sub });
 layout!(enum Load "load: unknown kind" { 1 => Records { after, records in loaded_records }, 2 => Finish(loaded) });

@@ -131,7 +131,7 @@ impl Members {
     /// Applies a change of the members.
     ///
     /// # Errors
-    /// The reason for a refusal; the table is unchanged.
+    /// Fails if the change is refused. The table is then unchanged.
     pub fn change(&mut self, change: &MemberChange) -> Result<(), Error> {
         match change {
             MemberChange::Add { id, peer_urls, is_learner, max_learners, strict } => {
@@ -173,10 +173,10 @@ impl Members {
         Ok(())
     }
 
-    /// Returns the table after the removal of these members. Ids that are not in it are ignored.
+    /// Returns the table after the removal of these members. Ids that are not in the table are ignored.
     ///
     /// # Errors
-    /// No voter would be left.
+    /// Fails if no voter would be left.
     pub fn without(&self, ids: &BTreeSet<u64>) -> Result<Members, Error> {
         let mut rest = self.clone();
         ids.iter().filter(|id| self.get(**id).is_some()).try_for_each(|id| rest.remove(*id).map(drop))?;

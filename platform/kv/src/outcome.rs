@@ -25,7 +25,7 @@ pub struct OpOutcome {
     pub outcome: OpResult,
 }
 
-/// The kinds of [`OpOutcome`].
+/// The result in an [`OpOutcome`], with one variant for each kind of operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpResult {
     Range(RangeOutcome),

@@ -30,7 +30,7 @@ pub struct KeyValue {
     pub lease: LeaseId,
 }
 
-/// The record at a [`Revision`].
+/// The change to a key at one [`Revision`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
     Put(KeyValue),

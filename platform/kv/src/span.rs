@@ -1,5 +1,6 @@
-//! A *span* is a range of keys whose end is an enum. etcd instead marks a single key and an unbounded range
-//! by special values of the end (`docs/etcd/reference.md`, Key ranges).
+//! A *span* is a range of keys. An enum says whether it is a single key, ends before some key, or is
+//! unbounded. etcd instead encodes these cases in special values of the end key (`docs/etcd/reference.md`,
+//! Key ranges).
 
 use crate::command::KeyRange;
 

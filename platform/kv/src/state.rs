@@ -103,7 +103,7 @@ impl<S: Storage> State<S> {
     /// before the state is durable can simply create it again.
     ///
     /// # Panics
-    /// The storage contains a state already.
+    /// Panics if the storage contains a state already.
     pub fn found(mut storage: S, members: impl IntoIterator<Item = Member>, membership: Bytes) -> Self {
         assert_eq!(storage.meta(), Meta::default(), "a state is founded once, in an empty storage");
         storage.set_meta(&Meta::founding(members, membership));
@@ -113,7 +113,7 @@ impl<S: Storage> State<S> {
     /// Calls [`State::apply_by`] for an unauthenticated client.
     ///
     /// # Panics
-    /// As [`State::apply_by`].
+    /// Panics if the entry is not newer than the last one applied, as [`State::apply_by`] does.
     pub fn apply(&mut self, index: u64, ballot: (u64, u64), command: &Command) -> Applied {
         self.apply_by(&Principal::Anonymous, index, ballot, command)
     }
@@ -122,8 +122,8 @@ impl<S: Storage> State<S> {
     /// permissions for it.
     ///
     /// # Panics
-    /// The entry is not newer than the last one applied. Applying a command twice would make this member
-    /// differ from the others.
+    /// Panics if the entry is not newer than the last one applied. Applying a command twice would make this
+    /// member differ from the others.
     pub fn apply_by(
         &mut self,
         principal: &Principal,
@@ -160,7 +160,7 @@ impl<S: Storage> State<S> {
     /// Marks log entry `index` as applied, without executing a command.
     ///
     /// # Panics
-    /// As [`State::apply`].
+    /// Panics if the entry is not newer than the last one applied, as [`State::apply`] does.
     pub fn apply_noop(&mut self, index: u64, ballot: (u64, u64)) {
         self.finish(index, ballot);
     }
@@ -168,7 +168,7 @@ impl<S: Storage> State<S> {
     /// Stores the configuration of the consensus protocol from log entry `index`.
     ///
     /// # Panics
-    /// As [`State::apply`].
+    /// Panics if the entry is not newer than the last one applied, as [`State::apply`] does.
     pub fn apply_config(&mut self, index: u64, ballot: (u64, u64), membership: &[u8]) {
         // Copy the bytes, because a slice would keep the whole buffer of the log entry alive.
         self.meta.membership = Bytes::copy_from_slice(membership);
@@ -259,9 +259,9 @@ impl<S: Storage> State<S> {
         Ok(Outcome::Keyspace)
     }
 
-    /// From cluster level 5 on, every directory entry counts the moves of its replicas in its `generation`. A
-    /// `generation` of 0 means that moves are not counted, so once the cluster is at that level, this raises
-    /// every `generation` of 0 to 1.
+    /// Makes all directory entries count their moves, once the cluster is at level 5 or higher. An entry
+    /// counts the moves of its replicas in `generation`, where 0 means that they are not counted. So this
+    /// function raises every `generation` of 0 to 1.
     fn begin_generations(&mut self) {
         if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level >= 5) {
             Arc::make_mut(directory)

@@ -1,13 +1,13 @@
 //! The state machine's storage for data that need not be in memory.
 //!
-//! Records are immutable and identified by their revision, so this interface is small: they are inserted in
-//! ascending order, read by revision, scanned in order, and removed only by compaction or when an unfinished
-//! load is discarded. The index from keys to revisions belongs to the state machine, which keeps it in memory
-//! and rebuilds it from a scan.
+//! Records are immutable and identified by their revision, so this interface is small. Records are inserted
+//! in ascending order, read by revision, and scanned in order. They are removed only by compaction, or when a
+//! partly loaded snapshot is discarded. The index from keys to revisions belongs to the state machine, which
+//! keeps it in memory and rebuilds it from a scan.
 //!
 //! The state machine is the only writer. An implementation makes everything durable *together*, in an atomic
-//! checkpoint at a time of its own choice: records, leases and [`Meta`] as they stood after one applied
-//! command. After a restart, later commands are replayed from the log.
+//! checkpoint at a time of its own choice. A checkpoint has the records, leases and [`Meta`] as they stood
+//! after one applied command. After a restart, later commands are replayed from the log.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -27,7 +27,7 @@ pub struct Meta {
     pub applied_index: u64,
     /// The ballot of the last applied entry: the round, and the id of the leader in that round.
     pub applied_ballot: (u64, u64),
-    /// The store's main revision; 1 when empty.
+    /// The store's current revision; 1 for a new store.
     pub revision: i64,
     /// The revision of the last compaction; -1 before the first, as in etcd.
     pub compact_revision: i64,
@@ -37,29 +37,31 @@ pub struct Meta {
     /// The members table. It is in an `Arc` because it rarely changes and the metadata is copied for every
     /// command.
     pub members: Arc<Members>,
-    /// The last applied configuration of the consensus protocol, encoded; empty before the first. It is
-    /// opaque here, and stored so that checkpoints and snapshots include their membership.
+    /// The last applied configuration of the consensus protocol, encoded; empty if none has been applied.
+    /// This crate does not interpret it. It is stored so that checkpoints and snapshots include their
+    /// membership.
     pub membership: Bytes,
     /// Users and roles. They are in an `Arc` so that the metadata is cheap to copy.
     pub auth: Arc<Auth>,
-    /// The alarms and a downgrade in progress; `None` if there are none, which is almost always.
+    /// The active alarms, and any downgrade in progress. `None` if there is neither, as is almost always the
+    /// case.
     pub maintenance: Option<Arc<Maintenance>>,
     /// The directory of groups and volumes; `None` until the directory is first changed.
     pub directory: Option<Arc<Directory>>,
     /// The encoded state of the cross-keyspace transactions in which this store takes part, as of the last
     /// checkpoint; empty if there never were any. This crate does not interpret it.
     pub transactions: Bytes,
-    /// The cluster's level; 0 if it has never been raised. The host interprets it; this crate only uses it to
-    /// start counting the moves of directory entries, from level 5 on.
+    /// The cluster's level; 0 if it has never been raised. The host interprets it. This crate uses it only
+    /// for one rule: from level 5 on, the directory counts the moves of each group and volume.
     pub level: u32,
 }
 
 impl Meta {
     /// Returns the metadata of an initial state with these members and this configuration.
     ///
-    /// Its applied index is 1, with ballot 0, although no leader wrote an entry 1 and no log contains one. A
-    /// member that joins later starts at index 0. As nobody can send it entry 1, it gets a snapshot first,
-    /// and learns the initial members from that snapshot.
+    /// The applied index is 1, with ballot 0, although no log contains an entry 1. This forces a member that
+    /// joins later to get a snapshot first: it starts at index 0, and nobody can send it entry 1. The
+    /// snapshot tells that member who the initial members are.
     pub fn founding(members: impl IntoIterator<Item = Member>, membership: Bytes) -> Meta {
         let members = Arc::new(Members::founding(members));
         Meta { applied_index: 1, members, membership, ..Meta::default() }
@@ -94,7 +96,8 @@ pub trait Storage {
     /// Adds a record; `revision` is greater than that of every stored record.
     fn insert(&mut self, revision: Revision, record: Record);
 
-    /// Removes records (compaction); missing ones are ignored.
+    /// Removes the records at these revisions, as part of a compaction. Revisions without a record are
+    /// ignored.
     fn remove(&mut self, revisions: &[Revision]);
 
     /// Visits the records from `from` on, inclusive, in ascending order until `visit` returns false.
@@ -110,7 +113,7 @@ pub trait Storage {
 
     fn meta(&self) -> Meta;
 
-    /// Stores the metadata. It is called once per applied command, after its other changes.
+    /// Stores the metadata. Called once per applied command, after the command's other changes are stored.
     fn set_meta(&mut self, meta: &Meta);
 
     fn size(&self) -> Size;

@@ -28,7 +28,7 @@ use core::mem;
 /// The maximum number of entries of a leaf, and of children of an inner node.
 const FANOUT: usize = 32;
 
-/// What a value adds to the counts of live and stale keys that the inner nodes above it keep.
+/// The numbers of live and of stale keys: of one entry (0 or 1 each), or summed over a subtree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Weight {
     /// 1 if the key exists at the newest revision.
@@ -52,7 +52,7 @@ impl Weight {
     }
 }
 
-/// A value that says whether its key counts as live, and whether as stale.
+/// A value that reports whether its key counts as live and whether it counts as stale (see `Weight`).
 pub trait Weigh {
     fn weight(&self) -> Weight;
 }
@@ -102,13 +102,14 @@ struct Inner<V> {
     weights: Vec<Weight>,
 }
 
-/// The right half of a split node, with the bound that separates it from the left one.
+/// The right half of a node that has been split, with the bound that separates it from the left half.
 struct Split<V> {
     bound: Box<[u8]>,
     right: Node<V>,
 }
 
-/// The change of weights that an edit causes, and the edit's result.
+/// The result of an edit: the weight before and after it, the right half if the node has split, and the value
+/// that the edit returned.
 struct Edited<V, R> {
     before: Weight,
     after: Weight,

@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use proptest::prelude::*;
 
-/// A value that carries its own weight.
+/// A test value. Its flags `live` and `stale` determine how it is counted in the tree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Cell {
     number: u32,

@@ -18,7 +18,7 @@ const MAX_DEPTH: usize = 128;
 /// Checks a command. `max_txn_ops` limits the number of operations in a transaction (etcd's default is 128).
 ///
 /// # Errors
-/// The first check that fails.
+/// Returns the error of the first check that fails.
 pub fn validate(command: &Command, max_txn_ops: usize) -> Result<(), Error> {
     match command {
         Command::Put(put) => validate_put(put),
@@ -42,7 +42,7 @@ pub fn validate(command: &Command, max_txn_ops: usize) -> Result<(), Error> {
 /// Checks a change of the members.
 ///
 /// # Errors
-/// [`Error::BadMemberUrls`].
+/// Returns [`Error::BadMemberUrls`] if an added or updated member has no peer URL, or an empty one.
 pub fn validate_member_change(change: &MemberChange) -> Result<(), Error> {
     match change {
         MemberChange::Add { peer_urls, .. } | MemberChange::Update { peer_urls, .. }
@@ -57,7 +57,7 @@ pub fn validate_member_change(change: &MemberChange) -> Result<(), Error> {
 /// Checks a read.
 ///
 /// # Errors
-/// [`Error::EmptyKey`].
+/// Returns [`Error::EmptyKey`] if the key is empty.
 pub fn validate_range(range: &Range) -> Result<(), Error> {
     present(&range.range)
 }
@@ -65,7 +65,8 @@ pub fn validate_range(range: &Range) -> Result<(), Error> {
 /// Checks a put.
 ///
 /// # Errors
-/// [`Error::EmptyKey`], [`Error::ValueProvided`], [`Error::LeaseProvided`].
+/// Returns [`Error::EmptyKey`] if the key is empty. Returns [`Error::ValueProvided`] if the put has a value
+/// despite `ignore_value`, and [`Error::LeaseProvided`] if it has a lease despite `ignore_lease`.
 pub fn validate_put(put: &Put) -> Result<(), Error> {
     if put.key.is_empty() {
         return Err(Error::EmptyKey);
@@ -82,15 +83,16 @@ pub fn validate_put(put: &Put) -> Result<(), Error> {
 /// Checks a deletion.
 ///
 /// # Errors
-/// [`Error::EmptyKey`].
+/// Returns [`Error::EmptyKey`] if the key is empty.
 pub fn validate_delete_range(delete: &DeleteRange) -> Result<(), Error> {
     present(&delete.range)
 }
 
-/// Checks a transaction, nested ones included, in both branches.
+/// Checks a transaction, including both its branches and all nested transactions.
 ///
 /// # Errors
-/// [`Error::TooManyOps`], the error of an invalid comparison or operation, or [`Error::DuplicateKey`].
+/// Returns [`Error::TooManyOps`] if the transaction is too large or nested too deeply, and
+/// [`Error::DuplicateKey`] if it changes a key twice. Also fails if a comparison or an operation is invalid.
 pub fn validate_txn(txn: &Txn, max_txn_ops: usize) -> Result<(), Error> {
     check_txn(txn, max_txn_ops, 0)?;
     footprint(&txn.success)?;

@@ -107,7 +107,7 @@ impl Hub {
         !self.queue.is_empty()
     }
 
-    /// Opens a stream. Its watchers start to lag when `capacity` messages are outstanding.
+    /// Opens a stream. Its watchers start to lag when `capacity` messages await delivery to the client.
     pub fn open(&mut self, stream: StreamId, capacity: usize) {
         self.close(stream);
         self.streams.insert(stream, Stream::new(capacity, self.options.stream_bytes));
@@ -145,7 +145,7 @@ impl Hub {
         self.streams.get(&stream).is_some_and(Stream::is_full)
     }
 
-    /// Returns the number of outstanding messages of a stream.
+    /// Returns the number of a stream's messages that its client has not received yet.
     pub fn outstanding(&self, stream: StreamId) -> usize {
         self.streams.get(&stream).map_or(0, Stream::outstanding)
     }
@@ -221,12 +221,12 @@ impl Hub {
         );
     }
 
-    /// Answers a progress request with the published revision, if the stream is not full and all its watchers
-    /// are synced. Otherwise nothing is sent, and the client repeats the request.
+    /// Answers a progress request with the published revision, if the stream is not full and none of its
+    /// watchers lags. Otherwise nothing is sent, and the client repeats the request.
     ///
-    /// Nor is anything sent if a watcher's start revision is above `published + 1`. Otherwise, after a
-    /// reconnect, the client would resume that watcher from the reported revision, and receive changes from
-    /// before its start revision.
+    /// Nothing is sent either if a watcher's start revision is above `published + 1`. After a reconnect, the
+    /// client would resume that watcher from the reported revision, and so receive changes from before its
+    /// start revision.
     pub fn progress(&mut self, stream: StreamId) {
         let Some(on) = self.streams.get(&stream) else { return };
         let reached = |watcher: &Watcher| watcher.is_dead() || watcher.has_reached(self.published);
@@ -279,7 +279,7 @@ impl Hub {
         }
     }
 
-    /// Returns, for each synced watcher, the events of one revision that it wants.
+    /// Given the events of one revision, returns those that each up-to-date watcher has subscribed to.
     fn interested<S: Storage>(
         &self,
         revision: i64,
@@ -348,7 +348,7 @@ impl Hub {
         }
     }
 
-    /// Makes a synced watcher lag, after it missed `revision` because its stream is full.
+    /// Marks a watcher as lagging, after it has missed `revision` because its stream is full.
     fn fall_behind(&mut self, who: WatcherKey, revision: i64) {
         if let Some(watcher) = self.watcher_mut(who) {
             watcher.next = watcher.next.max(revision);

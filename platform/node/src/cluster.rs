@@ -96,8 +96,8 @@ impl Cluster {
         self.first.view.table()
     }
 
-    /// Returns the directory as applied here. It is empty until the first group has started, which is before
-    /// [`Service::start`] is called.
+    /// Returns the directory as applied on this member. It is empty until the first group has started. That
+    /// group starts before [`Service::start`] is called.
     pub fn directory(&self) -> Arc<Directory> {
         self.read_meta(|meta| meta.directory.clone()).flatten().unwrap_or_default()
     }
@@ -119,11 +119,11 @@ impl Cluster {
         assert!(self.first_group.set(host).is_ok(), "there is one first group");
     }
 
-    /// See [`FirstGroup::propose`].
+    /// Replicates a command in the first group; see [`FirstGroup::propose`].
     ///
     /// # Errors
-    /// The command was not applied, or may not have been. If it was applied and failed, the error is in
-    /// [`Applied::outcome`] instead.
+    /// Fails if the command was not applied, or may not have been. If the command was applied and failed, the
+    /// error is in [`Applied::outcome`] instead.
     pub async fn propose(&self, command: &Command) -> Result<Applied, NotApplied> {
         let host = self.first_group.get().and_then(Weak::upgrade).ok_or(NotApplied("the member stops"))?;
         host.propose(command).await
@@ -196,8 +196,8 @@ impl Cluster {
         *self.volumes.write() = volumes;
     }
 
-    /// Stops the services, and then drops the services and the replicas' hosts. They hold references to the
-    /// cluster, so dropping them breaks the reference cycles.
+    /// Stops the services, and then drops them and the replicas' hosts. Both hold references to the cluster,
+    /// so dropping them breaks the reference cycles.
     pub fn stop(&self) {
         let services = std::mem::take(&mut *self.services.write());
         services.iter().for_each(|(_, service)| service.stop());

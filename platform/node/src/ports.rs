@@ -1,8 +1,9 @@
 //! The client ports, for any protocol.
 //!
-//! A service has one [`Listener`] for each of its flags with listen URLs. The ports of these listeners are
-//! [bound](Binder) before the member runs. The service then [opens](PortOpener::open) each port with a
-//! [`Frontend`], which gets every connection once it has been admitted and its TLS handshake is complete.
+//! A service has one [`Listener`] for each command-line flag that gives it URLs to listen on. The ports of
+//! these listeners are [bound](Binder) before the member runs. The service then [opens](PortOpener::open)
+//! each port with a [`Frontend`]. The frontend gets each connection once the connection has been admitted and
+//! its TLS handshake is complete.
 
 mod bind;
 mod connection;

@@ -22,7 +22,8 @@ pub fn of_member(node: &NodeContext) -> Vec<Family> {
     [log(node), peers::families(node), budgets::families(node), usage()].into_iter().flatten().collect()
 }
 
-/// Returns the metrics of the workers, the replicas, the assessment, the volumes and all services.
+/// Returns the metrics of the background tasks, the replicas, the cluster's health, the volumes and all
+/// services.
 pub fn of_services(cluster: &Cluster) -> Vec<Family> {
     let mut families = workers(&cluster.node);
     families.push(quiescent_replicas(cluster));

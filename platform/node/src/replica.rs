@@ -73,7 +73,7 @@ impl StateFiles {
     /// Rebuilds a kind's state from `store`, which was opened from these files.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`].
+    /// Returns [`StorageError::Damaged`] if the stored state cannot be decoded.
     pub fn restore<R: Replicated<Storage = Store>>(&self, store: State<Store>) -> Result<R, StorageError> {
         R::restore(store).map_err(|malformed| StorageError::Damaged {
             path: self.directory.clone(),
@@ -91,8 +91,8 @@ pub struct Replica {
     pub others: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
     /// The shutdown state. The first group shares the member's; every other group has its own.
     pub shutdown: Arc<Shutdown>,
-    /// The orderer and the machine. Both hold a reference to this replica, so they are set after
-    /// it is created.
+    /// The orderer and the machine. Both hold a reference to this replica, so this field is set only after
+    /// the replica has been created.
     handles: OnceLock<(Box<dyn AnyOrderer>, Weak<dyn AnyMachine>)>,
     pub view: ClusterView,
     pub leadership: Leadership,

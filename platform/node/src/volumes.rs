@@ -32,8 +32,10 @@ const NICENESS: i32 = 10;
 /// How long a block write may take to finish when the member stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Creates the runtime for block I/O. Its threads have a lowered priority.
+///
 /// # Errors
-/// The system cannot start more threads.
+/// Fails if the system cannot start more threads.
 pub fn runtime(config: &Config) -> std::io::Result<Runtime> {
     let nodes = config.nodes_in_process;
     tokio::runtime::Builder::new_multi_thread()

@@ -40,8 +40,8 @@ pub struct Committed {
     durable: bool,
 }
 
-/// The frozen changes and the read handle that a finished checkpoint has replaced. Drop this value after the
-/// store's lock is released.
+/// The values that a finished checkpoint has made obsolete: its changes in memory, and the previous handle
+/// for reading the file. Drop this value after the store's lock is released.
 pub struct Retired {
     pub(crate) _layer: Option<Arc<Layer>>,
     pub(crate) _reading: Reading,
@@ -52,11 +52,12 @@ impl Checkpoint {
         &self.layer.meta
     }
 
-    /// Writes the checkpoint atomically. If `durable`, this commit and all earlier ones survive a crash.
-    /// Otherwise a crash may lose this commit.
+    /// Writes the checkpoint atomically. If `durable` is true, this commit and all earlier ones survive a
+    /// crash. Otherwise a crash may lose this commit.
     ///
     /// # Errors
-    /// A disk error. The file still has the last durable checkpoint, but this process must end.
+    /// Fails on a disk error. The file then still holds the last durable checkpoint, but this process must
+    /// exit.
     pub fn commit(self, durable: bool) -> Result<Committed, StorageError> {
         self.write(durable).map_err(|error| self.db.failed("write", error))?;
         let reading = self.db.reading()?;
@@ -81,9 +82,9 @@ impl Checkpoint {
 
     fn write_records(&self, txn: &WriteTransaction, tally: &mut Tally) -> Result<(), redb::Error> {
         let mut table = txn.open_table(database::RECORDS)?;
-        // First delete the removed records, and any that a new record replaces. Replacing happens only after
-        // an unfinished load of a snapshot was discarded: new records then reuse the revisions of its
-        // records.
+        // First delete the removed records, and any record that a new one replaces. A record is replaced only
+        // if an unfinished load of a snapshot was discarded: new records then reuse the revisions of the
+        // discarded records.
         let last = table.last()?.map(|(key, _)| layout::revision(key.value()));
         let is_stale = |(revision, record): &(&Revision, &Option<Record>)| {
             record.is_none() || last.is_some_and(|last| **revision <= last)

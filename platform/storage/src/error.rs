@@ -39,10 +39,11 @@ pub enum StorageError {
         /// The format that this release reads.
         expected: u32,
     },
-    /// `CURRENT` names a file that is not there.
+    /// The file `CURRENT` names a state file that does not exist.
     #[error("{current} names {path}, which is missing: restore it, or restore the directory from a backup")]
     Missing { current: PathBuf, path: PathBuf },
-    /// `CURRENT` is missing, and there are several generations.
+    /// There are several state files (generations), and the file `CURRENT`, which names the one to use, is
+    /// missing.
     #[error("{current} is missing and the directory holds generations {found:?}: write the name of the one to \
              use, such as state-{}.redb, into it", found.last().copied().unwrap_or(1))]
     Ambiguous { current: PathBuf, found: Vec<u64> },
@@ -55,9 +56,9 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// Returns true if the data on disk is damaged, so that only another copy of the state helps: [set it
-    /// aside](crate::set_aside) and fetch one. After any other error, the operator can remove the cause and
-    /// try again.
+    /// Returns true if the data on disk is damaged, so that only another copy of the state helps. The caller
+    /// should then [set the data aside](crate::set_aside) and fetch such a copy. After any other error, the
+    /// operator can remove the cause and try again.
     pub fn is_damage(&self) -> bool {
         matches!(
             self,

@@ -25,18 +25,18 @@ use std::path::{Path, PathBuf};
 
 use crate::error::StorageError;
 
-/// The name of the pointer file, which names the current generation.
+/// The name of the file that says which generation (version) of the state's file is current.
 const CURRENT: &str = "CURRENT";
 const STAGING: &str = "staging";
 const COMPLETE: &str = "redb";
 const ASIDE: &str = "damaged";
 
-/// Returns the file of a complete generation.
+/// Returns the path of a completely written generation (version) of the state's file.
 pub fn path(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("state-{generation}.{COMPLETE}"))
 }
 
-/// Returns the file of a generation under construction.
+/// Returns the temporary path under which a new generation (version) of the state's file is built.
 pub(crate) fn staging_path(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("state-{generation}.{STAGING}"))
 }
@@ -53,10 +53,11 @@ fn parse(name: &str) -> Option<(u64, &str)> {
         .then_some((number, suffix))
 }
 
-/// Returns the current generation, or `None` if the pointer file does not exist.
+/// Returns the current generation of the state's file, or `None` if the file `CURRENT`, which names that
+/// generation, does not exist.
 ///
 /// # Errors
-/// The pointer file cannot be read or does not name a generation.
+/// Fails if `CURRENT` cannot be read or does not name a generation.
 pub fn current(dir: &Path) -> Result<Option<u64>, StorageError> {
     let path = current_path(dir);
     let text = match fs::read(&path) {
@@ -79,7 +80,8 @@ fn checksum(name: &str) -> String {
     format!("{:08x}", crc32c::crc32c(name.as_bytes()))
 }
 
-/// Returns all files named like a generation, each as its number, whether it is complete, and its path.
+/// Returns all files that are named like a generation of the state's file. Each item has the generation's
+/// number, whether the file is complete, and its path.
 fn list(dir: &Path) -> Result<Vec<(u64, bool, PathBuf)>, StorageError> {
     let failed = |error| StorageError::io("list", dir, error);
     let mut found = Vec::new();
@@ -93,23 +95,24 @@ fn list(dir: &Path) -> Result<Vec<(u64, bool, PathBuf)>, StorageError> {
     Ok(found)
 }
 
-/// Returns the complete generations, ascending.
+/// Returns the numbers of the completely written generations (versions of the state's file), in ascending
+/// order.
 pub(crate) fn complete(dir: &Path) -> Result<Vec<u64>, StorageError> {
     Ok(list(dir)?.into_iter().filter(|(_, complete, _)| *complete).map(|(number, ..)| number).collect())
 }
 
-/// Returns a number greater than any generation's in the directory.
+/// Returns a number that is greater than that of every generation of the state's file in `dir`.
 pub(crate) fn next(dir: &Path) -> Result<u64, StorageError> {
     let greatest = list(dir)?.last().map_or(0, |(number, ..)| *number);
     Ok(greatest.max(current(dir)?.unwrap_or(0)) + 1)
 }
 
-/// Makes a complete generation the current one, durably. The previous generation's file stays until the next
-/// [`Store::open`](crate::Store::open), which the caller may run immediately.
+/// Durably makes a complete generation of the state's file the current one. The previous generation's file
+/// stays until the next [`Store::open`](crate::Store::open), which the caller may run immediately.
 ///
 /// # Errors
-/// There is no such generation, or a disk error. The previous generation is then still current. If only the
-/// last fsync failed, either of the two may be current; both are complete.
+/// Fails if there is no such generation, or on a disk error. The previous generation is then still current.
+/// If only the last fsync failed, either of the two may be current; both are complete.
 pub fn activate(dir: &Path, generation: u64) -> Result<(), StorageError> {
     let (current, file) = (current_path(dir), path(dir, generation));
     if !file.try_exists().map_err(|error| StorageError::io("open", &file, error))? {
@@ -127,7 +130,8 @@ pub fn activate(dir: &Path, generation: u64) -> Result<(), StorageError> {
     sync(dir)
 }
 
-/// Renames a staged generation, which must be durable already, to its final name.
+/// Renames the file of a newly built generation from its temporary name to its final name. The file must be
+/// durable already.
 pub(crate) fn complete_staged(dir: &Path, generation: u64) -> Result<PathBuf, StorageError> {
     let (from, to) = (staging_path(dir, generation), path(dir, generation));
     fs::rename(&from, &to).map_err(|error| StorageError::io("rename", &from, error))?;
@@ -135,12 +139,14 @@ pub(crate) fn complete_staged(dir: &Path, generation: u64) -> Result<PathBuf, St
     Ok(to)
 }
 
-/// Deletes everything but the current generation. Call it only after that generation has been opened.
+/// Deletes all versions of the state's file except the current one. Call it only after the current one has
+/// been opened.
 pub(crate) fn remove_others(dir: &Path, current: u64) -> Result<(), StorageError> {
     remove_if(dir, |number, complete| number != current || !complete)
 }
 
-/// Deletes everything older than the current generation. Call it only after that generation has been opened.
+/// Deletes all versions of the state's file that are older than the current one. Call it only after the
+/// current one has been opened.
 pub(crate) fn remove_older(dir: &Path, current: u64) -> Result<(), StorageError> {
     remove_if(dir, |number, _| number < current)
 }
@@ -154,14 +160,14 @@ fn remove_if(dir: &Path, is_unwanted: impl Fn(u64, bool) -> bool) -> Result<(), 
     remove(&dir.join(format!("{CURRENT}.tmp")))
 }
 
-/// Moves a damaged directory out of the way, for examination, to `<dir>.damaged-<n>` beside it. Returns the
-/// new path, or `None` if there was no directory. Only the newest such directory is kept: older ones are
-/// deleted once this move is durable.
+/// Moves a damaged directory to `<dir>.damaged-<n>`, so that it can be examined later. Returns the new path,
+/// or `None` if there was no directory. Only the newest such directory is kept: older ones are deleted once
+/// this move is durable.
 ///
 /// The next [`Store::open`](crate::Store::open) then creates an empty state at index 0.
 ///
 /// # Errors
-/// The directory cannot be moved, or an older one cannot be deleted. A retry is safe.
+/// Fails if the directory cannot be moved, or if an older one cannot be deleted. A retry is safe.
 pub fn set_aside(dir: &Path) -> Result<Option<PathBuf>, StorageError> {
     let Some((place, older)) = rename(dir, ASIDE)? else { return Ok(None) };
     for (_, path) in older {
@@ -170,20 +176,20 @@ pub fn set_aside(dir: &Path) -> Result<Option<PathBuf>, StorageError> {
     Ok(Some(place))
 }
 
-/// Durably renames `dir` to `<dir>.<what>-<n>`. Unlike [`set_aside`], it keeps all directories that
-/// were moved aside before.
+/// Durably renames `dir` to `<dir>.<what>-<n>`. Unlike [`set_aside`], it keeps all directories that were
+/// moved aside before.
 ///
 /// # Errors
-/// The directory cannot be moved. A retry is safe.
+/// Fails if the directory cannot be moved. A retry is safe.
 pub fn move_aside(dir: &Path, what: &str) -> Result<Option<PathBuf>, StorageError> {
     Ok(rename(dir, what)?.map(|(place, _)| place))
 }
 
-/// Directories that were moved aside, each with the `n` of its name.
+/// Directories that were moved aside, each with the number at the end of its name.
 type Numbered = Vec<(u64, PathBuf)>;
 
-/// Moves a directory aside. Returns its new path and the directories moved before, or `None` if there was no
-/// directory.
+/// Moves a directory aside. Returns its new path and the directories that were moved aside earlier, or `None`
+/// if `dir` does not exist.
 fn rename(dir: &Path, what: &str) -> Result<Option<(PathBuf, Numbered)>, StorageError> {
     let failed = |error| StorageError::io("set aside", dir, error);
     let (Some(name), Some(parent)) = (dir.file_name().and_then(|name| name.to_str()), dir.parent()) else {
@@ -201,7 +207,7 @@ fn rename(dir: &Path, what: &str) -> Result<Option<(PathBuf, Numbered)>, Storage
     Ok(Some((place, older)))
 }
 
-/// Returns the directories that were moved aside before: those named `prefix` and a number.
+/// Returns the directories that were moved aside before. Their names consist of `prefix` and a number.
 fn aside(parent: &Path, prefix: &str) -> io::Result<Numbered> {
     let mut found = Vec::new();
     for entry in fs::read_dir(parent)? {

@@ -28,10 +28,10 @@ use quorate_protocol::codec::{Malformed, Reader};
 
 use crate::layout;
 
-/// The approximate size of a block.
+/// The approximate size of one block of an image.
 pub const BLOCK_BYTES: usize = 256 << 10;
 
-/// The maximum size of a block; a record is far smaller.
+/// The maximum size of one block of an image. Even the largest record is far smaller.
 const MAX_BLOCK_BYTES: usize = 64 << 20;
 
 const VERSION: u8 = 2;
@@ -277,7 +277,8 @@ pub fn encode(storage: &dyn Storage) -> Vec<Bytes> {
 /// metadata last, and returns it.
 ///
 /// # Errors
-/// The pieces are not an image. The storage holds whatever was decoded before the error: discard it.
+/// Fails if the pieces are not a valid image. The storage then holds whatever was decoded before the error,
+/// and must be discarded.
 pub fn decode<'a>(
     pieces: impl IntoIterator<Item = &'a Bytes>,
     storage: &mut dyn Storage,

@@ -33,8 +33,8 @@ pub struct ImageReader {
     reading: database::Reading,
     encoder: Encoder,
     stage: Stage,
-    /// The tally of what has been read so far. It is compared with the stored tally before
-    /// the end block is sent.
+    /// The counts and the sum of checksums of all that has been read so far. They are compared with the
+    /// stored values before the image's last block is sent.
     seen: Tally,
 }
 
@@ -54,7 +54,8 @@ impl ImageReader {
     /// Returns the next part of the stream, or `None` after the last.
     ///
     /// # Errors
-    /// The file cannot be read, or its content is damaged or incomplete. The image then has no end block.
+    /// Fails if the file cannot be read, or if its content is damaged or incomplete. The image then lacks the
+    /// block that marks its end.
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, StorageError> {
         loop {
             match &mut self.stage {
@@ -126,10 +127,10 @@ fn next_records(
     Ok(None)
 }
 
-/// A generation built from an image: complete and durable, not yet current.
+/// A new state file (generation), built from an image. It is complete and durable, but not yet in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
-    /// The generation's number, for [`activate`](crate::activate).
+    /// The number of the new state file, to be passed to [`activate`](crate::activate).
     pub generation: u64,
     pub path: PathBuf,
     pub meta: Meta,
@@ -139,14 +140,15 @@ impl Image {
     /// Deletes an image that will not be installed.
     ///
     /// # Errors
-    /// A disk error. The image then stays until the next [`Store::open`](crate::Store::open) deletes it.
+    /// Fails on a disk error. The image then stays until the next [`Store::open`](crate::Store::open) deletes
+    /// it.
     pub fn discard(self) -> Result<(), StorageError> {
         generation::remove(&self.path)
     }
 }
 
-/// Builds the next generation from the parts of an image. If it is dropped before [`finish`](Self::finish),
-/// it deletes its file.
+/// Builds the next generation of the state file from the parts of an image. If the writer is dropped before
+/// [`finish`](Self::finish), it deletes its file.
 pub struct ImageWriter {
     dir: PathBuf,
     generation: u64,
@@ -158,11 +160,11 @@ pub struct ImageWriter {
 }
 
 impl ImageWriter {
-    /// Starts a generation beside the current one. Several writers may exist at once, but calls of this
-    /// function must not overlap, since each picks the next free generation number.
+    /// Starts a new state file (a generation) beside the current one. Several writers may exist at once, but
+    /// calls of this function must not overlap, since each picks the next free generation number.
     ///
     /// # Errors
-    /// The file cannot be created.
+    /// Fails if the file cannot be created.
     pub fn create(dir: &Path, options: &Options) -> Result<ImageWriter, StorageError> {
         let generation = generation::next(dir)?;
         let staging = generation::staging_path(dir, generation);
@@ -179,8 +181,8 @@ impl ImageWriter {
     /// Adds the next part of the stream, of any size.
     ///
     /// # Errors
-    /// [`StorageError::Image`] if the stream is invalid, others for disk errors. After any error, the caller
-    /// must drop the writer.
+    /// Returns [`StorageError::Image`] if the stream is invalid, and another error if the disk fails. After
+    /// any error, the caller must drop the writer.
     pub fn write(&mut self, chunk: &[u8]) -> Result<(), StorageError> {
         self.decoder.feed(chunk);
         while let Some(block) = self.decoder.next_block().map_err(|error| self.faulty(error))? {
@@ -194,10 +196,10 @@ impl ImageWriter {
         Ok(())
     }
 
-    /// Makes the generation complete and durable.
+    /// Completes the new state file, and makes it durable.
     ///
     /// # Errors
-    /// [`StorageError::Image`] if the stream is incomplete, others for disk errors.
+    /// Returns [`StorageError::Image`] if the stream is incomplete, and another error if the disk fails.
     pub fn finish(mut self) -> Result<Image, StorageError> {
         self.decoder.finish().map_err(|error| self.faulty(error))?;
         let meta = self.meta.take().ok_or_else(|| self.faulty(ImageError::Length))?;

@@ -13,7 +13,8 @@ pub(crate) struct Layer {
     pub(crate) records: BTreeMap<Revision, Option<Record>>,
     /// Leases added (`Some`) and removed (`None`), with their granted TTL in seconds.
     pub(crate) leases: BTreeMap<LeaseId, Option<i64>>,
-    /// The metadata as of the checkpoint; set when the layer is frozen.
+    /// The state's metadata for the checkpoint that saves this layer. It is set when the layer is frozen
+    /// (stops taking changes).
     pub(crate) meta: Meta,
     /// The size of the added records.
     pub(crate) bytes: u64,

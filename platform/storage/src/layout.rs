@@ -23,7 +23,7 @@ const TOMBSTONE: u8 = 2;
 
 pub(crate) const FORMAT: u32 = 2;
 
-/// The size of a record without its body: its key and its checksum.
+/// The bytes that a record takes in addition to its body: 16 for its key and 4 for its checksum.
 pub(crate) const RECORD_OVERHEAD: u64 = 16 + 4;
 
 /// The size of a stored lease: its id, its checksum and its granted seconds.
@@ -118,7 +118,8 @@ pub(crate) fn seal_of(value: &[u8]) -> u32 {
     value.first_chunk::<4>().map_or(0, |crc| u32::from_le_bytes(*crc))
 }
 
-/// Returns a lease's id as the 128-bit key that its checksum covers.
+/// Widens a lease's id to 128 bits. The checksum of a stored lease covers this number in place of a record's
+/// key.
 pub(crate) fn lease_key(id: LeaseId) -> u128 {
     u128::from(id as u64)
 }
@@ -384,8 +385,8 @@ mod tests {
         let meta = Meta { directory: Some(Arc::new(directory)), transactions, ..Meta::default() };
         let data = encode_meta(&meta);
         assert_eq!(decode_meta(data.clone()), Ok(meta));
-        // Truncated metadata must fail to decode, unless it ends between two parts. `whole` lists those
-        // lengths. The last part has 6 bytes: a tag, a length and "t".
+        // Truncated metadata must fail to decode, unless the cut falls between two of its parts. `whole`
+        // lists the lengths at which it does. The last part has 6 bytes: a tag, a length and "t".
         let whole = [encode_meta(&Meta::default()).len(), data.len() - 6];
         for len in (0..data.len()).filter(|len| !whole.contains(len)) {
             assert!(decode_meta(data.slice(..len)).is_err(), "{len} bytes");
@@ -470,8 +471,9 @@ mod tests {
             prop_assert_ne!(decode_meta(cut), Ok(meta));
         }
 
-        /// Users and roles are the last part of this metadata. Cut exactly before that part, it must decode
-        /// as metadata without users and roles. Cut anywhere else, it must fail to decode.
+        /// Users and roles are the last part of this metadata. If the encoding is cut exactly before that
+        /// part, it must decode as metadata without users and roles. If it is cut anywhere else, it must fail
+        /// to decode.
         #[test]
         fn users_and_roles_are_read_back(auth in auth(), at: prop::sample::Index) {
             let meta = Meta { auth: Arc::new(auth), ..Meta::default() };

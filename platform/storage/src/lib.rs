@@ -59,5 +59,5 @@ pub use image::ImageError;
 pub use image_file::{Image, ImageReader, ImageWriter};
 pub use store::{Store, View};
 
-/// The engine's trait for a storage backend, which a simulated or faulty disk implements.
+/// The trait of the storage engine, redb, for its backends. A simulated or faulty disk implements it.
 pub use redb::StorageBackend;

@@ -18,10 +18,10 @@ use redb::{BackendError, DatabaseError, StorageBackend};
 
 const MIN_PORTION_BYTES: u64 = 128 << 10;
 
-/// The approximate number of portions in a checkpoint.
+/// The approximate number of portions in which a checkpoint is written. Each portion ends with an fdatasync.
 const PORTIONS: u64 = 64;
 
-/// Bytes written between two fdatasyncs.
+/// The number of bytes that are written between two fdatasyncs.
 #[derive(Clone, Debug)]
 pub struct Portion(Arc<AtomicU64>);
 
@@ -32,7 +32,8 @@ impl Default for Portion {
 }
 
 impl Portion {
-    /// Adapts the portion size to a new checkpoint with `changed_bytes` of changes.
+    /// Adapts the number of bytes between two fdatasyncs to a new checkpoint, which has `changed_bytes` of
+    /// changes.
     pub fn adapt(&self, changed_bytes: u64) {
         self.0.store(MIN_PORTION_BYTES.max(changed_bytes / PORTIONS), Ordering::Relaxed);
     }
@@ -47,10 +48,10 @@ pub struct PacedFile {
 }
 
 impl PacedFile {
-    /// Wraps a file for the engine.
+    /// Wraps a file for redb, the storage engine.
     ///
     /// # Errors
-    /// The engine cannot use the file.
+    /// Fails if redb cannot use the file.
     pub fn new(file: File, portion: Portion) -> Result<Self, DatabaseError> {
         Ok(PacedFile { file: FileBackend::new(file)?, portion, unsynced: AtomicU64::new(0) })
     }

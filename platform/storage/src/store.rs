@@ -1,6 +1,7 @@
 //! The store that the state machine reads and writes.
 //!
-//! It opens the current generation of the state's file first, and only then deletes other generations.
+//! The state's file can exist in several versions, called generations. The store opens the current generation
+//! first, and only then deletes the others.
 
 use std::iter::Peekable;
 use std::path::Path;
@@ -42,11 +43,11 @@ impl View {
         &self.reading.meta
     }
 
-    /// Returns all records in ascending order, except those beyond the state's revision, which belong to the
-    /// unfinished load of a snapshot.
+    /// Returns all records in ascending order. Records beyond the state's revision are left out: they belong
+    /// to a snapshot that is still being loaded.
     ///
     /// # Errors
-    /// The file cannot be read, or a record is damaged.
+    /// Fails if the file cannot be read, or a record is damaged.
     pub fn records(
         &self,
     ) -> Result<impl Iterator<Item = Result<(Revision, Record), StorageError>>, StorageError> {
@@ -55,21 +56,22 @@ impl View {
         Ok(all.filter(move |item| item.as_ref().map_or(true, |(at, _)| at.main <= revision)))
     }
 
-    /// Returns all leases with their granted seconds, ascending by id.
+    /// Returns all leases with their granted TTLs in seconds, in ascending order of id.
     ///
     /// # Errors
-    /// The file cannot be read, or a lease is damaged.
+    /// Fails if the file cannot be read, or a lease is damaged.
     pub fn leases(&self) -> Result<Vec<(LeaseId, i64)>, StorageError> {
         self.reading.leases(&self.db.path)
     }
 }
 
 impl Store {
-    /// Opens the current generation of a directory, or creates the first one. Deletes the remains of an
-    /// interrupted snapshot, so no [`ImageWriter`](crate::ImageWriter) may be active.
+    /// Opens the current generation (version) of the state's file in `dir`, or creates the first one. Deletes
+    /// the remains of an interrupted snapshot, so no [`ImageWriter`](crate::ImageWriter) may be active.
     ///
     /// # Errors
-    /// Any [`StorageError`]; nothing has been deleted then.
+    /// Returns a [`StorageError`] if the file cannot be created or opened. Nothing has been deleted in that
+    /// case.
     pub fn open(dir: &Path, options: &Options) -> Result<Store, StorageError> {
         let created = crate::private::create_directory(dir);
         created.map_err(|error| StorageError::io("create", dir, error))?;
@@ -82,11 +84,12 @@ impl Store {
         Ok(store)
     }
 
-    /// Makes an image the current generation, and opens it. Deletes older generations. Newer ones are kept,
-    /// because they may belong to another image that is still arriving.
+    /// Makes an image the current generation (version) of the state's file, and opens it. Deletes older
+    /// generations. Newer ones are kept, because they may belong to another image that is still arriving.
     ///
     /// # Errors
-    /// Any [`StorageError`]. If it is [`StorageError::Missing`], nothing has changed.
+    /// Returns a [`StorageError`] if any of these steps fails. After [`StorageError::Missing`], nothing has
+    /// changed.
     pub fn install(dir: &Path, image: &Image, options: &Options) -> Result<Store, StorageError> {
         generation::activate(dir, image.generation)?;
         let store = Store::open_generation(dir, image.generation, options)?;
@@ -102,8 +105,8 @@ impl Store {
         database::guarded(&path, || Store::over(Db::open(&path, options)?, options))
     }
 
-    /// Activates and returns the generation to use if the `CURRENT` file is missing: a new one, or
-    /// the only existing one.
+    /// Handles a missing `CURRENT` file, which normally names the generation (version) of the state's file in
+    /// use. Activates and returns the only existing generation, or a new one if there is none.
     fn without_current(dir: &Path, options: &Options) -> Result<u64, StorageError> {
         let generation = match generation::complete(dir)?[..] {
             [] => {
@@ -128,7 +131,7 @@ impl Store {
     /// empty. Error messages refer to the disk as `name`.
     ///
     /// # Errors
-    /// As [`Store::open`].
+    /// Fails in the same cases as [`Store::open`].
     pub fn with_backend(
         name: &str,
         backend: impl StorageBackend,
@@ -164,11 +167,11 @@ impl Store {
         self.layers().map(|layer| layer.bytes).sum()
     }
 
-    /// Freezes the changes so far, to be committed. They remain readable; later changes are collected
-    /// separately.
+    /// Begins a checkpoint by freezing the changes made so far, so that they can be committed. They remain
+    /// readable; later changes are collected separately.
     ///
     /// # Panics
-    /// The previous checkpoint is not finished.
+    /// Panics if the previous checkpoint is not finished.
     pub fn begin_checkpoint(&mut self) -> Checkpoint {
         assert!(self.frozen.is_none(), "one checkpoint at a time: finish the one before");
         let mut layer = std::mem::take(&mut self.pending);
@@ -185,7 +188,7 @@ impl Store {
     /// value only after the store's lock is released, because freeing its records can take long.
     ///
     /// # Panics
-    /// `done` is not the checkpoint in progress.
+    /// Panics if `done` is not the checkpoint in progress.
     pub fn finish_checkpoint(&mut self, done: Committed) -> Retired {
         let ours = self.frozen.as_ref().is_some_and(|layer| Arc::ptr_eq(layer, &done.layer));
         assert!(ours, "a checkpoint is finished on the store it was begun on, once");
@@ -193,10 +196,11 @@ impl Store {
         Retired { _layer: self.frozen.take(), _reading: reading }
     }
 
-    /// Runs all three steps of a checkpoint, for callers that do not share the store through a lock.
+    /// Begins, commits and finishes a checkpoint in one call, for callers that do not share the store through
+    /// a lock.
     ///
     /// # Errors
-    /// As [`Checkpoint::commit`].
+    /// Fails if [`Checkpoint::commit`] fails.
     pub fn checkpoint(&mut self, durable: bool) -> Result<(), StorageError> {
         let done = self.begin_checkpoint().commit(durable)?;
         drop(self.finish_checkpoint(done));
@@ -229,16 +233,16 @@ impl Store {
     /// changes. While it exists, the file cannot reuse the pages of that checkpoint.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// Fails if the file cannot be read.
     pub fn image(&self) -> Result<ImageReader, StorageError> {
         ImageReader::new(Arc::clone(&self.db))
     }
 
-    /// Returns the state as of the last committed checkpoint, to be read as often as needed. It never changes
-    /// and needs no lock; while it exists, the file cannot reuse the pages it reads.
+    /// Returns a view of the state as of the last committed checkpoint. The view can be read repeatedly,
+    /// never changes, and needs no lock. While it exists, the file cannot reuse the pages of that checkpoint.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// Fails if the file cannot be read.
     pub fn view(&self) -> Result<View, StorageError> {
         Ok(View { reading: self.db.reading()?, db: Arc::clone(&self.db) })
     }

@@ -108,7 +108,7 @@ fn number(der: &[u8]) -> ASN1Result<Vec<u8>> {
 /// Returns the serial numbers in a revocation list (RFC 5280, section 5.1), of version 1 or 2.
 ///
 /// # Errors
-/// The bytes are not a revocation list.
+/// Fails if the bytes are not a revocation list.
 pub fn revoked_serials(der: &[u8]) -> ASN1Result<BTreeSet<Vec<u8>>> {
     let list = yasna::parse_der(der, elements)?;
     let fields = yasna::parse_der(list.first().ok_or_else(malformed)?, elements)?;
@@ -161,7 +161,7 @@ pub(crate) fn is_valid_for(certificate: &CertificateDer<'_>, host: &str) -> bool
 /// reverse DNS lookup. A certificate without any names is accepted.
 ///
 /// # Errors
-/// The certificate does not match the address. The text says why.
+/// Fails if the certificate does not match the address. The error's text says why.
 pub fn check_address(certificate: &CertificateDer<'_>, address: IpAddr) -> Result<(), String> {
     if legacy::is_legacy(certificate) {
         return Ok(());
@@ -193,8 +193,8 @@ pub fn check_address(certificate: &CertificateDer<'_>, address: IpAddr) -> Resul
     Err(format!("its certificate is for {}, none of which is the name of {address}", names.join(", ")))
 }
 
-/// Returns true if `host` is one of `names`, which may begin with `*.`. As in etcd, the wildcard matches any
-/// number of labels.
+/// Returns true if `host` matches one of `names`. A name may begin with the wildcard `*.`, which matches any
+/// number of DNS labels, as in etcd.
 fn is_named(names: &[&str], host: &str) -> bool {
     names.iter().any(|name| match name.strip_prefix('*') {
         Some(domain) => host.len() > domain.len() && host.ends_with(domain),

@@ -16,8 +16,10 @@ pub struct Client {
 }
 
 impl Client {
+    /// Loads the client's TLS configuration from the files that `settings` names.
+    ///
     /// # Errors
-    /// A file cannot be read or used, or the settings contradict each other.
+    /// Fails if a file cannot be read or used, or if the settings contradict each other.
     pub fn new(settings: ClientSettings) -> Result<Client, TlsError> {
         let mut files: Vec<PathBuf> = Vec::new();
         if let Some(pair) = &settings.certificate {

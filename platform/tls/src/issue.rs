@@ -74,8 +74,10 @@ pub struct Authority {
 }
 
 impl Authority {
+    /// Creates an authority with a new key and a self-signed certificate.
+    ///
     /// # Errors
-    /// The system's random number generator has failed.
+    /// Fails if the system's random number generator fails.
     pub fn new(name: &str) -> Result<Authority, TlsError> {
         Authority::for_hosts(name, &[])
     }
@@ -83,7 +85,7 @@ impl Authority {
     /// Creates an authority whose certificate is also valid as a server certificate for `hosts`.
     ///
     /// # Errors
-    /// A host name is invalid.
+    /// Fails if a host name is invalid.
     pub fn for_hosts(name: &str, hosts: &[&str]) -> Result<Authority, TlsError> {
         let mut params = Subject::new(name, hosts).params()?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -92,17 +94,19 @@ impl Authority {
         Ok(Authority { issuer: CertifiedIssuer::self_signed(params, rcgen::KeyPair::generate()?)? })
     }
 
+    /// Issues a certificate for `subject`, with a new key.
+    ///
     /// # Errors
-    /// A host name is invalid.
+    /// Fails if a host name is invalid.
     pub fn issue(&self, subject: &Subject) -> Result<Issued, TlsError> {
         let key = rcgen::KeyPair::generate()?;
         Ok(Issued { certificate: subject.params()?.signed_by(&key, &self.issuer)?, key })
     }
 
-    /// Returns a revocation list with these certificates, in PEM.
+    /// Returns a revocation list, in PEM, for the certificates in the files `revoked`.
     ///
     /// # Errors
-    /// One of the files in `revoked` does not hold a certificate.
+    /// Fails if one of these files does not hold a certificate.
     pub fn revocation_list(&self, revoked: &[&Path]) -> Result<String, TlsError> {
         let entry = |path: &&Path| {
             let certificate = &files::certificates(path)?[0];
@@ -126,15 +130,19 @@ impl Authority {
         Ok(list.signed_by(&self.issuer)?.pem()?)
     }
 
+    /// Writes the authority's key and certificate to the files that `pair` names.
+    ///
     /// # Errors
-    /// The files cannot be written.
+    /// Fails if a file cannot be written.
     pub fn write(&self, pair: &KeyPair) -> Result<(), TlsError> {
         write(&pair.key_file, &self.issuer.key().serialize_pem(), 0o600)?;
         self.write_certificate(&pair.cert_file)
     }
 
+    /// Writes the authority's certificate, without its key.
+    ///
     /// # Errors
-    /// The file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn write_certificate(&self, path: &Path) -> Result<(), TlsError> {
         write(path, &self.issuer.pem(), 0o644)
     }
@@ -151,10 +159,11 @@ impl Issued {
         self.certificate.der().clone()
     }
 
-    /// Writes both files. Only the owner may read the key.
+    /// Writes the key and the certificate to the files that `pair` names. Only the file's owner may read the
+    /// key.
     ///
     /// # Errors
-    /// A file cannot be written.
+    /// Fails if a file cannot be written.
     pub fn write(&self, pair: &KeyPair) -> Result<(), TlsError> {
         write(&pair.key_file, &self.key.serialize_pem(), 0o600)?;
         write(&pair.cert_file, &self.certificate.pem(), 0o644)
@@ -177,7 +186,7 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
 /// unless it is damaged.
 ///
 /// # Errors
-/// The directory or a file in it cannot be written or read.
+/// Fails if the directory, or a file in it, cannot be written or read.
 pub fn self_signed(directory: &Path, hosts: &[&str], valid_years: u32) -> Result<KeyPair, TlsError> {
     let pair = KeyPair { cert_file: directory.join("cert.pem"), key_file: directory.join("key.pem") };
     match files::identity(&pair, &*Policy::default().provider()?) {

@@ -27,7 +27,7 @@ const EXTENDED_KEY_USAGE: [u64; 4] = [2, 5, 29, 37];
 const ANY_USAGE: [u64; 5] = [2, 5, 29, 37, 0];
 const CLIENT_AUTH: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 3, 2];
 
-/// The bit of the key usage that allows signing certificates.
+/// The position of the bit `keyCertSign` in the key usage extension. It allows a key to sign certificates.
 const SIGNS_CERTIFICATES: usize = 5;
 
 /// Returns true if the certificate has version 1 or 2, and no extensions.
@@ -39,7 +39,7 @@ pub(crate) fn is_legacy(certificate: &CertificateDer<'_>) -> bool {
 /// certificate of `chain`. The chain must lead, in its order, to a trusted authority.
 ///
 /// # Errors
-/// The certificate fails one of these checks.
+/// Fails if the certificate does not pass all of these checks.
 pub(crate) fn verify_client(
     leaf: &CertificateDer<'_>,
     chain: &[CertificateDer<'_>],
@@ -138,7 +138,8 @@ fn read_extension(reader: yasna::BERReader<'_, '_>) -> ASN1Result<Extension> {
     })
 }
 
-/// Returns whether the certificate is an authority's, and the maximum number of intermediates below it.
+/// Parses the basic constraints extension. Returns whether the certificate belongs to a certificate
+/// authority, and the maximum number of intermediate certificates below it.
 fn basic_constraints(value: &[u8]) -> ASN1Result<(bool, Option<u64>)> {
     yasna::parse_der(value, |constraints| {
         constraints.read_sequence(|fields| {

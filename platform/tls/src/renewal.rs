@@ -39,8 +39,10 @@ fn stamp(path: &Path) -> Option<Stamp> {
 }
 
 impl<T> Renewed<T> {
+    /// Loads the value from `files` by calling `load`. If a later reload fails, the last good value is kept.
+    ///
     /// # Errors
-    /// `load` fails. If a later reload fails, the last good value is kept.
+    /// Fails if this first call of `load` fails.
     pub fn new(
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,

@@ -16,8 +16,10 @@ pub struct Server {
 }
 
 impl Server {
+    /// Loads the server's TLS configuration from the files that `settings` names.
+    ///
     /// # Errors
-    /// A file cannot be read or used, or the settings contradict each other.
+    /// Fails if a file cannot be read or used, or if the settings contradict each other.
     pub fn new(settings: ServerSettings) -> Result<Server, TlsError> {
         let KeyPair { cert_file, key_file } = settings.certificate.clone();
         let mut files: Vec<PathBuf> = vec![cert_file, key_file];

@@ -97,8 +97,10 @@ const WEAK_SUITES: [&str; 16] = [
 ];
 
 impl Policy {
+    /// Checks that these settings are usable.
+    ///
     /// # Errors
-    /// No handshake could succeed with these settings, or the name of a suite is unknown.
+    /// Fails if no handshake could succeed with these settings, or if the name of a cipher suite is unknown.
     pub fn validate(&self) -> Result<(), TlsError> {
         self.provider().map(drop)
     }
@@ -162,8 +164,8 @@ fn name_of(suite: &rustls::SupportedCipherSuite) -> String {
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }
 
-/// Returns the IANA name for a configured name. Go also accepts the names of the two ChaCha20 suites without
-/// their suffix `_SHA256`.
+/// Returns the IANA name for the configured name of a cipher suite. Like Go, it also accepts the names of the
+/// two ChaCha20 suites without their suffix `_SHA256`.
 fn canonical(name: &str) -> String {
     if name.ends_with("_CHACHA20_POLY1305") { format!("{name}_SHA256") } else { name.to_owned() }
 }

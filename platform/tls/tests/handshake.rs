@@ -9,7 +9,7 @@ use quorate_tls::rustls::pki_types::ServerName;
 use quorate_tls::rustls::{ClientConnection, Connection, ServerConnection};
 use quorate_tls::{Allowed, Client, ClientSettings, KeyPair, Policy, Server, ServerSettings, Version};
 
-/// An authority, and the directory of the certificates that it has signed.
+/// A certificate authority, and a directory with the certificates that it has signed.
 struct Office {
     directory: tempfile::TempDir,
     authority: Authority,
@@ -184,8 +184,8 @@ fn versions_are_kept_to() {
     assert!(refusal(shake(&server, client(Version::Tls12))).contains("server: "));
 }
 
-/// `openssl req -x509` marks its certificates as authorities, and people use them as server certificates. A
-/// client that trusts such a certificate must accept it from the server.
+/// `openssl req -x509` marks its certificates as certificate authorities, yet people use them as server
+/// certificates. A client that trusts such a certificate must accept it from the server.
 #[test]
 fn a_certificate_can_be_its_own_authority() {
     let directory = tempfile::tempdir().expect("a directory");

@@ -38,8 +38,8 @@ impl BlobId {
     }
 
     /// Returns true if the blob is *fenced* when its owner is at `epoch`: the upload began at least
-    /// `FENCE_EPOCHS` epochs ago. The owner refuses to commit or reserve a fenced blob that it does not list
-    /// yet.
+    /// `FENCE_EPOCHS` epochs ago. The owner refuses to commit or reserve a fenced blob, unless the owner
+    /// already lists that blob.
     pub fn is_fenced(self, epoch: u32) -> bool {
         epoch.saturating_sub(self.epoch) >= FENCE_EPOCHS
     }

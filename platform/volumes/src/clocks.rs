@@ -26,10 +26,12 @@ use quorate_group::Now;
 /// voter's clock, so that a slow answer alone does not make a clock look wrong.
 const TOLERANCE_MS: u64 = 5_000;
 
-/// If the voters' clocks were last read longer ago than this, a write waits until they are read again.
+/// If more than this time has passed since the voters' clocks were read, a write waits until they are read
+/// again.
 const MAX_AGE_MS: u64 = 60_000;
 
-/// Each member's clock as its *base*: its Unix time in ms when this member's monotonic clock was 0.
+/// The clock of each member, stored as a *base*: the Unix time in ms that the clock showed when this member's
+/// monotonic clock was 0.
 pub type Bases = BTreeMap<u64, i64>;
 
 pub fn base(wall_ms: u64, monotonic_ms: u64) -> i64 {
@@ -57,15 +59,15 @@ fn ascending(bases: &Bases) -> Vec<i64> {
     sorted
 }
 
-/// Returns true if the clocks of a majority of `voters` agree within the tolerance, so that the remaining
-/// clocks cannot change the result.
+/// Returns true if the clocks of a majority of `voters` agree within `TOLERANCE_MS`. The remaining clocks
+/// then cannot change the cluster's time.
 pub fn is_decided(bases: &Bases, voters: usize) -> bool {
     let agree = |some: &[i64]| some[0].abs_diff(some[some.len() - 1]) <= TOLERANCE_MS;
     ascending(bases).windows(majority(voters)).any(agree)
 }
 
-/// Returns the latest time, as a base, that the clocks of a majority of `voters` have reached. Returns `None`
-/// if fewer than a majority were read.
+/// Returns the latest time that the clocks of a majority of `voters` have reached, expressed as a base (see
+/// `Bases`). Returns `None` if fewer than a majority of the clocks were read.
 pub fn reached(bases: &Bases, voters: usize) -> Option<i64> {
     ascending(bases).into_iter().nth_back(majority(voters) - 1)
 }
@@ -80,8 +82,8 @@ struct Round {
 /// A member's knowledge of the voters' clocks.
 #[derive(Debug, Default)]
 pub struct Clocks {
-    /// The last reading of each voter's clock. It is kept while the voter is down, because it can still
-    /// decide between two other clocks that disagree.
+    /// The last reading of each voter's clock. A reading is kept while its voter is down, because it can
+    /// still break the tie between two other clocks that disagree.
     bases: Bases,
     voters: usize,
     last: Option<Round>,
@@ -92,7 +94,7 @@ pub struct Clocks {
 /// A change in the clocks since they were last read, to be logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// This member's wall clock has moved this much further than its monotonic clock.
+    /// This member's wall clock has jumped: it has advanced `by_ms` more than its monotonic clock.
     Jumped {
         by_ms: i64,
     },
@@ -127,14 +129,14 @@ impl Clocks {
         findings
     }
 
-    /// Returns true if a majority answered when the clocks were last read, and all clocks are within the
-    /// tolerance.
+    /// Returns true if a majority answered when the clocks were last read, and no clock differed from the
+    /// cluster's time by more than `TOLERANCE_MS`.
     pub fn is_calm(&self) -> bool {
         self.last.is_some_and(|last| last.has_majority) && self.far_off.is_empty()
     }
 
-    /// Returns how far this member's clock is ahead of the cluster's time, or `None` until a majority has
-    /// been read.
+    /// Returns how far this member's clock is ahead of the cluster's time, or `None` until the clocks of a
+    /// majority have been read.
     pub fn offset_ms(&self, now: Now) -> Option<i64> {
         Some(own_base(now).saturating_sub(self.not_passed()?))
     }
@@ -147,14 +149,14 @@ impl Clocks {
         let last = self.last.filter(|last| is_recent(last) && self.jump_ms(now).is_none())?;
         let (wall_ms, ahead_ms) = (now.wall_us / 1000, self.offset_ms(now)?);
         // Use this member's own clock if it is close to the cluster's time. Also use it if it is ahead and no
-        // majority answered in the last round. The offset may then be outdated, and a timestamp that is too
-        // late is the safe error: it only delays expiry.
+        // majority answered when the clocks were last read: the offset may then be outdated, and a timestamp
+        // that is too late is harmless, since it only delays expiry.
         let is_own_used = ahead_ms.unsigned_abs() <= TOLERANCE_MS || (ahead_ms > 0 && !last.has_majority);
         Some(if is_own_used { wall_ms } else { wall_ms.saturating_sub_signed(ahead_ms) })
     }
 
-    /// Returns the earliest time, as a base, that the clocks of a majority have not passed. Writes are
-    /// stamped with this time.
+    /// Returns the earliest time that the clocks of a majority have not passed, expressed as a base (see
+    /// `Bases`). Writes are stamped with this time.
     fn not_passed(&self) -> Option<i64> {
         ascending(&self.bases).get(majority(self.voters) - 1).copied()
     }

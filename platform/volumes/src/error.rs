@@ -4,27 +4,28 @@ use core::fmt;
 
 use quorate_protocol::layout;
 
-/// The error of a request. Nothing has changed, except perhaps after [`Error::OutcomeUnknown`].
+/// The error of a request. A failed request has changed nothing, unless the error is
+/// [`Error::OutcomeUnknown`], in which case it may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Error {
     NoSuchOwner,
     /// The directory has an entry of this kind and name already.
     NameTaken,
     TooManyGroups,
-    /// A member that would hold the new group has too few file descriptors. `NoThreads` is the same for
-    /// threads.
+    /// A member that would hold the new group has too few file descriptors. The next variant, `NoThreads`,
+    /// means that such a member has too few threads.
     NoDescriptors,
     NoThreads,
     TooLarge,
     /// The owner's epoch rose twice during the upload. The upload can be retried.
     UploadExpired,
     Full,
-    /// No replica of a block could deliver it.
+    /// A block could not be read from any of its replicas.
     Unreadable,
     /// Too few members answer.
     Unavailable,
     Overloaded,
-    /// The answer was lost: the change may have been made, or may still be.
+    /// The answer was lost. The change may have been made, or may still be made later.
     OutcomeUnknown,
     NotAllUpgraded,
     /// The member that was asked has no such replica or block. Used only in requests between members.
@@ -34,7 +35,7 @@ pub enum Error {
     /// A member cannot be removed, because the members that stay have not confirmed that they have
     /// copies of its blocks.
     Unconfirmed,
-    /// A response is of the wrong variant for its request.
+    /// A response has a variant that does not match its request.
     UnexpectedResponse,
 }
 
@@ -71,8 +72,8 @@ impl fmt::Display for Error {
 
 impl core::error::Error for Error {}
 
-// The error type of the S3 service uses the same tags for the same errors. The tags below 12 that are unused
-// here belong to errors that only the S3 service has.
+// The error type of the S3 service uses the same tags for the same errors. The gaps below tag 12 belong to
+// errors that only the S3 service has.
 layout!(enum Error "error: unknown kind" {
     1 => NoSuchOwner,
     2 => NameTaken,

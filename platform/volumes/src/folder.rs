@@ -29,7 +29,8 @@ pub struct Label {
     pub member: u64,
     /// A counter that is incremented periodically while blocks are being written.
     pub generation: u64,
-    /// See [`Directory::store_id`](quorate_directory::Directory::store_id); `None` below level 6.
+    /// The id of the object store (see [`Directory::store_id`](quorate_directory::Directory::store_id)). It
+    /// is `None` while the cluster is below level 6.
     pub store: Option<u64>,
 }
 
@@ -70,7 +71,7 @@ pub enum Origin {
     Restarted { has_volumes: bool },
 }
 
-/// The exceptions that the operator has allowed for this start.
+/// The operator's overrides of the folder check, which are given as flags for this start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Consent {
     /// The member's folder is lost, and the member may start with an empty one.
@@ -104,8 +105,8 @@ pub struct Facts<'a> {
 pub enum Verdict {
     /// The folder is the member's, and must get this label.
     Own(Label),
-    /// The folder has no blocks, and none are expected: the member has had none, or the operator has declared
-    /// them lost. The folder gets this label once there is an object store.
+    /// The folder has no blocks, and none are expected: the member has never had any, or the operator has
+    /// declared them lost. The folder gets this label once the cluster has an object store.
     Unused(Label),
     /// Nothing in the folder may be used or changed until the store's id and the former members have been
     /// read linearizably (`Facts::is_confirmed`).
@@ -123,8 +124,8 @@ pub enum Refusal {
     OtherMember(u64),
     /// The folder has been written more recently than the data directory.
     Newer,
-    /// The folder is fine, but a [`Consent`] flag is set. The member refuses to start, because a flag left in
-    /// the configuration would disable the check when it is next needed.
+    /// The folder is fine, but an override flag ([`Consent`]) is set. The member refuses to start, because a
+    /// flag that is left in the configuration would disable the folder check when it is next needed.
     NeedlessConsent,
 }
 
@@ -155,7 +156,8 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
         (Some(copy), Some(label)) => Verdict::Refuse(stranger(&label, member, store.or(copy.store))),
         (Some(_), None) => Verdict::Refuse(Refusal::Unproven),
         (None, Some(label)) => judge_inherited(facts, &label, kept),
-        // There are blocks, but no label and no copy. Release 0.3, which had no labels, left such folders.
+        // There are blocks, but neither a label nor a copy of it. Release 0.3 had no labels, and left such
+        // folders.
         (None, None) => match facts.origin {
             Origin::Replaced | Origin::Restarted { has_volumes: true } => Verdict::Own(new),
             _ => Verdict::Refuse(Refusal::Unproven),
@@ -172,8 +174,8 @@ pub fn is_of_other_store(label: &Label, store: Option<u64>) -> bool {
     label.store.zip(store).is_some_and(|(theirs, ours)| theirs != ours)
 }
 
-/// Judges a folder that has blocks and a label, if the data directory has no record that this member has
-/// had a folder before.
+/// Judges a folder that has blocks and a label, in the case that the data directory has no copy of a label
+/// for this member.
 fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
     let is_former = facts.removed.contains(&label.member);
     match label.store {
@@ -181,9 +183,9 @@ fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
             Verdict::Refuse(Refusal::OtherStore)
         }
         _ if label.member == facts.member => Verdict::Refuse(Refusal::Newer),
-        // The label has no store id to compare, so trust the operator's claim that this member replaces the
-        // removed member that the label names. `Restarted` covers a replacement that was made under release
-        // 0.3, which kept no copy of the label.
+        // The label names a removed member, but has no store id to compare. So trust the operator's claim
+        // that this member replaces the removed one. `Restarted` covers a replacement that was made under
+        // release 0.3, which kept no copy of the label.
         None if is_former
             && matches!(facts.origin, Origin::Replaced | Origin::Restarted { has_volumes: true }) =>
         {
@@ -196,8 +198,8 @@ fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
     }
 }
 
-/// Returns the reason to refuse a folder that is not this member's: it belongs to another store or to another
-/// member, or its origin is unproven.
+/// Returns the reason for refusing a folder that is not this member's. The folder may belong to another
+/// object store or to another member, or nothing shows whose it is.
 fn stranger(label: &Label, member: u64, store: Option<u64>) -> Refusal {
     match label.store {
         Some(_) if label.store != store => Refusal::OtherStore,

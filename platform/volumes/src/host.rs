@@ -45,8 +45,8 @@ pub struct DiskState {
     pub has_unlisted: bool,
 }
 
-/// The progress of a member's background scrub: the time slot (`turn`) whose volume it is reading,
-/// and the next block.
+/// The progress of a member's background scrub. The scrub reads one volume per time slot. `turn` is the slot
+/// that it is working on, and `next` is the next block to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubPosition {
     pub turn: u64,
@@ -79,8 +79,8 @@ pub trait Host: Send + Sync {
     /// Waits until the local directory has every change that was complete before the call.
     fn confirm_directory(&self) -> Task<'_, Result<(), Error>>;
 
-    /// Changes the directory, and waits until the change is applied locally. The errors of the directory
-    /// become [`Error::NameTaken`] and [`Error::TooManyGroups`].
+    /// Changes the directory, and waits until the change is applied locally. If the directory refuses the
+    /// change, fails with [`Error::NameTaken`] or [`Error::TooManyGroups`].
     fn change_directory(&self, change: DirectoryChange) -> Task<'_, Result<(), Error>>;
 
     /// Returns the cluster's [level](quorate_protocol::level), as far as this member knows. Nothing of a
@@ -105,7 +105,7 @@ pub trait Host: Send + Sync {
     /// request was not sent, and with [`Error::OutcomeUnknown`] if no answer came.
     fn call(&self, member: u64, request: Request) -> Call;
 
-    /// Writes a block, and waits until it is durable. Fails with [`Error::Full`], or with
+    /// Writes a block, and waits until it is durable. Fails with [`Error::Full`] if the disk is full, or with
     /// [`Error::Unavailable`] if the disk fails.
     fn write_block(&self, block: BlockId, data: Bytes) -> Task<'_, Result<(), Error>>;
 
@@ -117,10 +117,11 @@ pub trait Host: Send + Sync {
 
     fn remove_blocks(&self, blocks: Vec<BlockId>) -> Task<'_, Result<(), Error>>;
 
-    /// Returns true if the block is durable here, and not in doubt.
+    /// Returns true if the block is durable here, and not in doubt after a failed read (see `read_block`).
     fn has_block(&self, block: BlockId) -> bool;
 
-    /// Returns the durable blocks from `from` on, in ascending order, including those in doubt.
+    /// Returns the durable blocks from `from` on, in ascending order. This includes blocks that are in doubt
+    /// after a failed read (see `read_block`).
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId>;
 
     /// Returns the number of blocks and their total bytes.

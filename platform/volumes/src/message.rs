@@ -1,7 +1,7 @@
 //! Requests between members, and their responses. Repeating a request is harmless.
 //!
-//! The tags 1, 2 and 12 of requests and 2, 3 and 9 of responses must not be used here: the S3 service sends
-//! its own messages with these tags over the same connections.
+//! The encoding must not use the tags 1, 2 and 12 for requests, or 2, 3 and 9 for responses: the S3 service
+//! sends its own messages with these tags over the same connections.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -24,12 +24,12 @@ pub enum Request {
         offset: u32,
         length: u32,
     },
-    /// Asks which of these blocks, all of one volume, the member lacks. The answer confirms that it
-    /// keeps all the others.
+    /// Asks which of these blocks the member lacks. All blocks must belong to one volume. The answer also
+    /// confirms that the member keeps all the blocks that it does not name.
     Lacks(Vec<BlockId>),
-    /// Asks for which of these volumes the member has done its part of the move. A volume in `joining` is
-    /// finished once the member has fetched all its blocks; a volume in `leaving`, once the member holds none
-    /// of them.
+    /// Asks which of these volumes the member has finished moving. A volume in `joining` is finished once the
+    /// member has fetched all its blocks. A volume in `leaving` is finished once the member holds none of its
+    /// blocks.
     Moved {
         joining: Vec<u32>,
         leaving: Vec<u32>,
@@ -47,13 +47,13 @@ pub enum Request {
     Scrub,
     /// Asks for the time on the member's own clock. Needs level 6.
     Clock,
-    /// A heartbeat, which is answered with the member's health. `missed` names the owners whose uploads have
-    /// skipped the receiver. This and the following requests need level 6.
+    /// A heartbeat, which is answered with the member's health. `missed` lists owners for which the receiver
+    /// has missed uploaded blocks. This and the following requests need level 6.
     Heartbeat {
         missed: Vec<u32>,
     },
-    /// Asks the member to accept and confirm no blocks for a while, and to get all its blocks confirmed by
-    /// the remaining replicas.
+    /// Asks the member to stop accepting and confirming blocks for a while, and to make sure that the
+    /// remaining replicas have all its blocks.
     PrepareRemoval {
         attempt: u64,
     },
@@ -62,7 +62,8 @@ pub enum Request {
     },
     /// Asks for a page of the member's blocks, starting at this block and limited to its volume and owner.
     Blocks(BlockId),
-    /// A download still needs these blobs: if they are garbage, their grace period restarts.
+    /// Asks for a page of the member's blocks, starting at this block. The page has only blocks with the same
+    /// volume and owner as this one.
     Retain {
         owner: u32,
         blobs: Vec<BlobId>,
@@ -101,7 +102,7 @@ pub struct Report {
     /// Blocks that the member should have but lacks, as far as its rounds of repair have found.
     pub missing: u64,
     pub fetched: u64,
-    /// Blocks removed after other members had confirmed them.
+    /// Blocks that this member removed after other members had confirmed their own copies.
     pub handed_over: u64,
     /// Blocks removed as garbage.
     pub swept: u64,
@@ -110,7 +111,7 @@ pub struct Report {
     /// The number of rounds of repair that have begun. `repairs_ended` counts those that have ended.
     pub repairs_begun: u64,
     pub repairs_ended: u64,
-    /// Blocks verified by the scrub that was asked for last.
+    /// The number of blocks verified by the most recently requested scrub.
     pub scrubbed: u64,
     pub is_scrubbing: bool,
 }
@@ -126,15 +127,15 @@ pub struct Health {
     pub disk_failure: Option<String>,
     /// Some of the owners that did not answer the member's last round of repair.
     pub silent_owners: Vec<String>,
-    /// The members that have missed blocks of this member's uploads, and have not been told yet. They report
-    /// too few missing blocks.
+    /// The members that have missed blocks of this member's uploads, and have not been told yet. So their own
+    /// counts of missing blocks are too low.
     pub left_out: Vec<u64>,
     /// How far the member's clock is ahead of the cluster's time; 0 if that is not known.
     pub clock_offset_ms: i64,
     /// True if `report.missing` is up to date: every owner's blobs were compared with the disk since the last
     /// event that may have left blocks missing. Otherwise that count is a lower bound.
     pub is_counted: bool,
-    /// The member's disk has not finished a write for a second.
+    /// True if writes are pending, and the member's disk has finished none of them for a second.
     pub is_stalled: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What the volumes ask of a group that keeps blobs in them.
+//! The interface that the volumes need from an owner: a group that stores its blobs in volumes.
 
 use alloc::vec::Vec;
 
@@ -8,40 +8,42 @@ use crate::host::Task;
 
 /// A handle to a group that owns blobs.
 ///
-/// The group lists a blob from its commit until its deletion, and refuses to commit or reserve a blob that is
-/// [fenced](BlobId::is_fenced) and not listed. It raises its epoch once per
-/// [`sweep_ms`](crate::Options::sweep_ms).
+/// The group *lists* a blob as in use from the blob's commit until its deletion. If a blob is
+/// [fenced](BlobId::is_fenced) and not listed, the group refuses to commit or reserve it. The group raises
+/// its epoch once per [`sweep_ms`](crate::Options::sweep_ms).
 ///
 /// Every `Task` that a method returns is linearizable and ends in bounded time. It fails with
 /// [`Error::NoSuchOwner`] only if the group has been deleted.
 pub trait Owner: Send + Sync {
-    /// Returns the group's id in the directory. The id must not change once the group has answered a
-    /// request of this handle.
+    /// Returns the group's id in the directory. The id must not change once the group has answered a request
+    /// made through this handle.
     fn id(&self) -> u32;
 
     fn epoch(&mut self) -> Task<'_, Result<u32, Error>>;
 
-    /// Makes the group list a blob that is still being uploaded, for [`FENCE_EPOCHS`](crate::FENCE_EPOCHS)
-    /// epochs. Fails with [`Error::UploadExpired`] if it is too late for that.
+    /// Reserves a blob that is still being uploaded: the group treats the blob as in use for
+    /// [`FENCE_EPOCHS`](crate::FENCE_EPOCHS) epochs. Fails with [`Error::UploadExpired`] if the upload is
+    /// already too old.
     fn reserve(&mut self, blob: BlobId) -> Task<'_, Result<(), Error>>;
 
     /// Returns the group's count of changes, and its epoch. Raising the epoch does not count as a change.
-    /// This method is called only from level 6 on.
+    /// This method is called only if the cluster's level is at least 6.
     fn changes(&mut self) -> Task<'_, Result<(u64, u32), Error>>;
 
-    /// Returns the counter of changes from this member's replica, which can be stale, or `None` without a
-    /// replica. The group is neither asked nor woken.
+    /// Returns the group's count of changes as this member's replica knows it, which can be stale. Returns
+    /// `None` if this member has no replica. The call sends no request to the group, and does not wake it
+    /// from quiescence.
     fn local_changes(&self) -> Option<u64>;
 
     /// Returns the next page of the committed blobs in these volumes, each with its number of blocks. Volumes
-    /// and blobs are in ascending order. The page after the last is empty.
+    /// and blobs are in ascending order. An empty page means that there are no more blobs.
     fn blobs(
         &mut self,
         volumes: Vec<u32>,
         after: Option<BlobId>,
     ) -> Task<'_, Result<Vec<(BlobId, u32)>, Error>>;
 
-    /// Returns those of the blobs that are neither committed nor reserved, in the same order, and the group's
-    /// epoch as of the same read.
+    /// Filters `blobs`, keeping in order the blobs that are neither committed nor reserved. Also returns the
+    /// group's epoch, which is read at the same moment.
     fn unlisted(&mut self, blobs: Vec<BlobId>) -> Task<'_, Result<(Vec<BlobId>, u32), Error>>;
 }

@@ -10,7 +10,7 @@ use crate::clocks::Clocks;
 use crate::host::FreeSpace;
 use crate::message::Report;
 
-/// See [`Host::with_state`](crate::Host::with_state).
+/// The state that a member's tasks share. See [`Host::with_state`](crate::Host::with_state).
 #[derive(Debug, Default)]
 pub struct MemberState {
     pub(crate) report: Report,
@@ -20,14 +20,14 @@ pub struct MemberState {
     /// The owners whose blobs the next round of repair must compare with the disk, because some of their
     /// blocks may be missing here.
     pub(crate) stale: Stale,
-    /// The volumes, with their generations, for which the report counts the missing blocks. `None` while they
-    /// are being counted.
+    /// The volumes whose missing blocks are counted in `report`, each with its generation. `None` while the
+    /// count is in progress.
     pub(crate) counted: Option<BTreeMap<u32, u64>>,
-    /// Some of the owners that did not answer in the last round.
+    /// Some of the owners that did not answer in the last round of repair.
     pub(crate) silent_owners: Vec<String>,
     /// The volumes that had no missing blocks here after the last round of repair, each with its generation
-    /// (move counter) when that round began. An entry is void once the generation has changed: the volume may
-    /// have been on other members meanwhile.
+    /// (move counter) when that round began. An entry is void once the generation has changed, because the
+    /// volume may have moved away and back meanwhile.
     pub(crate) complete: BTreeMap<u32, u64>,
     /// Owners whose blocks were written here since the last round of repair began. The next check for garbage
     /// must include these owners, because the uploads may never be committed.
@@ -35,11 +35,11 @@ pub struct MemberState {
     /// The blobs that long downloads are still reading, each with the id of its owner. The next round of
     /// garbage collection spares them, and empties this set.
     pub(crate) retained: BTreeSet<(u32, BlobId)>,
-    /// The volume whose blocks this member is about to remove. Meanwhile it confirms none of
-    /// them to other members.
+    /// The volume whose blocks this member is about to remove. Meanwhile, it does not tell other members that
+    /// it has any of these blocks.
     pub(crate) handing_over: Option<u32>,
-    /// The current attempts to remove this member from the cluster: attempt id to deadline. Until the last
-    /// deadline, this member confirms no blocks to other members.
+    /// The current attempts to remove this member from the cluster, as a map from attempt id to deadline.
+    /// Until the last deadline, this member does not tell other members that it has any block.
     pub(crate) removals: BTreeMap<u64, u64>,
     /// The members that have announced a full disk, each with the time of its announcement.
     pub(crate) full: BTreeMap<u64, (FreeSpace, u64)>,
@@ -62,7 +62,7 @@ pub(crate) struct Signal {
 #[derive(Debug, Default)]
 pub(crate) struct Writes {
     pub count: u32,
-    /// When a write last ended, or when the first pending write began.
+    /// The time of the latest progress: when a write last ended, or when the first pending write began.
     pub progress_ms: u64,
 }
 
@@ -78,14 +78,14 @@ impl Stale {
     }
 }
 
-/// The condition of a member, which may be this one, as heartbeats and uploads have shown it.
+/// The health of a member, as heartbeats and uploads have shown it. The member may be the local one.
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
-    /// When the unanswered heartbeat was sent, if the member is suspected.
+    /// If the member is suspected to hang: when the heartbeat that it has not answered was sent.
     pub silent_since_ms: Option<u64>,
     pub is_slow: bool,
-    /// The owners of blocks that this peer has missed. Those in `hints` have not been sent to the peer yet;
-    /// those in `hints_sent` have been sent, but not acknowledged.
+    /// The owners (buckets) of the blocks that this peer has missed. The peer has not been told yet about the
+    /// owners in `hints`. It has been told about those in `hints_sent`, but has not acknowledged them.
     pub hints: BTreeSet<u32>,
     pub hints_sent: BTreeSet<u32>,
 }

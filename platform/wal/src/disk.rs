@@ -42,7 +42,7 @@ pub trait Disk: Clone + Send + Sync + 'static {
     fn sync_dir(&self) -> io::Result<()>;
 }
 
-/// An open file. Closed when dropped, which makes nothing durable.
+/// An open file. Dropping it closes the file, but does not sync it.
 pub trait DiskFile: Send + Sync + 'static {
     /// Returns the file's length in bytes.
     fn size(&self) -> io::Result<u64>;

@@ -11,7 +11,8 @@ pub const SECTOR: u64 = 512;
 
 pub const HEADER_BYTES: usize = 40;
 
-/// The maximum payload of a frame. It is far larger than any batch of a host, and fits well into a `u32`.
+/// The maximum size of a frame's payload. It is far larger than any batch that a host writes, and fits easily
+/// into a `u32`.
 pub const MAX_PAYLOAD_BYTES: usize = 1 << 30;
 
 static PADDING: [u8; SECTOR as usize] = [0; SECTOR as usize];
@@ -80,15 +81,17 @@ pub struct Header {
     /// The payload's length in bytes.
     pub length: u32,
     pub payload: u32,
-    /// The length in bytes of the summary between header and payload.
+    /// The length in bytes of the summary. The summary lies between header and payload, and describes the
+    /// state of the groups just before this frame.
     pub summary_length: u32,
-    /// The summary's checksum. It is separate from the payload's, so that the summary can be read without the
-    /// payload.
+    /// The checksum of the summary, which describes the state of the groups just before this frame. It is
+    /// separate from the payload's checksum, so that the summary can be read without the payload.
     pub summary: u32,
 }
 
 impl Header {
-    /// Returns the header's bytes at `place`, and its checksum (the next frame's `previous`).
+    /// Encodes the header for the position `place`. Returns its bytes, and its checksum (the next frame's
+    /// `previous`).
     pub fn encode(&self, place: FrameAddress) -> ([u8; HEADER_BYTES], u32) {
         let mut bytes = [0; HEADER_BYTES];
         bytes[4..8].copy_from_slice(&self.payload.to_le_bytes());
@@ -135,12 +138,13 @@ impl Header {
     }
 }
 
-/// Returns the length of a frame with `bytes` after its header, including header and padding.
+/// Returns the total length of a frame, including header and padding, if `bytes` bytes of content follow its
+/// header.
 pub fn span(bytes: u64) -> u64 {
     (HEADER_BYTES as u64 + bytes).next_multiple_of(SECTOR)
 }
 
-/// Returns the padding of a frame with `bytes` after its header.
+/// Returns the padding of a frame, if `bytes` bytes of content follow its header.
 pub fn padding(bytes: u64) -> Bytes {
     let zeros = span(bytes) - HEADER_BYTES as u64 - bytes;
     Bytes::from_static(&PADDING[..zeros as usize])

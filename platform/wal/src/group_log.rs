@@ -33,7 +33,7 @@ pub enum Form {
     Put = 2,
 }
 
-/// One group's state, without its entries.
+/// The state of one group's log, without its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupLog {
     pub promised: Ballot,
@@ -43,19 +43,19 @@ pub struct GroupLog {
     pub base: LogId,
     /// The greatest index of an entry, or `base.index` if the log has no entries.
     pub last: Index,
-    /// The greatest entry, by (round, index), that an appended log ever had, not counting truncated ones. For
-    /// a put log, the greatest ballot and the greatest index that it ever had, possibly of different entries.
+    /// For a dense log, the greatest id, by (round, index), that it has ever had, ignoring truncated entries.
+    /// For a Paxos log, the greatest ballot and greatest index it has had, possibly from different entries.
     pub held: LogId,
     pub form: Form,
-    /// The value of `held` when a put log was last found damaged or reset to an earlier index; zero if never.
+    /// The value of `held` when a Paxos log was last found damaged or reset to a lower index; zero if never.
     pub held_before_damage: LogId,
     /// The sequence number of the last frame that replaced or removed entries. Entries dropped by a recovery
-    /// count as removed by the next frame. In a put log, every `Put` counts as replacing entries.
+    /// count as removed by the next frame. In a Paxos log, every `Put` counts as replacing entries.
     pub last_truncation: u64,
-    /// The lowest index at which entries were replaced or removed in this segment. In a start frame's
-    /// summary, it refers to the previous segment.
+    /// The lowest index at which entries were replaced or removed in this segment. The first frame of a
+    /// segment stores a copy of this field, and that copy refers to the previous segment.
     pub lowest_truncated: Index,
-    /// If a recovery has truncated this log: the sequence number at which that recovery's last gap began.
+    /// If a recovery has truncated this log: the frame at which the last series of lost frames began.
     pub unchanged_since: u64,
     /// The sequence number of the last frame that reset the log.
     pub last_reset: u64,
@@ -129,7 +129,7 @@ impl Change {
         })
     }
 
-    /// Fills in the `ballots` of a truncation of a log that ends at `end`. Other changes are returned as is.
+    /// For a truncation, fills in `ballots`; `end` is the log's last index. Other changes are returned as is.
     pub fn with(mut self, end: Index, ballot_at: impl Fn(Index) -> Option<Ballot>) -> Change {
         if let Change::Truncate { last, ballots } = &mut self {
             *ballots = ballot_at(*last).zip(ballot_at(end));
@@ -158,7 +158,7 @@ fn covers(a: LogId, b: LogId) -> bool {
 }
 
 impl GroupLog {
-    /// Checks that the log could be read back after `op`. The error says what is wrong.
+    /// Checks that the log would still be readable if `op` were written to it. If not, the error says why.
     pub fn check(&self, op: &WriteOp) -> Result<(), String> {
         let holds = |form| self.form == form && self.last > self.base.index;
         match op {
@@ -178,7 +178,7 @@ impl GroupLog {
         }
     }
 
-    /// Checks, as far as this state allows, that `entries` are the whole log, as a rewrite requires.
+    /// Checks that `entries` are the whole log, as a rewrite requires, as far as this state can tell.
     pub fn check_rewrite(&self, entries: &[Entry], ballots: &BallotStarts) -> Result<(), String> {
         if self.form == Form::Put {
             return self.check_put(entries);
@@ -265,8 +265,8 @@ impl GroupLog {
         }
     }
 
-    /// Lowers `held` to `last` when a log that ends at `end` is truncated to `last`. If `held` is beyond
-    /// `end`, damage has destroyed entries that peers may rely on, so `held` is not lowered.
+    /// When a log that ends at `end` is truncated to `last`, lowers the high-water mark `held` to `last`. But
+    /// if `held` is beyond `end`, it stays: damage has destroyed entries that peers may rely on.
     fn record_truncation(&mut self, last: LogId, end: LogId) {
         if rank(end) >= rank(self.held) {
             self.held = last;
@@ -284,14 +284,14 @@ impl GroupLog {
         }
     }
 
-    /// Raises `held` to the new base `id`, if this is an appended log that has ever had entries.
+    /// Raises the high-water mark `held` to the new base `id`, if this is a dense log that has had entries.
     fn record_base(&mut self, id: LogId) {
         if self.form == Form::Appended && self.held != LogId::default() {
             self.held = later(self.held, id);
         }
     }
 
-    /// Removes the entries from `first` on, in frame `sequence`.
+    /// Records that frame `sequence` removes the entries from `first` on.
     pub fn truncate(&mut self, first: Index, sequence: u64) {
         self.last = self.last.min(first.prev()).max(self.base.index);
         self.last_truncation = sequence;
@@ -310,15 +310,15 @@ impl GroupLog {
         self.unchanged_since = gap;
     }
 
-    /// Returns the index below which an appended log's entries are unaffected by a gap (lost frames) that
-    /// begins with frame `gap`. `self` is from the summary of frame `sequence`, after the gap. `covered`
-    /// means that the gap lies in the segment that `lowest_truncated` describes.
+    /// For a dense log, returns the index below which entries are unaffected by a series of lost frames.
+    /// `gap` is the first lost frame, and `self` is the state stored in the later frame `sequence`. `covered`
+    /// is true if the lost frames lie in the segment that `lowest_truncated` describes.
     pub fn surviving_before(&self, gap: u64, covered: bool, sequence: u64) -> Index {
         if self.last_truncation < gap {
             return NO_TRUNCATION;
         }
         match covered {
-            // This state was written by an earlier recovery from the same gap, so all its entries are valid.
+            // An earlier recovery from the same lost frames wrote this state, so all its entries are valid.
             _ if self.last_truncation == sequence && self.unchanged_since <= gap => {
                 Index(self.last.0.saturating_add(1))
             }
@@ -327,8 +327,8 @@ impl GroupLog {
         }
     }
 
-    /// Returns the greatest ballot and index of the entries that may be lost in a gap that begins with frame
-    /// `gap`. Returns `None` if the gap cannot affect this log, or if it is not written by [`WriteOp::Put`].
+    /// Returns the greatest ballot and index of the entries that may be in the lost frames from `gap` on.
+    /// Returns `None` if the loss cannot affect this log, or if the log is not written by [`WriteOp::Put`].
     pub fn possible_loss(&self, gap: u64) -> Option<LogId> {
         let some = self.form == Form::Put && self.last_truncation >= gap && self.last > self.base.index;
         some.then_some(LogId { index: self.last, ..self.held })
@@ -355,8 +355,8 @@ impl GroupLog {
             + has(self.last_reset > 0, 8)
     }
 
-    /// Returns true if `self` (from a summary) agrees with `read` (from replaying the frames before it),
-    /// apart from entries that a recovery dropped. If `held_is_uncertain`, `read.held` may be too great.
+    /// Returns true if `self`, as stored in a frame, agrees with `read`, the replay of all earlier frames,
+    /// except for entries that a recovery dropped. If `held_is_uncertain`, `read.held` may be too great.
     pub fn may_follow(&self, read: &GroupLog, held_is_uncertain: bool) -> bool {
         let fewer = self.last <= read.last || self.last == self.base.index;
         let held = match self.form {
@@ -371,7 +371,7 @@ impl GroupLog {
     }
 }
 
-/// Bits of the encoding's flag byte that say which optional fields follow. Its low two bits are the `Form`.
+/// Flags for the encoding's optional fields. Their byte also holds the `Form`, in its low two bits.
 const HAS_JOINED: u8 = 4;
 const HAS_LOST: u8 = 8;
 const HAS_RESET: u8 = 16;
@@ -439,10 +439,10 @@ impl Decode for GroupLog {
     }
 }
 
-/// Where each ballot begins in an appended log. A truncation looks up the ballot of the new last entry here.
+/// Where each ballot begins in a dense log. A truncation uses this to find its new last entry's ballot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BallotStarts {
-    /// The first entry of each ballot. The earliest of them may be purged.
+    /// The first entry of each ballot. The earliest of these entries may already have been purged.
     firsts: Vec<LogId>,
 }
 

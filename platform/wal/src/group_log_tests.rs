@@ -46,9 +46,10 @@ fn held_never_decreases_without_truncation() {
     assert_eq!(held, expected);
 }
 
-/// Regression (Zab, seed 612639): a replica was fetching many lost entries when the leader truncated its log.
-/// From then on, `held` no longer covered the lost entries, so the replica could have helped elect a leader
-/// that lacked a committed entry.
+/// Regression (Zab, seed 612639): a replica was fetching many lost entries when the leader truncated the
+/// replica's log. The truncation lowered `held`, which records the greatest entry that the log ever had. So
+/// the replica forgot that it had lost entries, and could have helped elect a leader that lacked a committed
+/// entry.
 #[test]
 fn truncation_lowers_held_only_for_entries_the_log_has() {
     let cut = |log: &mut GroupLog, last: u64| {

@@ -1,8 +1,8 @@
-//! The summary in every frame, and the operations a frame carries.
+//! The contents of a frame: the summary that every frame has, and the groups' operations.
 //!
-//! A [`Summary`] holds the state of the groups' logs *before* its frame. If the frames between two readable
-//! ones are lost, the summary of the second still gives the promises, the bounds of each log, and the
-//! greatest entry it ever held.
+//! A [`Summary`] holds the state of the groups' logs *before* its frame. So even if the preceding frames are
+//! lost, the summary still gives each group's consensus promises, the bounds of its log, and the greatest
+//! entry that the log ever held.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +16,9 @@ use crate::group_log::GroupLog;
 /// The state of each group's log, by group id.
 pub type GroupLogs = BTreeMap<GroupId, GroupLog>;
 
-/// If there are at most this many groups, every summary covers all of them. With more groups, a summary
-/// covers only those that the previous frame changed, so that one group's commit does not write the state of
-/// thousands.
+/// If there are at most this many groups, every frame's `Summary` covers all of them. With more groups, a
+/// summary covers only the groups changed by the previous frame. Otherwise one group's commit would write the
+/// state of thousands of groups.
 const SUMMARY_GROUPS: usize = 64;
 
 /// The state of the groups before a frame.
@@ -65,8 +65,8 @@ impl Summary {
 
 layout!(struct Summary { since, logs });
 
-/// Appends one group's operations to the payload of an operations frame. An empty list announces that the
-/// group's next list rewrites its whole log ([`Change::Rewrite`](crate::group_log::Change::Rewrite)).
+/// Appends one group's operations to a frame's payload. An empty `ops` is a marker: the next operations of
+/// this group rewrite its whole log ([`Change::Rewrite`](crate::group_log::Change::Rewrite)).
 pub fn encode_operations(group: GroupId, ops: &[WriteOp], out: &mut Writer) {
     out.u32(group);
     out.list(ops);

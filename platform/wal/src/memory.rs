@@ -41,7 +41,7 @@ pub enum Operation {
     Remove,
     /// [`Disk::sync_dir`]
     SyncDir,
-    /// [`DiskFile::read_at`](crate::DiskFile::read_at) and `size`
+    /// A call of [`DiskFile::read_at`](crate::DiskFile::read_at) or of `DiskFile::size`.
     Read,
     /// [`DiskFile::write_at`](crate::DiskFile::write_at)
     Write,
@@ -59,8 +59,9 @@ pub enum Injection {
     /// The operation succeeds.
     #[default]
     Pass,
-    /// The operation fails with an input/output error and has no effect on the file. If it is a sync,
-    /// [`MemoryDisk::crash`] may lose its sectors even after a later sync has succeeded.
+    /// The operation fails with an input/output error and has no effect on the file. After a failed sync,
+    /// [`MemoryDisk::crash`] may lose the sectors that it should have written, even if a later sync has
+    /// succeeded.
     IoError,
     /// The operation fails because the disk is full.
     NoSpace,
@@ -101,8 +102,8 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Asks the hook for the outcome of an operation. Returns `Err` if the operation fails outright, or else
-    /// the injection, which the caller must carry out.
+    /// Asks the hook for the outcome of an operation. Returns `Err` if the operation fails outright.
+    /// Otherwise returns the `Injection`, which the caller must carry out.
     pub(crate) fn judge(&mut self, operation: Operation, file: &str, offset: u64) -> io::Result<Injection> {
         if self.halted {
             return Err(io::Error::other("the power is off"));
@@ -212,7 +213,7 @@ impl MemoryDisk {
         Self::default()
     }
 
-    /// Lets `hook` decide the outcome of every operation from now on. It must not use the disk.
+    /// Lets `hook` decide the outcome of every operation from now on. The hook must not use the disk.
     pub fn set_hook(&self, hook: impl FnMut(Operation, &str, u64) -> Injection + Send + 'static) {
         self.lock().hook = Some(Box::new(hook));
     }
@@ -244,8 +245,8 @@ impl MemoryDisk {
     }
 
     /// Makes the disk read-only, as after `errors=remount-ro`, or writable again. While it is read-only, no
-    /// file can be opened for writing, and whatever would change the disk fails, also through a file that is
-    /// open. The setting survives a crash.
+    /// file can be opened for writing, and every operation that would change the disk fails, even on a file
+    /// that is already open. The setting survives a crash.
     pub fn set_read_only(&self, is_read_only: bool) {
         self.lock().is_read_only = is_read_only;
     }
@@ -255,8 +256,8 @@ impl MemoryDisk {
         self.lock().used_bytes()
     }
 
-    /// Cuts the power and switches it on again. `pick(n)` must return a number below `n`. The hook and the
-    /// capacity limit stay in force.
+    /// Cuts the power and switches it on again. `pick` makes the random choices of what survives: `pick(n)`
+    /// must return a number below `n`. The hook and the capacity limit stay in force.
     pub fn crash(&self, mut pick: impl FnMut(u64) -> u64) {
         let mut state = self.lock();
         state.life += 1;
@@ -286,8 +287,8 @@ impl MemoryDisk {
         state.inodes.get_mut(&id).is_some_and(|inode| inode.flip(byte, bit))
     }
 
-    /// Makes every sector that `offsets` touch unreadable (EIO) until it is written again. Returns false if
-    /// the file does not exist or has no bytes in that range.
+    /// Makes every sector that overlaps the byte range `offsets` unreadable (EIO) until it is written again.
+    /// Returns false if the file does not exist or has no bytes in that range.
     pub fn spoil(&self, file: &str, offsets: Range<u64>) -> bool {
         let mut state = self.lock();
         let Ok(id) = state.find(file) else { return false };
@@ -332,8 +333,8 @@ impl MemoryDisk {
     }
 }
 
-/// Applies one creation, renaming or removal to the durable `names`. The crash may have undone earlier ones,
-/// so a name is removed only if it still refers to the same inode.
+/// Applies one creation, renaming or removal to the durable `names`. The crash may have undone earlier
+/// changes of names, so a name is removed only if it still refers to the same inode.
 fn enact(names: &mut BTreeMap<String, u64>, naming: Naming) {
     match naming {
         Naming::Link(name, inode) => {

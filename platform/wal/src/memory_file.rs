@@ -22,16 +22,16 @@ pub(crate) struct Inode {
     /// For each sector written since the last sync: its earlier contents, oldest first. The first is its
     /// content at that sync. The current content is not included.
     unsynced: BTreeMap<u64, Vec<Sector>>,
-    /// The sectors that a failed sync did not write, each with the old content that the disk still has. They
-    /// look clean, so a later sync skips them.
+    /// The sectors that a failed sync did not write, each with the old content that the disk still has. The
+    /// page cache considers them clean, so a later sync skips them.
     dropped: BTreeMap<u64, Sector>,
     /// Sectors that cannot be read until they are written again.
     unreadable: BTreeSet<u64>,
-    /// Punched sectors, which take no space.
+    /// Sectors in which a hole was punched, so that they take no space.
     holes: BTreeSet<u64>,
 }
 
-/// Returns the sectors that `len` bytes touch, at least one.
+/// Returns the sectors that `len` bytes at `offset` occupy. The range has at least one sector.
 fn sectors(offset: u64, len: u64) -> RangeInclusive<u64> {
     let sector = SECTOR as u64;
     offset / sector..=(offset + len.max(1) - 1) / sector
@@ -100,7 +100,7 @@ impl Inode {
             self.holes.remove(&number);
             let before = self.sector(number);
             let past = self.unsynced.entry(number).or_default();
-            // If a failed sync dropped this sector, the disk may still have its content from before that.
+            // If a failed sync left this sector unwritten, the disk may still have the older content.
             past.extend(self.dropped.remove(&number));
             past.push(before);
         }
@@ -169,7 +169,7 @@ impl MemoryFile {
         self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
-    /// Calls the hook for an operation on this file, and applies the operation.
+    /// Performs an operation on this file, after asking the fault-injection hook whether it should fail.
     fn on_inode<T>(
         &self,
         operation: Operation,

@@ -129,8 +129,8 @@ impl<D: Disk> Preparer<D> {
         let oldest = state.retired.front().copied();
         match oldest {
             _ if state.prepared.is_some() && !tidy => None,
-            // A segment of another length (for one huge frame, or after a change of the setting) is not worth
-            // keeping.
+            // A segment of a non-standard length is not worth keeping. It was made for one huge frame, or
+            // before the setting changed.
             Some((number, size)) if size != self.segment_bytes => Some(Job::Remove(number)),
             Some((from, size)) if state.prepared.is_none() => {
                 Some(Job::Recycle { from, to: state.next, size })

@@ -33,7 +33,7 @@ const SYNC_EVERY_BYTES: u64 = 4 << 20;
 /// The kernel refuses more slices than this in one call (IOV_MAX).
 const SLICES_PER_CALL: usize = 1024;
 
-/// A locked directory. The lock lasts until the last clone and every [`Preparer`](crate::Preparer) is
+/// A locked directory. The lock lasts until all clones and every [`Preparer`](crate::Preparer) have been
 /// dropped.
 #[derive(Clone, Debug)]
 pub struct RealDisk {

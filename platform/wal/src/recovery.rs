@@ -1,6 +1,6 @@
-//! Reads the log back: finds its end, tells torn from damaged frames, and rebuilds every group.
+//! Reads the log back: finds its end, distinguishes torn frames from damaged ones, and rebuilds every group.
 //!
-//! The crate's documentation gives the rule that tells them apart, and its subtle cases. Nothing is written
+//! The crate's documentation gives the rule for this distinction, and its subtle cases. Nothing is written
 //! until everything has been read and checked ([`Walk`], [`Replay`](crate::replay::Replay)), so a refused log
 //! stays exactly as it was. Then [`make_durable`] syncs what was read, removes unused segments, and seals the
 //! end; the seal's summary records the recovered state of each group, if the segment has room for that.
@@ -52,9 +52,9 @@ impl<D: Disk> RecoveredLog<D> {
     }
 }
 
-/// Reads the log whose newest segment in use is `newest`. Returns `None` if the creation of the log never
-/// finished. `doubtful` says that a copy of the superblock is lost, so there may be a newer segment.
-/// `applied` gives the last entry that each group's state machine has applied.
+/// Reads the log. `newest` is the newest segment in use. `doubtful` means that a copy of the superblock is
+/// lost, so there may be an even newer segment. `applied` gives the last entry that each group's state
+/// machine has applied. Returns `None` if the creation of the log never finished.
 pub fn recover<D: Disk>(
     disk: &D,
     salt: u32,
@@ -82,7 +82,7 @@ pub fn recover<D: Disk>(
     Ok(Some(RecoveredLog { tip, segments, file, last, logs, recovered, damage, missing }))
 }
 
-/// Makes the recovered log durable, removes leftovers, and seals it.
+/// Removes leftover files, makes the recovered log durable, and seals the log.
 pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &RecoveredLog<D>) -> Result<(), WalError> {
     remove_unwanted(disk, |number| number > found.tip.segment)?;
     let path = || disk.path(&file_name(found.tip.segment));

@@ -1,10 +1,11 @@
 //! Rebuilds a group's log from its frames, some of which may be lost.
 //!
-//! Entries are ordered by index and may have gaps: where a frame was lost, and where old segments are gone
-//! because a later purge makes their entries unnecessary. Gaps are accepted while reading and evaluated by
-//! [`Replay::finish`]. For an *appended log* ([`Form::Appended`]) it returns the entries up to the first
-//! hole, and reports the rest as missing. For a *put log* ([`Form::Put`]), which is written slot by slot, it
-//! returns all entries that were read, and reports the slots that may have had newer ones.
+//! Entries are ordered by index, and may have gaps. A gap arises where a frame was lost, or where old
+//! segments were removed because a later purge made their entries unnecessary. Gaps are accepted while
+//! reading, and evaluated by [`Replay::finish`]. For an *appended log* ([`Form::Appended`]), `finish` returns
+//! the entries up to the first hole, and reports the rest as missing. For a *put log* ([`Form::Put`]), which
+//! is written slot by slot, it returns all entries that were read, and reports the slots that may have had
+//! newer entries.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,14 +17,14 @@ use crate::group_log::{Change, Form, GroupLog, join};
 
 /// A range of entries that were in a group's log, but can no longer be read.
 ///
-/// The replica must not deny that it had them. [`Recovered::held`] tells it how far its log had reached, and
-/// it fetches the entries from its peers.
+/// The replica must not act as if it had never had them. [`Recovered::held`] tells the replica how far its
+/// log had reached, and the replica fetches the entries from its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missing {
     pub group: GroupId,
     pub first: Index,
-    /// The last entry the log had. Entries that could be read between `first` and `last` are unusable without
-    /// the others, and are fetched as well.
+    /// The index of the last entry that the log had. Even the readable entries between `first` and `last` are
+    /// fetched again, because they are unusable without the lost ones.
     pub last: Index,
     /// True for a log written slot by slot. In such a log, any of the slots from `first` to `last` may have
     /// lost an entry. Entries that were read are kept, and may be older than the lost ones.
@@ -58,12 +59,12 @@ pub struct Gap {
     pub from: u64,
     /// The sequence number of the first frame after the gap.
     pub to: u64,
-    /// True if `lowest_truncated` in the first summary after the gap accounts for all lost frames. That field
-    /// describes only one segment, so the gap must lie within that segment.
+    /// True if the gap lies within the one segment that `GroupLog::lowest_truncated` describes in the first
+    /// frame after the gap. That field then accounts for the truncations in all lost frames.
     pub covered: bool,
 }
 
-/// Entries that lost frames may have written to the slots of a [`Form::Put`] log.
+/// Describes the entries of a [`Form::Put`] log that may have been in lost frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct PossibleLoss {
     /// The greatest ballot and index of these entries; zero if there are none.
@@ -85,11 +86,11 @@ pub struct Replay {
     pub log: GroupLog,
     entries: BTreeMap<Index, Entry>,
     possible_loss: PossibleLoss,
-    /// The part of `possible_loss` that no earlier recovery has recorded, according to the summaries read so
-    /// far. Only this part is reported as missing.
+    /// The part of `possible_loss` that no earlier recovery has recorded, according to the summaries in the
+    /// frames read so far. Only this part is reported as missing.
     new: PossibleLoss,
-    /// True if a truncation could not lower `log.held`, because the ballots of the entries involved were not
-    /// read. So `log.held` may be too great.
+    /// True if `log.held`, the greatest entry that the log has had, may be too great. A truncation should
+    /// have lowered it, but the ballots of the entries involved were not read.
     held_is_uncertain: bool,
 }
 
@@ -126,9 +127,9 @@ impl Replay {
         (self.possible_loss, self.new) = Default::default();
     }
 
-    /// Adopts `told`, the group's state in the next frame's summary. Returns false if there is no gap and
-    /// `told` contradicts the frames read so far. A shorter log is not a contradiction, because an earlier
-    /// recovery may have dropped entries.
+    /// Adopts `told`, the group's state according to the summary at the start of the next frame. Returns
+    /// false if there is no gap and `told` contradicts the frames read so far. A shorter log is not a
+    /// contradiction, because an earlier recovery may have dropped entries.
     pub fn apply_summary(&mut self, told: GroupLog, gap: Option<Gap>) -> bool {
         match gap {
             None if !told.may_follow(&self.log, self.held_is_uncertain) => return false,
@@ -145,8 +146,8 @@ impl Replay {
         true
     }
 
-    /// Accounts for the lost frames of `gap`. An appended log drops the entries that they may have replaced;
-    /// a put log records the slots that they may have overwritten.
+    /// Accounts for the lost frames of `gap`. A `Form::Appended` log drops the entries that those frames may
+    /// have replaced. A `Form::Put` log records the slots that those frames may have overwritten.
     fn cross_gap(&mut self, told: &GroupLog, gap: Gap) {
         if told.last_reset >= gap.from {
             self.entries.clear();
@@ -166,7 +167,7 @@ impl Replay {
         }
     }
 
-    /// Returns the greatest index of a slot that a lost frame may have written.
+    /// Returns the greatest index to which a lost frame may have written an entry.
     pub fn last_possible_loss(&self) -> Index {
         self.possible_loss.held.index
     }
@@ -192,7 +193,7 @@ impl Replay {
         }
     }
 
-    /// Returns the index at which the run of consecutive entries after the base ends.
+    /// Returns the last index of the consecutive entries that follow `log.base`, the last purged entry.
     fn dense_end(&self) -> Index {
         let base = self.log.base.index.0;
         let dense = self.entries.keys().zip(1..).take_while(|(index, at)| index.0 == base + at);
@@ -200,8 +201,8 @@ impl Replay {
     }
 
     /// Returns the recovered log, and what is missing from it. Entries up to `applied`, the position of the
-    /// state machine, are not needed. `gap` is the sequence number of the first frame of the last gap, and
-    /// `sequence` that of the next frame to be written.
+    /// state machine, are not needed. `gap` is the sequence number of the first frame of the last gap.
+    /// `sequence` is the number of the next frame to be written.
     pub fn finish(
         mut self,
         group: GroupId,
@@ -226,8 +227,8 @@ impl Replay {
         (self.log, recovered, missing)
     }
 
-    /// Finishes a [`Form::Appended`] log: keeps only the entries that follow the base without a hole. If all
-    /// holes are at or before `applied`, the base is first moved to `applied`.
+    /// Finishes a [`Form::Appended`] log: keeps only the entries that follow the log's base (its last purged
+    /// entry) without a hole. If all holes are at or before `applied`, the base is first moved to `applied`.
     fn finish_appended(
         &mut self,
         group: GroupId,
@@ -247,7 +248,8 @@ impl Replay {
         Some(Missing { group, first: end.next(), last, stale: false })
     }
 
-    /// Finishes a put log: keeps the entries despite holes, and records which slots may have lost an entry.
+    /// Finishes a `Form::Put` log: keeps the entries despite holes, and records which slots may have lost an
+    /// entry.
     fn finish_put(&mut self, group: GroupId, applied: LogId, sequence: u64) -> Option<Missing> {
         // If a lost frame may have overwritten slots, the entries that were read may be outdated. The replica
         // never compares an applied entry with the chosen value again, so an outdated one would stay in the

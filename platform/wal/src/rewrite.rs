@@ -34,8 +34,9 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Writes a group's whole log again, durably, so that it needs no older segment. `entries` are all
-    /// entries after its base. This is for a group that is idle, or cannot commit, while others keep writing:
-    /// otherwise every segment since its last purge would have to stay. Commits buffered operations first.
+    /// entries of the group that have not been purged. This is for a group that is idle, or cannot commit,
+    /// while others keep writing: otherwise every segment since its last purge would have to stay. Commits
+    /// buffered operations first.
     ///
     /// After [`WalError::Refused`] the log is unchanged.
     pub fn rewrite(&mut self, group: GroupId, entries: Vec<Entry>) -> Result<(), WalError> {

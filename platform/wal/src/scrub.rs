@@ -2,8 +2,10 @@
 //!
 //! [`Wal::scrub`] checks the durable frames in turn, a few per call. It checks what recovery would check:
 //! that each frame has the expected offset and sequence number, and that its checksums match. It changes
-//! nothing; the next start skips the damage and fetches the lost entries, see the crate's documentation.
-//! Reads are served from the page cache where possible, so a scrub mainly tests the disk under old segments.
+//! nothing. The next start skips the damage and fetches the lost entries; see the crate's documentation.
+//!
+//! Recent frames are usually read from the page cache. So a scrub mainly tests the parts of the disk that
+//! hold old segments.
 
 use crate::damage::Damage;
 use crate::disk::Disk;
@@ -54,7 +56,7 @@ impl Cursor {
         ]
     }
 
-    /// Returns the frames before frame `sequence` that were not found.
+    /// Returns the frames that are missing just before the frame with the number `sequence`, if any.
     fn missing(&self, sequence: u64) -> Option<Bad> {
         let (segment, offset) = self.gap?;
         match self.sequence {
@@ -106,7 +108,8 @@ impl<D: Disk> Wal<D> {
         Ok(new.collect())
     }
 
-    /// Returns the cursor, moved to a segment that is still in use if necessary.
+    /// Returns the scrub cursor. If its segment is no longer in use, the cursor is moved to the start of a
+    /// segment that is.
     fn scrub_cursor(&self) -> Cursor {
         let mut numbers = self.segments.iter().map(|segment| segment.number);
         let segment =

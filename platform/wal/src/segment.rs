@@ -32,8 +32,9 @@ pub struct Segment {
     pub number: u64,
     /// The segment's length in bytes.
     pub size: u64,
-    /// True if the summary of this segment's start frame cannot be read, so the previous segment must be
-    /// kept: recovery needs it to know the state of the groups at this segment's beginning.
+    /// True if the summary in this segment's first frame cannot be read. That summary gives the state of all
+    /// groups at the segment's beginning. Without it, recovery needs the previous segment, which must be
+    /// kept.
     pub needs_previous: bool,
     /// The highest index that the segment contains for each group, including entries that were replaced
     /// later.
@@ -58,7 +59,7 @@ impl Segment {
         *highest = (*highest).max(index.0);
     }
 
-    /// Updates which `segments` a group needs, after `change` was written to the last of them.
+    /// Updates the record of which `segments` a group needs, after `change` was written to the last segment.
     pub fn record_change<'a>(
         segments: impl DoubleEndedIterator<Item = &'a mut Segment>,
         group: GroupId,
@@ -71,7 +72,8 @@ impl Segment {
                     active.record_entry(group, last);
                 }
             }
-            // The change removes or rewrites all of the group's entries, so no segment has any that it needs.
+            // The change removes or rewrites all of the group's entries, so the group needs no segment's old
+            // entries.
             Change::Reset(_) | Change::Rewrite => newest_first.for_each(|segment| {
                 segment.highest.remove(&group);
             }),
@@ -91,15 +93,16 @@ pub struct Extent {
 }
 
 impl Extent {
-    /// Returns the oldest existing segment, at which reading begins. Fails if there is none up to `newest`.
-    /// If a superblock copy is lost, `newest + 1` is accepted too, because the lost copy may have named it.
+    /// Returns the oldest existing segment, at which reading begins. Fails if no segment has a number up to
+    /// `newest`. If a superblock copy is lost, `newest + 1` is accepted too, because the lost copy may have
+    /// named that segment.
     pub fn oldest<D: Disk>(&self, disk: &D) -> Result<u64, WalError> {
         let newest = self.newest.saturating_add(u64::from(self.doubtful));
         let oldest = self.numbers.first().copied().filter(|oldest| *oldest <= newest);
         oldest.ok_or_else(|| self.nothing_in(disk, self.newest, 0))
     }
 
-    /// Returns true if the segment may contain more than a start frame.
+    /// Returns true if the segment may contain more than the start frame with which every segment begins.
     pub fn may_be_begun(&self, number: u64) -> bool {
         number <= self.newest || self.doubtful
     }
@@ -144,8 +147,8 @@ pub const WINDOW_BYTES: u64 = 1 << 20;
 const UNREADABLE_SECTORS: usize = 256;
 
 impl<F: DiskFile> Window<F> {
-    /// Creates a window over all of `file`, which messages call `path`. It reads at least `ahead` bytes at a
-    /// time.
+    /// Creates a window over all of `file`. `path` is the file's name in error messages. The window reads at
+    /// least `ahead` bytes at a time.
     pub fn new(file: F, path: String, ahead: u64) -> Result<Self, WalError> {
         let size = file.size().map_err(|error| WalError::io("read the size of", path.clone(), error))?;
         Ok(Window { file, path, size, ahead, start: 0, bytes: Vec::new(), unreadable: Vec::new() })

@@ -27,7 +27,7 @@ use crate::superblock::{Identity, Superblock};
 /// Settings of a log. They may differ each time it is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The length of a segment in bytes; rounded up to whole sectors, at least four of them.
+    /// The length of a segment in bytes. It is rounded up to whole sectors, and to at least four sectors.
     pub segment_bytes: u64,
     /// How many unneeded segments are kept for reuse.
     pub spares: usize,
@@ -53,11 +53,11 @@ pub struct Position {
 /// Counters since the log was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Metrics {
-    /// Frames of operations made durable: one vectored write and one sync each.
+    /// The number of frames with operations made durable. Each takes one vectored write and one sync.
     pub commits: u64,
     /// Bytes written to segments. This counts padding, start frames and seals, but not zero-filling.
     pub written_bytes: u64,
-    /// The bytes of operations among the written bytes.
+    /// The part of `written_bytes` that consists of encoded operations.
     pub payload_bytes: u64,
     pub seals: u64,
     /// Segments created and zero-filled.
@@ -66,9 +66,9 @@ pub struct Metrics {
     pub segments_removed: u64,
     /// How often a commit had to wait because no segment was ready.
     pub segments_waited_for: u64,
-    /// Bytes [scrubbed](Wal::scrub).
+    /// The number of bytes that [`Wal::scrub`] has read again to look for damage.
     pub scrubbed_bytes: u64,
-    /// How often the whole log was scrubbed.
+    /// The number of complete scrubbing passes over the log.
     pub scrub_rounds: u64,
 }
 
@@ -96,7 +96,7 @@ pub struct Wal<D: Disk> {
     pub(crate) ballots: BTreeMap<GroupId, BallotStarts>,
     pub(crate) durable: GroupLogs,
     pub(crate) changes: Vec<(GroupId, Change)>,
-    /// The last durable frame's number and the groups it changed; unknown after a recovery.
+    /// The last durable frame's sequence number, and the groups that it changed; `None` after a recovery.
     last_frame: Option<(u64, BTreeSet<GroupId>)>,
     pub(crate) buffer: Writer,
     pub(crate) damage: Vec<Damage>,
@@ -126,10 +126,10 @@ impl<D: Disk> Wal<D> {
     ///
     /// Damaged frames are skipped if possible (see [`damage`](Self::damage) and [`missing`](Self::missing));
     /// otherwise opening fails. `applied` gives the durable position of each group's state machine.
-    /// Unreadable entries up to that position do not count as missing; the group's log then begins after it.
+    /// Unreadable entries up to that position do not count as missing: the group's log then begins after it.
     ///
-    /// [`Recovered::applied`] and [`Recovered::membership`] are left at their defaults. All that is returned
-    /// is durable.
+    /// [`Recovered::applied`] and [`Recovered::membership`] are left at their defaults. All of the returned
+    /// state is durable.
     pub fn open_at(
         disk: D,
         options: Options,
@@ -139,8 +139,8 @@ impl<D: Disk> Wal<D> {
         Self::open_copy(disk, options, identity, applied, false)
     }
 
-    /// Opens the log like [`open_at`](Self::open_at). If `is_only_copy` (no other member has the entries), it
-    /// fails with [`WalError::Unreadable`] rather than give up entries that are damaged or cannot be read.
+    /// Like [`open_at`](Self::open_at). If `is_only_copy` is set, no other member has the entries, so a
+    /// damaged or unreadable entry is not skipped: the call fails with [`WalError::Unreadable`].
     pub fn open_copy(
         disk: D,
         options: Options,
@@ -191,19 +191,19 @@ impl<D: Disk> Wal<D> {
         if fresh {
             wal.start_segment()?;
         }
-        // Always save the superblock. In an existing log, a killed process may have left the newer copy
-        // unsynced. In a new log, this replaces the older copy, which says that creation is unfinished.
+        // Always save the superblock, which has two copies. A killed process may have left the newer copy
+        // unsynced. In a new log, saving replaces the older copy, which marks the log as unfinished.
         wal.superblock.save(wal.tip.segment)?;
         wal.retire();
         Ok((wal, found.recovered))
     }
 
-    /// Returns the highest level of data that the log may hold.
+    /// Returns the highest cluster level whose data formats the log may contain.
     pub fn level(&self) -> u32 {
         self.superblock.level()
     }
 
-    /// Raises the level of data that the log may hold, durably, so older releases refuse it. Never lowers it.
+    /// Durably raises the log's recorded level, so that older releases refuse the log. Never lowers it.
     pub fn raise_level(&mut self, level: u32) -> Result<(), WalError> {
         self.check_failure()?;
         let raised = self.superblock.raise_level(level);
@@ -212,7 +212,7 @@ impl<D: Disk> Wal<D> {
 
     /// Buffers one group's operations for the next frame. Writes nothing.
     ///
-    /// [`WalError::Refused`] leaves the log as it was before the call.
+    /// If the call fails with [`WalError::Refused`], the log is unchanged.
     pub fn append(&mut self, group: GroupId, ops: &[WriteOp]) -> Result<(), WalError> {
         self.check_failure()?;
         let mut log = self.pending.get(&group).copied().unwrap_or_default();
@@ -317,15 +317,15 @@ impl<D: Disk> Wal<D> {
         self.pool.prepare_next()
     }
 
-    /// Returns the places that could not be read when the log was opened, and those that
-    /// [`scrub`](Self::scrub) has found since. A warning is enough: whatever opening could not recover is
-    /// listed by [`missing`](Self::missing), and damage that a scrub found is handled by the next start.
+    /// Returns the places that were unreadable when the log was opened, or that [`scrub`](Self::scrub) has
+    /// found since. The caller need only log a warning: [`missing`](Self::missing) lists the entries lost at
+    /// opening, and the next start handles any damage found by a scrub.
     pub fn damage(&self) -> &[Damage] {
         &self.damage
     }
 
-    /// Returns the lost entries that this recovery has found and no earlier one had. The replicas fetch them
-    /// from their peers. [`Recovered::held`] accounts for them now and after every later restart.
+    /// Returns the lost entries, except those that an earlier recovery already found. The replicas fetch them
+    /// from their peers. [`Recovered::held`] covers the lost entries, even after later restarts.
     pub fn missing(&self) -> &[Missing] {
         &self.missing
     }
@@ -335,12 +335,12 @@ impl<D: Disk> Wal<D> {
         Position { segment: self.tip.segment, offset: self.tip.offset, sequence: self.tip.sequence }
     }
 
-    /// Returns the bytes buffered for the next frame.
+    /// Returns the number of bytes buffered for the next frame.
     pub fn buffered_bytes(&self) -> usize {
         self.buffer.len()
     }
 
-    /// Returns the size of all segments on disk, including spares and the next one.
+    /// Returns the size of all segments on disk, including spare ones and the one prepared for use next.
     pub fn size_bytes(&self) -> u64 {
         self.segments.iter().map(|segment| segment.size).sum::<u64>() + self.pool.held_bytes()
     }
@@ -394,12 +394,12 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Returns the summary for the next frame.
+    /// Returns the summary of the groups' states that the next frame will carry.
     fn summary(&self) -> Summary {
         Summary::brief(&self.durable, self.last_frame.as_ref())
     }
 
-    /// Returns the length of the longest summary that the next frame, or the seal after it, may have.
+    /// Returns the maximum size of the summary of group states in the next frame, or in the seal after it.
     fn summary_bytes(&self) -> u64 {
         let changed: BTreeSet<GroupId> = self.changes.iter().map(|(group, _)| *group).collect();
         let last_frame = self.last_frame.as_ref().map(|(_, groups)| groups);
@@ -413,11 +413,11 @@ impl<D: Disk> Wal<D> {
         offset + bytes + span(self.summary_bytes()) <= size
     }
 
-    /// Writes a frame at the end of the log (the tip), without a sync. Returns the new tip, which applies
-    /// once the frame is durable. A start frame is written together with a seal.
+    /// Writes a frame at the end of the log (the tip), without a sync. Returns the new tip, which takes
+    /// effect once the frame is durable. A segment's start frame is written together with a seal.
     fn write_at_tip(&mut self, kind: Kind, payload: Vec<Bytes>) -> Result<Tip, WalError> {
         let Tip { segment, offset, sequence, .. } = self.tip;
-        // A segment must be readable without those before it, so its first summary covers all groups.
+        // A segment must be readable without earlier ones, so its first frame summarises all groups' states.
         let summary = if kind == Kind::Start { Summary::all(&self.durable) } else { self.summary() };
         let place = FrameAddress { salt: self.salt, segment, offset };
         let (bytes, summary_bytes, (header, sum)) = frame(place, kind, self.tip, &summary, &payload);
@@ -444,7 +444,7 @@ impl<D: Disk> Wal<D> {
         let start = span(Summary::all(&self.durable).to_bytes().len() as u64 + 8);
         let needed = start + bytes.max(start) + span(self.summary_bytes());
         if needed > size {
-            // A frame longer than a segment gets a segment of its own length.
+            // A frame that is too long for the segment gets the whole segment, enlarged to fit.
             let path = || self.disk.path(&file_name(number));
             file.allocate(needed).map_err(|error| WalError::io("grow", path(), error))?;
             file.sync().map_err(|error| WalError::sync(path(), error))?;
@@ -458,7 +458,7 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Starts the current segment: syncs the start frame first, then the superblock that refers to it.
+    /// Starts the current segment: syncs its start frame, then saves the segment's number in the superblock.
     fn start_segment(&mut self) -> Result<(), WalError> {
         let mut payload = Writer::new();
         payload.u64(self.segments.back().map_or(0, |segment| segment.size));

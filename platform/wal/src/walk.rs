@@ -1,13 +1,13 @@
-//! Follows the frames from the oldest segment to the end of the log, around damaged ones.
+//! Follows the frames from the oldest segment to the end of the log, skipping damaged frames.
 //!
-//! 1. [`Walk::read_next`] reads the frame at the *tip*, the position reached so far, and applies its summary
-//!    and its operations.
-//! 2. If that fails, [`Walk::resume`] looks for the place where the log continues: the next start frame, or
-//!    the first readable summary of a later frame. The latter means that durable frames are lost, since each
-//!    frame is written only after the previous one was durable. The summary supplies the groups' state after
-//!    the lost frames.
+//! 1. [`Walk::read_next`] reads the frame at the *tip*, the position reached so far. It applies the frame's
+//!    *summary* (the state of the groups before the frame) and the frame's operations.
+//! 2. If that fails, [`Walk::resume`] looks for the place where the log continues: the start frame of the
+//!    next segment, or the first readable summary of a later frame. The latter means that durable frames are
+//!    lost, since each frame is written only after the previous one was durable. The summary supplies the
+//!    groups' state after the lost frames.
 //! 3. If there is no such place, [`Walk::check_end`] decides whether this is the end of the log or whether
-//!    more had been durable. In the second case, the lost content is unknown, so the log is refused.
+//!    more frames had been durable. In the second case, the lost content is unknown, so the log is refused.
 //!
 //! A log whose valid frames contradict each other is refused as well: no disk fault causes that.
 
@@ -27,7 +27,7 @@ use crate::groups::{Summary, decode_operations};
 use crate::replay::{Gap, Replay};
 use crate::segment::{Extent, Segment, WINDOW_BYTES, Window, file_name};
 
-/// A frame with a valid header. Its summary and payload are `None` unless they match their checksums.
+/// A frame with a valid header. `summary` and `payload` are each `None` unless they match their checksum.
 pub struct FrameParts {
     pub header: Header,
     pub sum: u32,
@@ -54,8 +54,8 @@ pub fn read_frame<F: DiskFile>(
 
 enum Step {
     Over,
-    /// The frame cannot be used. `next`, if known, is the offset of the following frame and the checksum that
-    /// the `previous` field of that frame's header must contain.
+    /// The frame cannot be used. If known, `next` holds the offset of the following frame, and the checksum
+    /// that is expected in that frame's header field `previous`.
     Stuck {
         why: &'static str,
         next: Option<(u64, u32)>,
@@ -67,16 +67,17 @@ pub struct Walk<'a, D: Disk> {
     salt: u32,
     extent: &'a Extent,
     window: Window<D::File>,
-    /// True if the frame at the tip is a seal.
+    /// True if the frame at `tip`, the position reached so far, is a seal.
     sealed: bool,
-    /// The lost frames just before the tip. It is reset to `None` once the next summary has been applied.
+    /// The lost frames just before `tip`. Reset to `None` once the next frame's `Summary` of the groups'
+    /// state has been applied.
     gap: Option<Gap>,
     /// The sequence number of the first frame in the most recent run of lost frames.
     lost: Option<u64>,
-    /// The damage to report if the file of the tip's segment is shorter than its start frame says.
+    /// The damage to report if the current segment's file is shorter than the size in its start frame.
     short: Option<Damage>,
     pub tip: Tip,
-    /// The offset of the last frame read in the tip's segment, or the tip's own offset if none was read.
+    /// The offset of the last frame read in the current segment, or the offset of `tip` if none was read.
     pub last: u64,
     pub segments: VecDeque<Segment>,
     pub replays: BTreeMap<GroupId, Replay>,
@@ -116,12 +117,13 @@ impl<'a, D: Disk> Walk<'a, D> {
         }
     }
 
-    /// Returns the sequence number of the first frame of the last gap, or of the next frame if none is lost.
+    /// Returns the sequence number at which the most recent run of lost frames begins. If no frame is lost,
+    /// returns the sequence number of the next frame.
     pub fn last_gap(&self) -> u64 {
         self.lost.unwrap_or(self.tip.sequence)
     }
 
-    /// Returns the file of the tip's segment.
+    /// Returns the file of the segment that the walk has reached.
     pub fn into_file(self) -> D::File {
         self.window.into_file()
     }
@@ -130,7 +132,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         FrameAddress { salt: self.salt, segment, offset }
     }
 
-    /// Reads the frame at the tip, and advances the tip.
+    /// Reads the frame at the tip (the position reached so far), and advances the tip.
     fn read_next(&mut self) -> Result<Step, WalError> {
         self.sealed = false;
         let place = self.place(self.tip.segment, self.tip.offset);
@@ -142,12 +144,12 @@ impl<'a, D: Disk> Walk<'a, D> {
             (self.tip.sequence, self.tip.previous) = (header.sequence, header.previous);
         }
         self.check_header(&header)?;
-        // If this is a seal, the disk may have lost the write of a frame that should have replaced it. The
-        // seal tells neither that frame's length nor its checksum, so `next` is unknown.
+        // If this frame is a seal, a later frame may have been meant to replace it, in a write that the disk
+        // lost. The seal gives neither that frame's length nor its checksum, so `next` is unknown.
         let next = Some((self.tip.offset + header.span(), seen.sum)).filter(|_| header.kind != Kind::Seal);
         match seen.summary {
             Some(summary) => self.apply_summary(summary)?,
-            // No frame before this one is lost, so replay does not need the damaged summary.
+            // No frame before this one is lost, so the replay does not need this frame's damaged summary.
             None if self.gap.is_none() && header.kind != Kind::Seal && seen.payload.is_some() => {
                 self.add_damage(
                     "the summary does not match its checksum; the rest of the frame does".into(),
@@ -248,7 +250,8 @@ impl<'a, D: Disk> Walk<'a, D> {
         Ok(())
     }
 
-    /// Continues after an unreadable frame at the tip. Returns false at the end of the log.
+    /// Continues after an unreadable frame at the tip (the position reached so far). Returns false at the end
+    /// of the log.
     fn resume(&mut self, why: &'static str, next: Option<(u64, u32)>) -> Result<bool, WalError> {
         let Tip { segment, offset, sequence, previous } = self.tip;
         let since = self.gap.map_or(sequence, |gap| gap.from);
@@ -308,7 +311,7 @@ impl<'a, D: Disk> Walk<'a, D> {
     }
 
     /// Records the frames between the tip and `to` as lost, and returns the position of `to`. `starts` lists
-    /// the segments on the way that lack a valid start frame, each with whether a read error is the cause.
+    /// the segments on the way that lack a valid start frame. Its flag is true if a read error is the cause.
     fn skip_lost(
         &mut self,
         lost: Unreadable,
@@ -361,8 +364,8 @@ impl<'a, D: Disk> Walk<'a, D> {
         self.last = tip.offset;
     }
 
-    /// Checks that the tip, after which nothing can be read, is the true end of the log. Fails if there is
-    /// evidence that later frames had been durable.
+    /// Checks that the log really ends at the tip, the position after which nothing can be read. Fails if
+    /// there is evidence that later frames had been durable.
     fn check_end(&self, lost: Unreadable, witness: Option<Witness>) -> Result<(), WalError> {
         let Tip { segment, offset, sequence, .. } = self.tip;
         let newest = self.extent.newest;
@@ -381,8 +384,9 @@ impl<'a, D: Disk> Walk<'a, D> {
         if let Some(short) = &self.short {
             return Err(self.refuse(short.why.clone()));
         }
-        // The start frame records the file's proper length, but it may be lost. So also check that the file
-        // is long enough for the unreadable frame or, if that frame's length is unknown, for a seal.
+        // The start frame records the file's proper length, but that frame may be lost. So also check that
+        // the file has room for the unreadable frame, or for a seal if the unreadable frame's length is
+        // unknown.
         let (size, needed) = (self.window.size(), lost.next.map_or(offset + SECTOR, |(next, _)| next));
         if size < needed {
             return Err(self.refuse(format!("the file has {size} bytes and should have {needed} at least")));
@@ -420,7 +424,7 @@ impl<'a, D: Disk> Walk<'a, D> {
 
 pub const UNREADABLE: &str = "the device cannot read it";
 
-/// Why the frame at the tip cannot be read, and what is known of the next one.
+/// Why the current frame cannot be read, and what is known of the next frame.
 #[derive(Clone, Copy)]
 struct Unreadable {
     why: &'static str,
@@ -428,7 +432,8 @@ struct Unreadable {
 }
 
 impl Unreadable {
-    /// Describes the damage, and names the later frame that proves that the unreadable one had been durable.
+    /// Describes the damage. Names the later frame `witness`, which proves that the unreadable frame had been
+    /// durable.
     fn described_by(&self, witness: &Witness) -> String {
         let Witness { place: FrameAddress { segment, offset, .. }, header } = witness;
         let (why, file, sequence) = (self.why, file_name(*segment), header.sequence);
@@ -447,15 +452,17 @@ struct Witness {
 struct Search {
     salt: u32,
     sequence: u64,
-    /// The summary searched for must cover all changes since the frame with this sequence number.
+    /// The search accepts a frame only if its `Summary` of the groups' state covers all changes since this
+    /// sequence number.
     since: u64,
     /// The first frame that the search had to skip, because its summary is unreadable or does not cover all
-    /// changes since frame `since`. It still proves that the frames before it were durable.
+    /// changes since frame `since`. Such a frame still proves that the frames before it were durable.
     witness: Option<Witness>,
 }
 
 impl Search {
-    /// Finds the first frame within `offsets` whose summary covers all changes since frame `since`.
+    /// Finds the first frame within `offsets` whose `Summary` of the groups' state covers all changes since
+    /// frame `since`.
     fn find<F: DiskFile>(
         &mut self,
         window: &mut Window<F>,

@@ -95,15 +95,15 @@ pub enum FrameError {
 /// Returns the segments of a frame, header first, for a vectored write.
 ///
 /// # Errors
-/// The payload exceeds [`MAX_PAYLOAD_BYTES`]; the receiver would refuse it.
+/// Returns `TooLarge` if the payload exceeds [`MAX_PAYLOAD_BYTES`], since the receiver would refuse it.
 pub fn encode_frame(kind: Kind, payload: Writer) -> Result<Vec<Bytes>, FrameError> {
     encode_segments(kind, payload.into_segments())
 }
 
-/// Like [`encode_frame`], for a payload in segments.
+/// Like [`encode_frame`], for a payload that is already split into segments.
 ///
 /// # Errors
-/// The same as for `encode_frame`.
+/// Returns `TooLarge` if the payload exceeds `MAX_PAYLOAD_BYTES`.
 pub fn encode_segments(kind: Kind, mut segments: Vec<Bytes>) -> Result<Vec<Bytes>, FrameError> {
     let len: usize = segments.iter().map(Bytes::len).sum();
     if len > MAX_PAYLOAD_BYTES {
@@ -190,7 +190,7 @@ impl FrameDecoder {
     /// Returns the next complete frame, or `None` until more bytes arrive.
     ///
     /// # Errors
-    /// The stream is invalid; every later call returns the same error.
+    /// Fails if the stream is invalid. Every later call then returns the same error.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         if let Some(error) = self.failed {
             return Err(error);

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use quorate_protocol::codec::{Decode, Malformed, Reader, Writer};
 use quorate_protocol::{Levels, NodeId, layout};
 
-/// The number with which a hello begins in the old format of level 3, instead of the sender's levels.
+/// In the old format of level 3, a hello begins with this number instead of the sender's levels.
 const WITHOUT_LEVELS: u32 = 3;
 
 /// The first packet in each direction.
@@ -131,8 +131,10 @@ impl Hello {
         self.from.0 == 0
     }
 
+    /// Decodes a hello.
+    ///
     /// # Errors
-    /// [`HelloError::Malformed`].
+    /// Returns [`HelloError::Malformed`] if the payload is not a valid hello.
     pub fn decode(payload: Bytes) -> Result<Hello, HelloError> {
         let mut input = Reader::new(payload);
         let hello: Hello = Decode::decode(&mut input)?;
@@ -149,9 +151,9 @@ impl Hello {
     /// Checks that the sender is a valid peer.
     ///
     /// # Errors
-    /// The first check that fails. Levels come first: without a common level, nothing else matters.
-    /// The cluster id is checked before the receiver's id, because member ids of different clusters
-    /// cannot be compared.
+    /// Returns the error of the first check that fails. Levels are checked first: without a common level,
+    /// nothing else matters. The cluster id is checked before the receiver's id, because member ids of
+    /// different clusters cannot be compared.
     pub fn check(&self, local: &Local<'_>) -> Result<(), HelloError> {
         let from = self.from.0;
         if let Some(theirs) = self.levels.filter(|theirs| !theirs.meet(Levels::OWN)) {

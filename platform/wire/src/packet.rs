@@ -9,9 +9,9 @@
 //! | `Tunnel` | member → member | the last packet: the receiver answers with one byte, and then both speak HTTP/2 |
 //! | `FileTunnel` | member → member | the same, but `Request` and `Response` frames of the object store follow |
 //!
-//! The body of a message or a question is the rest of the payload, undecoded: the host passes it to its
-//! receiver. A question unknown to this release is answered with [`PeerResponse::Unsupported`], without
-//! closing the connection.
+//! The body of a `Message` or a `Request` is the rest of the payload. The host passes the body on to its
+//! recipient without decoding it. A request that this release does not know is answered with
+//! [`PeerResponse::Unsupported`], and the connection stays open.
 
 use bytes::Bytes;
 use quorate_protocol::codec::{Encode, Malformed, Reader, Writer};
@@ -41,13 +41,13 @@ pub enum Packet {
     },
     /// A part of a snapshot.
     SnapshotChunk(SnapshotChunk),
-    /// A question; `body` is an encoded [`PeerRequest`].
+    /// A request to a peer; `body` is an encoded [`PeerRequest`].
     Request {
-        /// A token that is returned with the answer.
+        /// An id that the peer returns with its response.
         token: u64,
         body: Bytes,
     },
-    /// An answer; `body` is an encoded [`PeerResponse`].
+    /// The response to a request; `body` is an encoded [`PeerResponse`].
     Response {
         token: u64,
         body: Bytes,
@@ -66,7 +66,7 @@ pub enum Packet {
 /// Encodes a consensus core's message as a frame, in place and without an intermediate buffer.
 ///
 /// # Errors
-/// The message exceeds the maximum payload.
+/// Fails if the message exceeds the maximum payload of a frame.
 pub fn encode_message(group: u32, message: &impl Encode) -> Result<Vec<Bytes>, FrameError> {
     let mut out = Writer::new();
     out.u32(group);
@@ -87,7 +87,7 @@ impl Packet {
     /// one of these buffers, so it is not copied.
     ///
     /// # Errors
-    /// The packet exceeds the maximum payload.
+    /// Fails if the packet exceeds the maximum payload of a frame.
     pub fn encode(&self) -> Result<Vec<Bytes>, FrameError> {
         let mut out = Writer::new();
         let (kind, body) = match self {
@@ -125,10 +125,10 @@ impl Packet {
         encode_segments(kind, segments)
     }
 
-    /// Decodes a frame. Bodies are slices of its payload.
+    /// Decodes a frame. The packet's body is a slice of the frame's payload.
     ///
     /// # Errors
-    /// The payload does not match its kind, or is a second [`Hello`].
+    /// Fails if the payload does not match the frame's kind, or if the frame is a second [`Hello`].
     pub fn decode(frame: Frame) -> Result<Packet, Malformed> {
         let payload = frame.payload;
         let mut input = Reader::new(payload.clone());
@@ -175,7 +175,7 @@ impl Hello {
     /// Decodes the hello, which must be the first frame of a connection.
     ///
     /// # Errors
-    /// Another kind of frame, or an error of [`Hello::decode`].
+    /// Fails if the frame is of another kind, or if [`Hello::decode`] fails.
     pub fn from_frame(frame: Frame) -> Result<Hello, crate::HelloError> {
         match frame.kind {
             Kind::Hello => Hello::decode(frame.payload),

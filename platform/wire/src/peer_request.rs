@@ -64,11 +64,12 @@ pub enum PeerRequest {
         applied: u64,
         revision: i64,
     },
-    /// Asks for the levels that the member supports. Releases of level 3 do not know the question.
+    /// Asks which cluster levels the member supports. Releases of level 3 do not know the question.
     Levels,
-    /// Asks whether the member has enough file descriptors and threads for one more replica. Needs level 6.
+    /// Asks whether the member has enough file descriptors and threads for one more replica. Needs cluster
+    /// level 6.
     Room,
-    /// Asks how far the log of the member's replica of the first group reaches. Needs level 6.
+    /// Asks how far the member's log of the first group reaches. Needs cluster level 6.
     Progress,
     /// A question to a group other than the first. It cannot be nested.
     InGroup {

@@ -1,4 +1,5 @@
-//! Tests the encoding and decoding of frames, packets, hellos and questions, and the checks of a hello.
+//! Tests the encoding and decoding of frames, packets, hellos (the first message of a connection) and peer
+//! requests. Also tests how a hello is validated.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -47,7 +48,7 @@ fn ask() -> impl Strategy<Value = PeerRequest> {
     prop_oneof![ask_first(), (any::<u32>(), ask_first()).prop_map(in_group)]
 }
 
-/// Generates a question to the first group.
+/// Generates a peer request that is addressed to the first group.
 fn ask_first() -> impl Strategy<Value = PeerRequest> {
     prop_oneof![
         strategy!(PeerRequest::LeaseRenew { id }),
@@ -338,8 +339,8 @@ fn a_release_without_a_common_level_is_told_so() {
     assert_eq!(later.check(&local()), Err(HelloError::Levels { theirs }), "whatever else is wrong");
 }
 
-/// A later release may append fields to its hello, and decoding skips them. In the old format without levels,
-/// trailing bytes are an error.
+/// A later release may append fields to its hello, and decoding skips them. In the old format, which has no
+/// `levels` field, trailing bytes are an error.
 #[test]
 fn what_a_later_release_adds_to_its_greeting_is_skipped() {
     let later = Hello { levels: Some(Levels { min: 4, max: 5 }), ..greeting() };
@@ -352,7 +353,7 @@ fn read_back(hello: &Hello) -> Result<Hello, HelloError> {
     Hello::from_frame(decode(&hello.to_frame().concat(), &[99]).unwrap().remove(0))
 }
 
-/// A joining process may send a hello and ask questions, but is never a peer.
+/// A joining process may send a hello and make requests, but is never accepted as a peer.
 #[test]
 fn a_stranger_may_only_ask() {
     let stranger = Hello::stranger("raft", 7);
@@ -378,7 +379,8 @@ fn a_stranger_may_only_ask() {
     assert!(!asked(PeerRequest::InSync { id: 1 }));
 }
 
-/// A member believes that it was removed only if the hello comes from its own cluster and is addressed to it.
+/// A member believes a hello that says it was removed only if that hello comes from the member's own cluster
+/// and is addressed to this member.
 #[test]
 fn a_removed_node_is_informed() {
     let told = Hello { removed: true, ..greeting() };

@@ -11,7 +11,7 @@ use crate::{CLUSTER, data, key, open};
 
 const BLOCKS: u8 = 8;
 
-/// Returns a disk with one closed pack and one open pack.
+/// Returns a disk with two pack files: one that is marked as closed, and one that was still being written.
 fn filled() -> MemoryDisk {
     let disk = MemoryDisk::new();
     let blocks = open(&disk);
@@ -204,8 +204,8 @@ fn a_read_only_disk_serves_all_blocks_and_is_tried_under_one_name() {
     (0..BLOCKS).for_each(|number| {
         assert_eq!(blocks.read(key(number), 0, 4096).unwrap().unwrap(), data(number, 4096))
     });
-    // The three blocks of the open pack are in doubt. They may be in the page cache only, and on a read-only
-    // disk recovery cannot rewrite and sync them.
+    // The three blocks of the unfinished pack file are not known to be durable. They may be in the page cache
+    // only, and on a read-only disk recovery cannot rewrite and sync them.
     assert_eq!(blocks.doubts(), 3);
     let refusal = || blocks.write(key(99), b"new").unwrap_err().to_string();
     assert_eq!(refusal(), refusal());

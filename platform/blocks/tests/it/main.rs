@@ -1,4 +1,5 @@
-//! The store of blocks under crashes, failing operations, damage and a full disk, and on the file system.
+//! Tests the block store under crashes, failing operations, damage and a full disk, and on a real file
+//! system.
 
 mod damage;
 mod doubt;

@@ -63,7 +63,7 @@ impl Model {
     }
 
     /// Compares the store with the model. Every block that the store contains counts as acknowledged from
-    /// then on. That excludes a torn block, which `keys` lists but which is in doubt.
+    /// then on. A torn block does not count: `keys` lists it, but `contains` returns false for it.
     fn check(&mut self, blocks: &Blocks<MemoryDisk>, case: &str) {
         let listed: BTreeSet<u8> = blocks.keys(key(0), 100).iter().map(|key| key[0]).collect();
         let held: BTreeSet<u8> =

@@ -27,7 +27,7 @@ pub enum State {
     Healthy,
     /// The group or volume serves, but has fewer up-to-date replicas than it should.
     UnderReplicated,
-    /// The reports do not show whether it serves.
+    /// The members' reports do not show whether the group or volume serves.
     Unknown,
     /// A quorum of the group's replicas runs, but none of them leads. Normally a leader is elected soon.
     NoLeader,
@@ -68,14 +68,15 @@ impl State {
 pub struct Health {
     pub id: GroupId,
     pub kind: GroupKind,
-    /// The name without the prefix of its kind.
+    /// The name of the group or volume, without the prefix that marks its kind in the directory.
     pub name: String,
     pub state: State,
     /// The number of replicas that the group or volume should have in this cluster.
     pub wanted: usize,
-    /// The voters that are not gone and have a *current* (up-to-date) replica.
+    /// The voters that are *current*: they are running, and their replicas are up to date.
     pub current: Vec<u64>,
-    /// All other voters: those that are gone or unknown, lag far behind, or have lost data.
+    /// All voters that are not in `current`: they are down or their state is unknown, they lag far behind, or
+    /// they have lost data.
     pub absent: Vec<u64>,
     /// How many more members can be lost while the current replicas remain a quorum. `None` if they are not a
     /// quorum now.
@@ -110,9 +111,10 @@ impl Survey {
         all
     }
 
-    /// Returns the number of replicas that an entry should have. It is capped at the number of voters,
-    /// including drained ones. Otherwise a group that has lost a replica through a drain would look healthy.
-    /// Drained voters are left out only for a group that is meant to be on every voter.
+    /// Returns the number of replicas that a group or volume should have. The number is capped at the number
+    /// of voters in the cluster. Drained voters count, too: otherwise a group that has lost a replica through
+    /// a drain would look healthy. The exception is a group that is meant to be on every voter; for it,
+    /// drained voters do not count.
     fn wanted(&self, name: &str, entry: &DirectoryEntry) -> usize {
         match self.directory.wanted_replicas(name, &entry.settings) {
             Some(wanted) => wanted.min(self.members.voters().count()),
@@ -139,7 +141,7 @@ struct Assessor<'a> {
     left_out: Vec<u64>,
 }
 
-/// The part of a [`Health`] that groups and volumes determine differently.
+/// The parts of a [`Health`] that are computed in one way for groups and in another way for volumes.
 struct Finding {
     /// Why the group or volume does not serve; `None` if it does.
     failure: Option<State>,
@@ -172,8 +174,9 @@ impl Assessor<'_> {
         let all: BTreeMap<u64, &ReplicaReport> = self.survey.answers.keys().filter_map(reported).collect();
         let mut left = all.clone();
         left.retain(|member, _| !self.gone.contains(member));
-        // The next leader will be the remaining replica with the longest log. But a member in `gone` may have
-        // a newer membership, and replicate it before it stops. So require a quorum in both memberships.
+        // The next leader will be the remaining replica with the longest log. But a member that is assumed to
+        // stop (`gone`) may have a newer membership, and replicate it first. So require a quorum in both
+        // memberships.
         let [Some(next), Some(latest)] =
             [&left, &all].map(|replicas| replicas.values().max_by_key(|replica| replica.last).copied())
         else {
@@ -188,8 +191,8 @@ impl Assessor<'_> {
             |node: NodeId| can_vote(node) && !all.values().any(|replica| replica.lagging.contains(&node));
         let failure = match tolerance_of(&can_vote) {
             None => Some(State::NoQuorum),
-            // A leader in `gone` still counts as a leader: if it stopped, the remaining quorum would elect
-            // another.
+            // A leader that is assumed to stop (it is in `gone`) still counts as a leader: if it stopped, the
+            // remaining quorum would elect another.
             Some(_) => (!all.values().any(|replica| replica.is_leader)).then_some(State::NoLeader),
         };
         let mut voters = next.membership.nodes();
@@ -203,9 +206,9 @@ impl Assessor<'_> {
         }
     }
 
-    /// Assesses a volume. A block is acknowledged once a majority of its volume's replicas has it, so in
-    /// every majority some replica has the block. That no longer holds if replicas have lost blocks, so the
-    /// volume's state is unknown if every replica lacks some.
+    /// Assesses a volume. A block is acknowledged once a majority of the volume's replicas has it, so every
+    /// majority includes a replica with the block. That guarantee fails if replicas have lost blocks. So if
+    /// every replica is missing some blocks, the volume's state is `Unknown`.
     fn volume(&self, entry: &DirectoryEntry) -> Finding {
         let blocks = |member: u64| {
             let report = self.survey.report(member).filter(|_| !self.gone.contains(&member))?;

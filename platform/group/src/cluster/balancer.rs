@@ -24,8 +24,8 @@ pub fn election_priority(group: GroupId, configured: u8) -> u8 {
     if group == FIRST_GROUP { configured } else { 0 }
 }
 
-/// Returns true if a move is in progress. An entry that has lost all its replicas does not count: its move
-/// may never end, and must not hold up other moves.
+/// Returns true if a move is in progress for this directory entry. An entry that has lost all its replicas
+/// does not count: its move may never end, and must not hold up other moves.
 fn is_moving(entry: &DirectoryEntry) -> bool {
     !entry.is_settled() && entry.serving().next().is_some()
 }

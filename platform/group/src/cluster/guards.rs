@@ -1,7 +1,7 @@
-//! Decides whether an operator's command that takes replicas away is safe.
+//! Decides whether an operator's command is safe, for commands that take replicas away.
 //!
-//! Each function returns the groups that stand in the command's way. If there are none, every group that
-//! serves now keeps its quorum, and the command makes no outage permanent.
+//! Each function returns the groups that stand in the command's way. If there are none, every group that is
+//! serving now keeps its quorum, and the command makes no outage permanent.
 
 use alloc::format;
 use alloc::string::String;
@@ -42,12 +42,14 @@ impl Survey {
         groups
     }
 
-    /// Returns the groups that could not commit the removal of a member, and the volumes whose blocks might
-    /// be lost with it. The first group is not checked here: etcd's rules for membership changes cover it.
+    /// Returns the groups that could not commit the removal of a member, and the volumes that might lose
+    /// blocks through the removal. The first group is not checked here: etcd's rules for membership changes
+    /// cover it.
     ///
-    /// A running member hands its blocks over, and votes for some seconds after its removal. In a cluster of
-    /// two, that is long enough for each group to commit the removal. In a larger cluster it is not, because
-    /// a group keeps the member as a voter until the data has been copied to the replacement replica.
+    /// A running member hands its blocks over, and keeps voting for some seconds after its removal. In a
+    /// cluster of two, those seconds are enough for each group to commit the removal. In a larger cluster
+    /// they are not enough, because a group keeps the member as a voter until the data has been copied to the
+    /// replacement replica.
     pub fn against_removal(&self, member: u64) -> Vec<Health> {
         let voters: Vec<u64> = self.members.voters().collect();
         let can_shrink =
@@ -62,7 +64,8 @@ impl Survey {
         groups
     }
 
-    /// Returns the groups that could not take in a new member in the place of one that has lost its disk.
+    /// Returns the groups that would lack the quorum to admit a replacement for `member`, which has lost its
+    /// disk.
     pub fn against_replacement(&self, member: u64) -> Vec<Health> {
         let mut groups = self.awaiting_removal(member);
         groups.retain(|group| group.state >= State::NoQuorum);
@@ -77,8 +80,8 @@ impl Survey {
     }
 
     /// Returns the groups and volumes that would lose a replica if a member were drained, because no running
-    /// member could take the replica over. A group that is meant to be on every voter always loses a replica,
-    /// so it is returned only if its other replicas would lack a current majority.
+    /// member could take the replica over. A group that is meant to be on every voter always loses a replica.
+    /// Such a group is returned only if no majority of its other replicas is up to date.
     pub fn against_drain(&self, member: u64) -> Vec<Health> {
         let others = |members: &[u64]| members.iter().filter(|id| **id != member).count();
         let is_place = |id: &u64| !self.directory.is_drained(*id) && self.answers.contains_key(id);
@@ -86,7 +89,8 @@ impl Survey {
         let mut groups = self.assessed(|_, _| true);
         groups.retain(|group| {
             let Some(entry) = self.directory.get(&group.kind.name(&group.name)) else { return false };
-            // A replica on a member that is down stays there, so it still counts.
+            // A replica on a member that is down is not moved, so it still counts as one of the group's
+            // replicas.
             let is_kept = |id: &&u64| !places.contains(id) && !self.directory.is_drained(**id);
             let kept: Vec<u64> = entry.replicas.iter().filter(is_kept).copied().collect();
             entry.replicas.contains(&member)
@@ -98,9 +102,10 @@ impl Survey {
         groups
     }
 
-    /// Returns the keyspace if it is unsafe to move it to the members `to`. That is the case if at least half
-    /// of those members are voters of the keyspace that lack an up-to-date replica. New members that are down
-    /// do no harm: they become voters only once they have caught up.
+    /// Returns the keyspace's health if it is unsafe to move the keyspace to the members `to`, and nothing
+    /// otherwise. The move is unsafe if at least half of those members already vote in the keyspace but lack
+    /// an up-to-date replica. New members that are down do no harm: they become voters only once they have
+    /// caught up.
     pub fn against_move(&self, keyspace: &str, to: &[u64]) -> Vec<Health> {
         let mut groups = self.assessed(|kind, name| kind == GroupKind::Keyspace && name == keyspace);
         groups
@@ -108,9 +113,9 @@ impl Survey {
         groups
     }
 
-    /// Returns those of the selected groups and volumes that cannot safely shrink to this number of replicas.
-    /// The placement algorithm chooses the replicas that stay, and may choose ones that are down or lagging.
-    /// So all replicas must be up to date.
+    /// Returns the selected groups and volumes that cannot safely shrink to this number of replicas.
+    /// Shrinking is safe only if all replicas are up to date, because the placement algorithm chooses which
+    /// replicas stay, and may choose replicas that are down or lagging.
     pub fn against_shrinking(
         &self,
         replicas: usize,
@@ -122,7 +127,7 @@ impl Survey {
         groups
     }
 
-    /// Returns the present assessment of the selected entries of the directory.
+    /// Returns the current health of the selected groups and volumes. The first group is left out.
     fn assessed(&self, is_selected: impl Fn(GroupKind, &str) -> bool) -> Vec<Health> {
         let mut groups = self.assess(&[]);
         groups.retain(|group| group.id != FIRST_GROUP && is_selected(group.kind, &group.name));

@@ -12,7 +12,7 @@ use quorate_ring::{self as ring, Factor, Key, Node, Ring};
 /// The number of points that each member has on the ring.
 const RING_POINTS: u32 = 64;
 
-/// The bound on a member's number of replicas, and of leaderships, as a percentage of its fair share.
+/// The most replicas, and the most leaderships, that a member may have, as a percentage of its fair share.
 const MAX_LOAD_PERCENT: u32 = 110;
 
 /// The replicas of dead members are replaced only while at least this many members are alive.
@@ -35,7 +35,7 @@ fn balance(ring: &Ring, kind: GroupKind, groups: &mut [ring::Group]) {
     }
 }
 
-/// Converts the directory entries of a kind into input for the ring.
+/// Converts the directory entries of one kind into input for the consistent-hashing ring.
 fn groups_of(members: &Members, directory: &Directory, kind: GroupKind) -> Vec<ring::Group> {
     let group = |(name, entry): (&str, &DirectoryEntry)| ring::Group {
         key: key(entry.id),
@@ -45,7 +45,7 @@ fn groups_of(members: &Members, directory: &Directory, kind: GroupKind) -> Vec<r
     directory.of_kind(kind).map(group).collect()
 }
 
-/// Returns the ring of the voters that may hold replicas.
+/// Returns the consistent-hashing ring of the voters that may hold replicas.
 fn ring_of(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bool) -> Ring {
     let settings = |id: u64| directory.nodes().get(&id).cloned().unwrap_or_default();
     let zones: BTreeSet<&str> = directory.nodes().values().map(|node| &*node.zone).collect();
@@ -72,12 +72,13 @@ pub fn choose(members: &Members, directory: &Directory, wanted: usize) -> Vec<u6
     choose_for(members, directory, GroupKind::Keyspace, wanted)
 }
 
-/// Like [`choose`], for a new entry of any kind.
+/// Like [`choose`], but for a new group or volume of any kind.
 pub fn choose_for(members: &Members, directory: &Directory, kind: GroupKind, wanted: usize) -> Vec<u64> {
     begin(members, directory, kind, wanted, 1).pop().unwrap_or_default()
 }
 
-/// Like [`choose`], for `count` new entries of a kind, each with the cluster's number of replicas.
+/// Like [`choose`], but for `count` new groups or volumes of one kind. Each gets the cluster's default number
+/// of replicas.
 pub fn choose_all(members: &Members, directory: &Directory, kind: GroupKind, count: usize) -> Vec<Vec<u64>> {
     begin(members, directory, kind, directory.default_replicas() as usize, count)
 }

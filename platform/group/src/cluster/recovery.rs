@@ -22,7 +22,7 @@ use crate::GroupId;
 pub enum Obstacle {
     /// This member is declared lost, but answers.
     Running(u64),
-    /// This member is not declared lost, and has not reported.
+    /// This member is not declared lost, but has sent no report.
     Silent(u64),
     /// A group has lost its majority, and this member should have a replica of it, but is not running one.
     /// That replica may be the most advanced, or the only one left.
@@ -39,20 +39,20 @@ pub enum Fate {
     Lost,
 }
 
-/// A group or a volume that the loss of the members has harmed.
+/// A group or a volume that is damaged by the loss of members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Affected {
     pub id: GroupId,
     pub kind: GroupKind,
-    /// The name without the prefix of its kind.
+    /// The name, without a prefix such as `bucket/` that marks its kind in the directory.
     pub name: String,
     pub fate: Fate,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// The members that were declared lost, and removed members that still belong to the membership of a
-    /// group to be rebuilt.
+    /// The members that were declared lost. Also the members that the cluster has removed, if a group that
+    /// must be rebuilt still lists them.
     pub lost: BTreeSet<u64>,
     pub affected: Vec<Affected>,
 }
@@ -106,8 +106,8 @@ impl Survey {
         Ok(plan)
     }
 
-    /// Returns true if all members that had a group's data are gone, and those that were joining it report
-    /// that they run no replica of it.
+    /// Returns true if no replica of a group is left: all members that had its data are gone, and every
+    /// member that was joining the group reports that it runs no replica of it.
     pub fn has_no_replica(&self, entry: &DirectoryEntry) -> bool {
         let has_nothing = |member: &u64| {
             entry.joining.contains(member)
@@ -117,8 +117,8 @@ impl Survey {
     }
 
     /// Returns what the recovery does with a group, or `None` if the group can still elect a leader. If the
-    /// group must be rebuilt, also adds to `lost` those of its members that have been removed from the
-    /// cluster.
+    /// group must be rebuilt, its membership may still list members that the cluster has removed. These are
+    /// added to `lost`.
     fn fate_of_group(&self, entry: &DirectoryEntry, lost: &mut BTreeSet<u64>) -> Option<Fate> {
         let holders = entry.replicas.iter().chain(&entry.leaving);
         let reported = |member: &u64| Some((*member, self.report(*member)?.replicas.get(&entry.id)?));
@@ -146,8 +146,8 @@ impl Survey {
     }
 
     /// Returns the damage to a volume. Returns `None` if a majority of its replicas is left: every
-    /// acknowledged block is on a majority, so one of the remaining replicas has it. If only a minority is
-    /// left, it may have missed some uploads.
+    /// acknowledged block is on a majority, so one of the remaining replicas has it. Without a majority, the
+    /// remaining replicas may all have missed some uploads.
     fn fate_of_volume(&self, entry: &DirectoryEntry) -> Option<Fate> {
         let holders = entry.replicas.iter().chain(&entry.leaving).filter(|id| !entry.joining.contains(id));
         let left: Vec<_> = holders.clone().filter_map(|member| self.report(*member)).collect();

@@ -27,7 +27,7 @@ use crate::GroupId;
 /// The deletion mark: the log of a deleted group is reset to this entry id. The group's id is never reused.
 pub const DELETED: LogId = LogId { ballot: Ballot { round: 0, node: NodeId(0) }, index: Index(1 << 62) };
 
-/// The data of a group that a starting member finds on its disk.
+/// What a starting member finds on its disk for one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stored {
     /// A deletion mark in the log, and perhaps files that must still be removed.
@@ -61,14 +61,15 @@ pub enum Origin {
     Stored,
     /// The initial state of a new group that has these members.
     Founding(Membership),
-    /// No state: a leader will send one.
+    /// The replica starts without a state. A leader will send it a snapshot.
     Empty,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     Start(Origin),
-    /// The replica's orderer needs a new [`Target`](crate::Target).
+    /// The replica's orderer needs a new [`Target`](crate::Target), the membership that the group should move
+    /// to.
     Retarget,
     /// Tell the replica's orderer to ignore its peers (`true`) or to resume (`false`).
     Suspend(bool),
@@ -162,8 +163,8 @@ impl Replicas {
         match (self.groups.get(&id)?, self.suspended.get(&id)) {
             (Replica::Stopped(Stored::Promises), _) => None,
             // Until the first group has caught up, the directory may be stale, so do not suspend the replica
-            // yet. A mistaken suspension could last long, because the first group needs a quorum to correct
-            // it. All that time, the suspended replica's group would lack a voter.
+            // yet. A mistaken suspension could last long, since it ends only once the first group has a
+            // quorum. All that time, the suspended replica's group would lack a voter.
             _ if !self.has_caught_up => None,
             (_, None) => {
                 self.suspended.insert(id, Confirmation::Needed);
@@ -186,8 +187,8 @@ impl Replicas {
         begins
     }
 
-    /// Records that the linearizable read has ended. The next call of [`follow`](Self::follow) must be given
-    /// a directory that is at least as recent as the read.
+    /// Records the end of the linearizable read that `begin_read` asked for. The next call of
+    /// [`follow`](Self::follow) must be given a directory that is at least as recent as the read.
     pub fn end_read(&mut self, is_confirmed: bool) {
         self.is_reading = false;
         self.advance(
@@ -201,7 +202,7 @@ impl Replicas {
     }
 
     /// Returns the directory change that marks completed moves as settled, or `None` if no move is complete.
-    /// The change may be applied late, and more than once. The callback `settled` returns the result of
+    /// It is safe to apply the change late, or more than once. The callback `settled` returns the result of
     /// [`Orderer::settled`](crate::Orderer::settled) for a group.
     pub fn settled(&self, settled: impl Fn(GroupId) -> Option<u64>) -> Option<DirectoryChange> {
         let complete = self.groups.iter().filter_map(|(&id, replica)| match replica {

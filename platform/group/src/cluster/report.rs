@@ -1,6 +1,7 @@
 //! What a member reports about itself for the [assessment](super::assessment) of the cluster.
 //!
-//! A report is made of values that the replicas have published already, so it wakes no quiescent group.
+//! A report uses only values that the replicas have already published, so building it wakes no quiescent
+//! group.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -14,12 +15,12 @@ const MAX_LAG: u64 = 10_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberReport {
-    /// The replicas that run and have their group's state.
+    /// The replicas that are running and have their group's state.
     pub replicas: BTreeMap<GroupId, ReplicaReport>,
     pub blocks: BlocksReport,
     /// The file system of the data directory.
     pub data_disk: DiskSpace,
-    /// The file system of the blocks, which may be the same.
+    /// The file system that holds the blocks. It may be the same as `data_disk`.
     pub files_disk: DiskSpace,
 }
 
@@ -34,15 +35,16 @@ pub struct ReplicaReport {
     /// The followers that are far behind, if this replica leads.
     pub lagging: Vec<NodeId>,
     pub is_leader: bool,
-    /// The replica's log has lost entries, and it does not vote until it has them again.
+    /// True if the replica's log has lost entries. The replica does not vote until it has those entries
+    /// again.
     pub is_repairing: bool,
 }
 
-/// How advanced a replica is. Of several replicas, the most advanced has every entry that any of them knows
-/// to be committed.
+/// A measure of how advanced a replica is. Among several replicas, the most advanced one has every entry that
+/// any of them knows to be committed.
 ///
-/// In a log without holes the last entry decides, as in an election. In a log with holes, the last entry says
-/// nothing about earlier ones, so the commit index is compared first.
+/// If the log has no holes, replicas are compared by their last entry, as in an election. In a log with
+/// holes, the last entry says nothing about earlier ones, so the commit index is compared first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Progress {
     pub chosen: u64,
@@ -71,7 +73,7 @@ impl ReplicaReport {
         }
     }
 
-    /// Returns the value of the field `chosen` for a core with this commit index.
+    /// Returns the value for the report's field `chosen`: the commit index if the log can have holes, else 0.
     pub fn chosen(commit: Index, caps: Caps) -> Index {
         if caps.sparse_log { commit } else { Index(0) }
     }
@@ -92,7 +94,8 @@ impl ReplicaReport {
 /// The state of a member's blocks, in all its volumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BlocksReport {
-    /// The number of blocks that the member should have but lacks. It is a lower bound unless `is_counted`.
+    /// The number of blocks that the member should have but lacks. It is only a lower bound unless
+    /// `is_counted` is true.
     pub missing: u64,
     /// The members that have missed blocks of this member's uploads, and have not been told yet.
     pub left_out: Vec<u64>,
@@ -106,7 +109,7 @@ pub struct BlocksReport {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskSpace {
     pub used_bytes: u64,
-    /// The free bytes that the member may use, which excludes the space that is reserved for root.
+    /// The free bytes that the member may use. Space that is reserved for root does not count.
     pub free_bytes: u64,
 }
 

@@ -8,8 +8,8 @@ use quorate_protocol::{Effect, Entry, Event, Index, NodeId, ReadId};
 use super::quiescence::Resting;
 use crate::target::Target;
 
-/// The limits and timeouts of an orderer. With read leases, it ignores `single_voter_ticks`,
-/// `first_leader_ticks` and `resting`.
+/// The limits and timeouts of an orderer. If read leases are enabled, the orderer ignores
+/// `single_voter_ticks`, `first_leader_ticks` and `resting`.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Ticks after which a proposal or read that finds no leader fails.
@@ -32,7 +32,7 @@ pub struct Limits {
     /// The maximum number of applied entries that are retained for lagging followers.
     pub retain_entries: usize,
     pub retain_bytes: usize,
-    /// Ticks between two comparisons of the membership with its target.
+    /// Ticks between two checks of whether the group's membership matches the desired one (`Input::Target`).
     pub reconcile_ticks: u64,
     /// Ticks for which a leader that is being removed tries to transfer its leadership.
     pub transfer_ticks: u64,
@@ -62,12 +62,12 @@ impl Default for Limits {
 
 #[derive(Debug)]
 pub enum Input<M> {
-    /// An event for the core. Proposals and reads wait for a leader. `Compact` gives the index of the durable
-    /// checkpoint; the orderer retains a tail of the log before it.
+    /// An event for the core. The orderer holds back proposals and reads until a leader is known. `Compact`
+    /// gives the index of the durable checkpoint; the orderer still keeps some entries before that index.
     Core(Event<M>),
     /// Linearizable reads that arrive together. Id 0 is reserved for the orderer.
     Reads(Vec<ReadId>),
-    /// Commands that are proposed only while this replica is the leader of this round (Raft's term).
+    /// Commands to propose only if this replica is still the leader of `round` (Raft's term).
     LeaderCommands { round: u64, commands: Vec<Bytes> },
     /// The members that the group ought to have. `at` is the index that this replica had applied when the
     /// target was determined.
@@ -86,7 +86,8 @@ impl<M> From<Event<M>> for Input<M> {
     }
 }
 
-/// An action that the host must carry out, in output order.
+/// An action that the host must carry out. The host must keep the order in which the orderer emits the
+/// actions.
 #[derive(Debug)]
 pub enum Output<M> {
     /// An effect of the core, but never `Commit` or `ReadReady`. After `Dropped` or `ReadFailed`, the orderer

@@ -24,8 +24,8 @@ use quorate_protocol::{Index, NodeId, Role, Status};
 pub struct Resting {
     /// Idle ticks after which a leader quiesces its group.
     pub idle_ticks: u64,
-    /// For this many ticks after quiescing, a message is taken for a reply to the last heartbeat, and does
-    /// not wake the group.
+    /// A message that arrives within this many ticks after quiescing is assumed to be a reply to the last
+    /// heartbeat, and does not wake the group.
     pub answer_ticks: u64,
 }
 

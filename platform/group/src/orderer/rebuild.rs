@@ -8,7 +8,8 @@ use quorate_protocol::{Config, Consensus, Entry, EntryKind, Index, LogId, Member
 use super::Orderer;
 
 impl<C: Consensus> Orderer<C> {
-    /// Returns true if the replica has its group's state, and has not been rebuilt at `index` yet.
+    /// Returns true if the replica has its group's state, and `rebuild` has not yet added the entry at
+    /// `index` that makes the replica the only voter.
     pub fn needs_rebuild(&self, index: Index) -> bool {
         let status = self.core.status();
         !status.membership.is_empty() && self.applied > Index(0) && status.last.index < index

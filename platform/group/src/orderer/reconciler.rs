@@ -1,12 +1,12 @@
 //! Changes the membership of a leader's core towards the [`Target`], one change at a time.
 //!
 //! 1. A new leader notes the last index of its log. It follows a target only if that index had been applied
-//!    when the target was determined. An older target could add former members again, which may be switched
-//!    off. Waiting for any entry with the leader's own ballot would not be enough: Multi-Paxos proposes old
-//!    entries again under the new ballot, so such an entry can be old.
-//! 2. Before a change that takes away its own vote, a leader transfers its leadership. Otherwise
-//!    the group would have no leader for an election timeout. If no voter takes over in time, the
-//!    change is made anyway.
+//!    when the target was determined. An older target could bring back former members, and those may be
+//!    switched off. It would not be enough to wait for an entry with the leader's own ballot, because
+//!    Multi-Paxos proposes old entries again under the new ballot.
+//! 2. Before a change that takes away its own vote, a leader transfers its leadership. Otherwise the group
+//!    would have no leader for an election timeout. If no voter takes over in time, the change is made
+//!    anyway.
 //! 3. Former members remove their replicas once a move is *settled*. For that, the core must have adopted and
 //!    committed the target membership, and a quorum must then confirm the leadership. The confirmation rules
 //!    out a deposed leader, whose membership may match the target merely because it has missed a later
@@ -70,7 +70,8 @@ impl Reconciler {
         }
     }
 
-    /// Returns true if this replica leads and has nothing to change or to confirm.
+    /// Returns true if this replica leads, and needs neither to change the membership nor to confirm its
+    /// leadership.
     pub fn is_done(&self) -> bool {
         let has_reached = self.leadership.as_ref().is_some_and(|leadership| leadership.reached.is_some());
         has_reached && (!self.target.is_moving || self.settled().is_some())

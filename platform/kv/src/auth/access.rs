@@ -28,9 +28,9 @@ pub enum Principal {
         /// The value of `Auth::revision` when the user was authenticated.
         revision: u64,
     },
-    /// A user of the default keyspace who calls another keyspace. Only the host can check the user's rights,
-    /// because another group stores them. This crate treats the user as `Anonymous`, so that it is never
-    /// mistaken for a user of the called keyspace who has the same name.
+    /// A user of the default keyspace who calls another keyspace. Only the host can check this user's rights,
+    /// because they are stored in another group. This crate treats the user as `Anonymous`. So the user is
+    /// never mistaken for the called keyspace's own user of the same name.
     ClusterUser { name: Bytes, revision: u64 },
 }
 
@@ -44,9 +44,11 @@ pub struct Access<'a> {
 impl Access<'_> {
     const ALL: Access<'static> = Access { user: None };
 
+    /// Checks that the range may be read.
+    ///
     /// # Errors
-    /// [`Error::PermissionDenied`] if the range may not be read. The other checks of `Access`
-    /// fail in the same way.
+    /// Returns [`Error::PermissionDenied`] if the range may not be read. The other checks of `Access` fail in
+    /// the same way.
     pub fn read(&self, range: &KeyRange) -> Result<(), Error> {
         allow(self.user.is_none_or(|user| user.read.covers(Span::from(range))))
     }
@@ -104,8 +106,9 @@ impl Auth {
     /// Returns a principal's rights to keys.
     ///
     /// # Errors
-    /// [`Error::UserNameEmpty`] for an unauthenticated client; [`Error::AuthRevisionOld`] if users or roles
-    /// have changed since the user was identified; [`Error::PermissionDenied`] if the user does not exist.
+    /// * Returns [`Error::UserNameEmpty`] if the client is not authenticated.
+    /// * Returns [`Error::AuthRevisionOld`] if users or roles have changed since the user was authenticated.
+    /// * Returns [`Error::PermissionDenied`] if the user does not exist.
     pub fn access(&self, principal: &Principal) -> Result<Access<'_>, Error> {
         match principal {
             _ if !self.enabled => Ok(Access::ALL),
@@ -122,7 +125,8 @@ impl Auth {
     /// Checks that a principal is not anonymous while authentication is on.
     ///
     /// # Errors
-    /// [`Error::UserNameEmpty`].
+    /// Returns [`Error::UserNameEmpty`] if authentication is on and the principal is anonymous or a
+    /// `ClusterUser`.
     pub fn check_known(&self, principal: &Principal) -> Result<(), Error> {
         match principal {
             Principal::Anonymous | Principal::ClusterUser { .. } if self.enabled => Err(Error::UserNameEmpty),
@@ -130,12 +134,15 @@ impl Auth {
         }
     }
 
-    /// Checks that a principal may administer the cluster. Unlike [`Auth::access`], it accepts a principal
-    /// that was identified at an older auth revision.
+    /// Checks that a principal may administer the cluster. Unlike [`Auth::access`], it accepts a user even if
+    /// users or roles have changed since that user was authenticated.
     ///
     /// # Errors
-    /// [`Error::UserNameEmpty`], [`Error::UserNotFound`], [`Error::PermissionDenied`];
-    /// [`Error::AuthRevisionOld`] if the user's password has changed since the user was identified.
+    /// * Returns [`Error::UserNameEmpty`] if the client is not authenticated.
+    /// * Returns [`Error::UserNotFound`] if the user does not exist.
+    /// * Returns [`Error::AuthRevisionOld`] if the user's password has changed since the user was
+    ///   authenticated.
+    /// * Returns [`Error::PermissionDenied`] if the user does not have the role `root`.
     pub fn check_root(&self, principal: &Principal) -> Result<(), Error> {
         match principal {
             _ if !self.enabled => Ok(()),
@@ -155,7 +162,7 @@ impl Auth {
     /// checked here, because `Auth` does not know these keys.
     ///
     /// # Errors
-    /// The errors of [`Auth::access`] and [`Auth::check_root`].
+    /// Fails if a permission is missing, or if [`Auth::access`] or [`Auth::check_root`] fails.
     pub fn check_command(&self, principal: &Principal, command: &Command) -> Result<(), Error> {
         if !self.enabled {
             return Ok(());

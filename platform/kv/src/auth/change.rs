@@ -76,8 +76,10 @@ impl AuthChange {
 }
 
 impl Auth {
+    /// Applies a change to the users or roles.
+    ///
     /// # Errors
-    /// The reason for a refusal; nothing has changed.
+    /// Fails if the change is refused, in which case nothing has changed.
     pub(crate) fn change(&mut self, change: &AuthChange) -> Result<(), Error> {
         match change {
             AuthChange::Enable => return self.enable(),
@@ -98,7 +100,7 @@ impl Auth {
                 self.grant_permission(role, permission)?
             }
             AuthChange::RoleRevokePermission { role, range } => self.revoke_permission(role, range)?,
-            // `Auth::authenticate` handles this command, which changes no state.
+            // `Auth::authenticate` handles this command. The command changes no state.
             AuthChange::Authenticate { .. } => return Ok(()),
         }
         self.revision += 1;
@@ -108,8 +110,8 @@ impl Auth {
     /// Returns the token that the command in log entry `index` issues.
     ///
     /// # Errors
-    /// [`Error::AuthRevisionOld`] if the password has changed since `revision`, the auth revision at which
-    /// the host verified it. Other errors if authentication is off, or the user cannot log in with a
+    /// Returns [`Error::AuthRevisionOld`] if the password has changed since `revision`, the auth revision at
+    /// which the host verified it. Also fails if authentication is off, or if the user cannot log in with a
     /// password.
     pub(crate) fn authenticate(
         &self,

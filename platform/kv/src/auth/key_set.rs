@@ -78,8 +78,8 @@ impl KeySet {
         }
     }
 
-    /// Returns true if all these keys are in the set. It checks that no key falls between two intervals, so
-    /// the cost grows with the number of intervals, not of keys.
+    /// Returns true if all these keys are in the set. It checks that no key lies in a gap between the
+    /// intervals, so the cost grows with the number of intervals, not with the number of keys.
     pub fn contains_all(&self, keys: &BTreeSet<Box<[u8]>>) -> bool {
         let has_none =
             |from: Bound<&[u8]>, to: Bound<&[u8]>| keys.range::<[u8], _>((from, to)).next().is_none();

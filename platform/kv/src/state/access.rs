@@ -16,7 +16,7 @@ impl<S: Storage> State<S> {
     /// Executes [`State::range`] on behalf of a principal.
     ///
     /// # Errors
-    /// The principal may not read the range, or [`State::range`] fails.
+    /// Fails if the principal may not read the range, or if [`State::range`] fails.
     pub fn range_by(&self, principal: &Principal, query: &Range) -> Result<RangeOutcome, Error> {
         self.meta.auth.access(principal)?.read(&query.range)?;
         self.range(query)
@@ -25,7 +25,7 @@ impl<S: Storage> State<S> {
     /// Executes [`State::txn_read`] on behalf of a principal.
     ///
     /// # Errors
-    /// The principal lacks a permission that either branch needs, or [`State::txn_read`] fails.
+    /// Fails if the principal lacks a permission that either branch needs, or if [`State::txn_read`] fails.
     pub fn txn_read_by(&self, principal: &Principal, txn: &Txn) -> Result<TxnOutcome, Error> {
         self.meta.auth.access(principal)?.txn(txn)?;
         self.txn_read(txn)
@@ -34,7 +34,7 @@ impl<S: Storage> State<S> {
     /// Checks that a principal may execute a command now.
     ///
     /// # Errors
-    /// The principal lacks a permission that the command needs.
+    /// Fails if the principal lacks a permission that the command needs.
     pub fn check_command(&self, principal: &Principal, command: &Command) -> Result<(), Error> {
         self.check_command_under(&self.meta.auth, principal, command)
     }
@@ -42,7 +42,7 @@ impl<S: Storage> State<S> {
     /// Like [`check_command`](Self::check_command), but checks against `auth`, not the state's own users.
     ///
     /// # Errors
-    /// The principal lacks a permission that the command needs.
+    /// Fails if the principal lacks a permission that the command needs.
     pub fn check_command_under(
         &self,
         auth: &Auth,
@@ -65,7 +65,7 @@ impl<S: Storage> State<S> {
     /// lease holds.
     ///
     /// # Errors
-    /// The principal may not write all of these keys.
+    /// Fails unless the principal may write all of these keys.
     pub fn check_lease_write(&self, principal: &Principal, id: LeaseId) -> Result<(), Error> {
         self.check_lease_write_under(&self.meta.auth, principal, id)
     }
@@ -73,7 +73,7 @@ impl<S: Storage> State<S> {
     /// Like [`check_lease_write`](Self::check_lease_write), but checks against `auth`, not the state's users.
     ///
     /// # Errors
-    /// The principal may not write all of the lease's keys.
+    /// Fails unless the principal may write all of the lease's keys.
     pub fn check_lease_write_under(
         &self,
         auth: &Auth,
@@ -90,7 +90,7 @@ impl<S: Storage> State<S> {
     /// Checks that a principal may see the keys that a lease holds.
     ///
     /// # Errors
-    /// The principal may not read all of these keys.
+    /// Fails unless the principal may read all of these keys.
     pub fn check_lease_read(&self, principal: &Principal, id: LeaseId) -> Result<(), Error> {
         self.check_lease_read_under(&self.meta.auth, principal, id)
     }
@@ -98,7 +98,7 @@ impl<S: Storage> State<S> {
     /// Like [`check_lease_read`](Self::check_lease_read), but checks against `auth`, not the state's users.
     ///
     /// # Errors
-    /// The principal may not read all of the lease's keys.
+    /// Fails unless the principal may read all of the lease's keys.
     pub fn check_lease_read_under(
         &self,
         auth: &Auth,
@@ -113,7 +113,7 @@ impl<S: Storage> State<S> {
     }
 
     /// Checks that a put may attach its key to a lease: the principal must be allowed to write all keys that
-    /// are already attached. That is the same right that it needs to revoke the lease.
+    /// are already attached. Revoking the lease needs the same permission.
     fn check_lease_keys(&self, access: Access<'_>, id: LeaseId) -> Result<(), Error> {
         self.leases.get(&id).map_or(Ok(()), |lease| access.write_all(lease.keys()))
     }

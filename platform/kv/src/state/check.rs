@@ -13,7 +13,7 @@ impl<S: Storage> State<S> {
     /// Checks the invariants. Reads every record.
     ///
     /// # Errors
-    /// The broken invariant.
+    /// Returns a description of the broken invariant, if there is one.
     pub fn check(&self) -> Result<(), &'static str> {
         let mut last = Revision::default();
         let mut ordered = true;

@@ -105,7 +105,8 @@ impl<S: Storage> State<S> {
                 garbage.keys.push((key.into(), revisions.len()));
                 garbage.revisions.extend(&revisions);
             }
-            // If the budget ran out at this key, it may have more garbage, so the next step begins with it.
+            // If the budget ran out at this key, the key may have more garbage, so the next step begins
+            // there.
             let full = revisions.len() == left;
             if full {
                 garbage.cursor = Some(key.into());

@@ -34,19 +34,20 @@ pub struct HashingKv {
 }
 
 impl<S: Storage> State<S> {
-    /// Returns the checksum of all records up to a revision. Members with equal contents return the same
+    /// Returns the checksum of all records up to `revision`. Members with equal contents return the same
     /// checksum, and so does an etcd with the same history (`docs/etcd/reference.md`, Maintenance).
     ///
-    /// The checksum includes all records after the compact revision. A record up to the compact revision is
-    /// included only if it was its key's live record at the *hashed* revision. As in etcd, there is an
-    /// exception: if no key was live at the hashed revision, all records that the compaction kept are
-    /// included. Tombstones up to the compact revision are never included.
+    /// The checksum includes all records after the compact revision. An older record is included only if it
+    /// was still its key's live record at `revision`. As in etcd, there is an exception: if no key was live
+    /// at `revision`, all records that the compaction kept are included. Tombstones up to the compact
+    /// revision are never included.
     ///
-    /// A `revision` of 0 means the newest. As in etcd, a negative one yields the checksum of an empty
+    /// A `revision` of 0 means the newest. As in etcd, a negative `revision` yields the checksum of an empty
     /// sequence of records.
     ///
     /// # Errors
-    /// [`Error::FutureRevision`] and [`Error::Compacted`].
+    /// Returns [`Error::FutureRevision`] if the store has not reached `revision`, and [`Error::Compacted`] if
+    /// `revision` has been compacted.
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
         let mut hashing = self.begin_hash_kv(revision)?;
         let hash = self.continue_hash_kv(&mut hashing, usize::MAX)?;
@@ -57,7 +58,7 @@ impl<S: Storage> State<S> {
     /// takes each step.
     ///
     /// # Errors
-    /// The same as for `hash_kv`.
+    /// Fails if `revision` is in the future or has been compacted.
     pub fn begin_hash_kv(&self, revision: i64) -> Result<HashingKv, Error> {
         let compact_revision = self.meta.compact_revision;
         let hash_revision = if revision == 0 { self.meta.revision } else { revision };
@@ -76,7 +77,7 @@ impl<S: Storage> State<S> {
     /// Adds up to `max_records` records to a checksum. Returns the checksum once it covers all records.
     ///
     /// # Errors
-    /// [`Error::Compacted`]: there was a compaction since the checksum was begun.
+    /// Returns [`Error::Compacted`] if there has been a compaction since the checksum was begun.
     pub fn continue_hash_kv(
         &self,
         hashing: &mut HashingKv,
@@ -111,7 +112,7 @@ impl<S: Storage> State<S> {
         Ok((!has_more).then(|| HashKv { hash: crc.finish(), compact_revision, hash_revision }))
     }
 
-    /// Returns true if any key was live at main revision `at`.
+    /// Returns true if any key existed when the store was at revision `at`.
     fn any_live(&self, at: i64) -> bool {
         let mut any = false;
         let everything = Span { start: &[], end: End::Open };
@@ -122,7 +123,8 @@ impl<S: Storage> State<S> {
         any
     }
 
-    /// Returns true if the record at `revision` was the newest of `key` at main revision `at`.
+    /// Returns true if the record at `revision` was the newest record of `key` when the store was at revision
+    /// `at`.
     fn is_live_record(&self, revision: Revision, key: &[u8], at: i64) -> bool {
         let newest = self.index.get(key).and_then(|versions| versions.at(at));
         newest.is_some_and(|newest| newest.revision() == revision)

@@ -20,10 +20,11 @@ use crate::versions::Versions;
 /// The maximum time to live in seconds.
 pub const MAX_TTL: i64 = 9_000_000_000;
 
-/// Returns the time to live that is granted if a client asks for `asked` seconds: no less than `least`.
+/// Returns the time to live that is granted if a client asks for `asked` seconds. The result is never less
+/// than `least`.
 ///
 /// # Errors
-/// [`Error::LeaseTtlTooLarge`] if `asked` exceeds [`MAX_TTL`].
+/// Returns [`Error::LeaseTtlTooLarge`] if `asked` exceeds [`MAX_TTL`].
 pub fn clamp_ttl(asked: i64, least: i64) -> Result<i64, Error> {
     if asked > MAX_TTL { Err(Error::LeaseTtlTooLarge) } else { Ok(asked.max(least)) }
 }
@@ -53,7 +54,7 @@ pub struct LeaseView {
     pub keys: Vec<Bytes>,
 }
 
-/// Rebuilds the leases of a storage, with their attached keys from the index.
+/// Rebuilds the leases from their stored ids and TTLs. Finds each lease's attached keys in `index`.
 pub fn rebuild(stored: Vec<(LeaseId, i64)>, index: &CountedTree<Versions>) -> BTreeMap<LeaseId, Lease> {
     let mut leases: BTreeMap<LeaseId, Lease> =
         stored.into_iter().map(|(id, ttl)| (id, Lease { ttl, keys: BTreeSet::new() })).collect();

@@ -42,11 +42,11 @@ impl<S: Storage> State<S> {
     /// Returns the changes to the keys of `range` in the revisions from `from` to `to`, inclusive, in order.
     ///
     /// A revision's changes are never split between two calls. At least one and at most `max_revisions`
-    /// revisions with changes are read. `next` is where to continue; it is `to + 1` (or one after the newest
-    /// revision, if that is less) after everything was read.
+    /// revisions with changes are read. The result's `next` is the revision at which to continue. Once
+    /// everything has been read, it is `to + 1`, or one after the newest revision if that is less.
     ///
     /// # Errors
-    /// [`Error::Compacted`] if `from` is below the last compaction.
+    /// Returns [`Error::Compacted`] if `from` is below the last compaction.
     pub fn history(
         &self,
         range: &KeyRange,
@@ -113,9 +113,9 @@ impl<S: Storage> State<S> {
         Some(steps.next())
     }
 
-    /// Returns the revisions at which the keys of `span` changed, ascending, or `None` if it has too many
-    /// keys. Each key contributes at most `max_revisions + 1` main revisions. The extra one shows where the
-    /// next scan continues.
+    /// Returns the revisions at which the keys of `span` changed, in ascending order, or `None` if `span` has
+    /// too many keys. Each key contributes at most `max_revisions + 1` main revisions. The extra revision
+    /// shows where the next scan continues.
     fn places(&self, span: Span<'_>, stretch: RevisionRange) -> Option<Vec<Revision>> {
         let mut places = Vec::new();
         let mut keys = 0;

@@ -29,7 +29,7 @@ use crate::versions::{Head, LATEST, Versions};
 /// Reading one record from the storage costs about as much as visiting this many keys in the index.
 const WALK_COST: usize = 8;
 
-/// A record found by a range: its revision, and the fields known so far.
+/// A record that a range query has found: its revision, and the fields known so far.
 struct RangeHit<'a> {
     key: &'a [u8],
     revision: Revision,
@@ -43,7 +43,8 @@ impl<S: Storage> State<S> {
     /// Reads a range of keys.
     ///
     /// # Errors
-    /// [`Error::FutureRevision`] and [`Error::Compacted`] for a revision that cannot be read.
+    /// Returns [`Error::FutureRevision`] if the revision does not exist yet, and [`Error::Compacted`] if it
+    /// has been compacted.
     pub fn range(&self, query: &Range) -> Result<RangeOutcome, Error> {
         let at = self.readable(query.revision)?;
         Ok(self.read(query, at))

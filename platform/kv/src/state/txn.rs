@@ -42,7 +42,8 @@ impl<S: Storage> State<S> {
     /// Executes a transaction for which [`txn_is_read_only`] is true, without the log.
     ///
     /// # Errors
-    /// The errors of the ranges that would run. Any other operation is refused with [`Error::KeyNotFound`].
+    /// Fails if a range read in the chosen branch fails. Returns [`Error::KeyNotFound`] if that branch has
+    /// any other kind of operation.
     pub fn txn_read(&self, txn: &Txn) -> Result<TxnOutcome, Error> {
         let succeeded = self.holds(txn);
         let mut ranges = Vec::new();
@@ -167,7 +168,7 @@ impl<S: Storage> State<S> {
             CompareTarget::Mod(operand) => fields.revision.main.cmp(operand),
             CompareTarget::Lease(operand) => fields.lease.cmp(operand),
             CompareTarget::Unknown => Ordering::Equal,
-            // A missing key has no value: not even `NotEqual` holds.
+            // A missing key has no value, so every comparison of its value is false, even `NotEqual`.
             CompareTarget::Value(_) if head.is_none() => return false,
             CompareTarget::Value(operand) => self.record(fields.revision).value.cmp(operand),
         };
@@ -195,7 +196,8 @@ fn flatten<'a>(txn: &'a Txn, path: &mut slice::Iter<'_, bool>, ops: &mut Vec<&'a
     }
 }
 
-/// Checks that a key whose value or lease is to be kept still exists after the operations `before`.
+/// If `put` keeps its key's current value or lease, checks that the key still exists after the operations in
+/// `before`.
 fn check_undeleted(put: &Put, before: &[&Op]) -> Result<(), Error> {
     if !put.ignore_value && !put.ignore_lease {
         return Ok(());

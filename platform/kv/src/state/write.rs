@@ -12,7 +12,8 @@ use crate::span::Span;
 use crate::storage::Storage;
 use crate::versions::Head;
 
-/// Collects the changes that one command makes while it is executed. They share a main revision.
+/// Collects the changes that one command makes while it is executed. They all get the same main revision (the
+/// revision that clients see).
 pub struct Change {
     /// The main revision of the changes, if there are any.
     pub main: i64,

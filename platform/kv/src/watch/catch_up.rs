@@ -1,9 +1,9 @@
 //! Reads history for lagging watchers.
 //!
-//! Lagging watchers are served in turn, one batch each. If a watcher's range has few keys, their changes are
-//! looked up in the index, for that watcher alone. Otherwise a range of revisions is scanned, and the scan
-//! also serves the other queued watchers that are no further behind. So when hundreds of watchers reconnect
-//! and need about the same revisions, those revisions are read only once.
+//! Lagging watchers are served in turn, one batch each. If a watcher's range has few keys, the changes of
+//! these keys are looked up in the index, for that watcher alone. Otherwise a range of revisions is scanned.
+//! That scan also serves the other queued watchers, except those that lag further behind. So when hundreds of
+//! watchers reconnect and need about the same revisions, those revisions are read only once.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -19,8 +19,8 @@ use crate::storage::Storage;
 struct Batch {
     events: Vec<WatchEvent>,
     bytes: usize,
-    /// The main revision in which the batch reached its size limit, or `None` if the batch still has room.
-    /// Events of later revisions are not added.
+    /// The revision (`Revision::main`) at which the batch reached its size limit, or `None` if the batch
+    /// still has room. Events of later revisions are not added.
     closed: Option<i64>,
 }
 
@@ -76,9 +76,9 @@ impl Hub {
         Some(read)
     }
 
-    /// Reads the revisions of `stretch` for the first watcher in the queue. If that takes a full scan rather
-    /// than index lookups, the scan serves other queued watchers too. Returns the first unread revision, the
-    /// batches, and the number of records read.
+    /// Reads the revisions in `stretch` for the first watcher in the queue. If this needs a full scan rather
+    /// than index lookups, the scan also serves other queued watchers. Returns the first unread revision,
+    /// each watcher's batch of events, and the number of records read.
     fn gather<S: Storage>(
         &self,
         first: WatcherKey,
@@ -98,8 +98,8 @@ impl Hub {
         (next, round.batches, round.read)
     }
 
-    /// Returns the first watcher in the queue, and the queued watchers that can share its scan from revision
-    /// `from`: those that are no further behind and whose streams have space.
+    /// Returns the watchers that share a scan from revision `from`. These are `first`, and every other queued
+    /// watcher that needs no earlier revision and has room in its stream.
     fn fellows(&self, first: WatcherKey, from: i64) -> Vec<WatcherKey> {
         let mut fellows = Vec::new();
         let mut room: BTreeMap<StreamId, usize> = BTreeMap::new();
@@ -116,8 +116,8 @@ impl Hub {
         fellows
     }
 
-    /// Sends a watcher its batch from a scan that ended before revision `next`, and marks the watcher as
-    /// synced if it has caught up.
+    /// Sends a watcher its batch, which comes from a scan that ended before revision `next`. Marks the
+    /// watcher as synced (no longer lagging) if it has caught up.
     fn finish(&mut self, who: WatcherKey, batch: Batch, next: i64, first: bool) {
         let published = self.published;
         let Some(watcher) = self.watcher_mut(who) else { return };

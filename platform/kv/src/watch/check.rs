@@ -1,4 +1,4 @@
-//! The hub's invariants, for tests and the simulator.
+//! Checks the invariants of the watch `Hub`, which sends events to watchers. Used by tests and the simulator.
 
 use super::{Hub, Status, WatcherKey};
 
@@ -6,7 +6,7 @@ impl Hub {
     /// Checks the invariants. Visits every watcher.
     ///
     /// # Errors
-    /// The broken invariant.
+    /// Returns a description of the broken invariant, if there is one.
     pub fn check(&self) -> Result<(), &'static str> {
         let (mut queued, mut blocked, mut alive) = (0, 0, 0);
         for (stream, on) in &self.streams {

@@ -1,4 +1,5 @@
-//! The hub's requests and responses: etcd's watch messages without the wire format.
+//! The requests and responses of `Hub`, which sends events to watchers. They are etcd's watch messages
+//! without the wire format.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -17,10 +18,12 @@ pub struct WatcherKey {
     pub id: i64,
 }
 
-/// The watch id of responses without a watcher: refused create requests, and answers to progress requests.
+/// The watch id in responses that belong to no watcher: the refusal to create a watcher, and the answer to a
+/// progress request.
 pub const NO_WATCHER: i64 = -1;
 
-/// A change, and the key's previous record if the watcher asked for it (`prev_kv`) and there is one.
+/// A change, paired with the key's previous record. That record is `None` if there is none, or if the watcher
+/// did not ask for it (`prev_kv`).
 pub type WatchEvent = (Event, Option<KeyValue>);
 
 /// A request to watch.
@@ -28,7 +31,8 @@ pub type WatchEvent = (Event, Option<KeyValue>);
 pub struct WatchCreate {
     /// The keys to watch. If the client sent an empty start key, the caller must replace it with `\0`.
     pub range: KeyRange,
-    /// The first revision to receive; 0 means the revision after the last published one.
+    /// The first revision to receive; 0 means that only changes after the last revision passed to
+    /// `Hub::publish` are received.
     pub start_revision: i64,
     /// If true, the watcher gets periodic progress notifications while there are no events.
     pub progress_notify: bool,
@@ -36,7 +40,7 @@ pub struct WatchCreate {
     pub no_delete: bool,
     /// If true, each event includes the key's record from before the change.
     pub prev_kv: bool,
-    /// The watcher's id; 0 lets the hub choose.
+    /// The watcher's id; with 0, the `Hub` that manages the watchers assigns an id.
     pub watch_id: i64,
     /// If true, large responses may be split into fragments.
     pub fragment: bool,
@@ -48,22 +52,22 @@ pub enum CancelReason {
     DuplicateId,
     /// The end of the range is not greater than its start, so the range can contain no key.
     EmptyRange,
-    /// The start revision is negative. Clients get the error for a compacted revision.
+    /// The start revision is negative. Clients get the same error as for a compacted revision.
     Compacted,
-    /// A reason that the host gives.
+    /// The host has refused or cancelled the watcher, for the reason in this text.
     Host(String),
 }
 
 /// One response on a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WatchMessage {
-    /// The watcher, or [`NO_WATCHER`].
+    /// The id of the watcher that this message is for, or [`NO_WATCHER`].
     pub watch_id: i64,
     /// The revision for the response's header; 0 if the message cancels a watcher because of a compaction.
     pub revision: i64,
     pub created: bool,
     pub canceled: bool,
-    /// The compact revision, if the watcher was cancelled because of a compaction.
+    /// The revision of the last compaction, if the watcher was cancelled because of a compaction.
     pub compact_revision: i64,
     pub cancel_reason: Option<CancelReason>,
     /// True if more fragments of this response follow.
@@ -73,14 +77,15 @@ pub struct WatchMessage {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HubOptions {
-    /// A response of at least this size is split if the watcher allows it. The default is etcd's maximum
-    /// request size plus 512 KiB.
+    /// A response of at least this many bytes is split into fragments, if the watcher allows that. The
+    /// default is etcd's maximum request size plus 512 KiB.
     pub fragment_bytes: usize,
-    /// The capacity of a stream, in bytes.
+    /// The maximum number of bytes that may be queued for a stream.
     pub stream_bytes: usize,
-    /// The maximum number of revisions in a batch of history.
+    /// The maximum number of revisions in one batch of past events for a lagging watcher.
     pub batch_revisions: usize,
-    /// A watcher's batch of history is closed at the end of the revision in which it reaches this many bytes.
+    /// A lagging watcher is sent past events in batches. Once a batch has this many bytes, it ends with the
+    /// current revision.
     pub batch_bytes: usize,
 }
 

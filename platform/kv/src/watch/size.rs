@@ -87,12 +87,13 @@ mod tests {
         };
         let revision = Revision { main: 300, sub: 0 };
         let put = Event { revision, record: Record::Put(kv.clone()) };
-        // The fields take 19 bytes: key 5, create 2, mod 3, version 2, value 7. The record and the event each
-        // add two bytes for tag and length.
+        // The fields take 19 bytes: 5 for the key, 2 for `create_revision`, 3 for `mod_revision`, 2 for the
+        // version, and 7 for the value. The record and the event each add 2 bytes for tag and length.
         assert_eq!(of_event(&(put.clone(), None)), 23);
         assert_eq!(of_event(&(put, Some(kv))), 44);
         let delete = Event { revision, record: Record::Tombstone { key } };
-        // The fields take 10 bytes: event type 2, key 5, mod 3. Tags and lengths add four.
+        // The fields take 10 bytes: 2 for the event type, 5 for the key, and 3 for `mod_revision`. The tags
+        // and lengths of the record and the event add 4 bytes.
         assert_eq!(of_event(&(delete, None)), 14);
     }
 }

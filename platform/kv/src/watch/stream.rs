@@ -1,4 +1,4 @@
-//! A stream and its watchers.
+//! A watch stream and its watchers.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
@@ -9,9 +9,10 @@ use crate::record::{Event, Record};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// The watcher is synced, or starts in the future.
+    /// The watcher has caught up with the store (it is *synced*), or starts at a future revision.
     Synced,
-    /// The watcher lags, and has this key in the hub's catch-up queue.
+    /// The watcher lags, and waits in the `Hub`'s queue of watchers that must catch up. The number is its key
+    /// in that queue.
     Queued(u64),
     /// The watcher lags, and waits for space in its stream.
     Blocked,
@@ -22,13 +23,13 @@ pub enum Status {
 #[derive(Clone, Debug)]
 pub struct Watcher {
     pub range: KeyRange,
-    /// The first revision that the watcher still needs. It is not advanced while the watcher is synced.
+    /// The first revision that the watcher still needs. It is not advanced while the status is `Synced`.
     pub next: i64,
     pub status: Status,
     pub prev_kv: bool,
     pub progress_notify: bool,
     pub fragment: bool,
-    /// True if the watcher was sent no events since the last progress tick.
+    /// True if the watcher was sent no events since progress notifications were last due.
     pub quiet: bool,
     no_put: bool,
     no_delete: bool,
@@ -59,8 +60,8 @@ impl Watcher {
         self.status == Status::Dead
     }
 
-    /// Returns true if the watcher has received everything up to `revision`, the hub's published revision.
-    /// Returns false for a watcher that starts after `revision + 1`.
+    /// Returns true if the watcher has received everything up to `revision`, the latest revision that has
+    /// been published to watchers. Returns false for a watcher that starts after `revision + 1`.
     pub fn has_reached(&self, revision: i64) -> bool {
         self.status == Status::Synced && self.next <= revision + 1
     }

@@ -18,8 +18,8 @@ fn seen(store: &Store, range: &KeyRange, from: i64, to: i64) -> Vec<Revision> {
 }
 
 /// A key is deleted and put again in one revision, so the put supersedes the deletion. After a compaction to
-/// that revision, not even a watcher that starts at it sees the deletion. That holds both before and after
-/// the record is physically removed.
+/// that revision, no watcher sees the deletion, even if it starts at that revision. This holds both before
+/// and after the record is physically removed.
 #[test]
 fn versions_superseded_within_one_revision() {
     let mut store = Store::new();
@@ -42,7 +42,7 @@ fn versions_superseded_within_one_revision() {
     }
     assert_eq!(stored(&store), [at(1), at(2)], "a deletion at the compact revision stays");
     store.put("c", "");
-    // With two revisions to read, a range of two keys is read through the index, too.
+    // This call reads the history of two revisions, so even a range of two keys is read through the index.
     assert_eq!(seen(&store, &keys("a", "c"), 4, 5), [at(1), at(2)]);
     store.compact(5);
     while store.state.compact_step(1) {}

@@ -1,4 +1,4 @@
-//! The number of records read from the storage by each operation.
+//! Tests how many records each operation reads from the storage.
 
 use std::cell::Cell;
 
@@ -99,8 +99,8 @@ fn a_page_reads_what_it_returns() {
         ..page(1)
     };
     check(&state, oldest, 1);
-    // Write 20 more keys, then read a page at the revision before them, as a client does that pages through a
-    // range. That reads 30 records: 10 for the page, and the 20 later changes to compute the count.
+    // Write 20 more keys, then read a page at the revision before these writes, as a paginating client does.
+    // That reads 30 records: 10 for the page, and the 20 later changes to compute the count.
     for index in 0..20 {
         let write = put(&format!("new{index}"), "");
         state.apply(2000 + index, (1, 1), &Command::Put(write)).outcome.expect("a put");
@@ -124,7 +124,8 @@ fn a_key_behind_a_long_history_is_found_through_the_index() {
     assert_eq!((read, history.events.len(), history.next), (2, 2, 1003));
 }
 
-/// A batch of history ends at `batch_bytes`. That limit bounds the records read as well as the events sent.
+/// A lagging watcher reads the history in batches of `batch_bytes`. That limit bounds both the number of
+/// records that are read and the number of events that are sent.
 #[test]
 fn catching_up_reads_a_batch_at_a_time() {
     let state = thousand();

@@ -54,7 +54,7 @@ fn changes(ops: &[Op]) -> Option<Changes<'_>> {
     Some(all)
 }
 
-/// Returns the smallest `max_txn_ops` under which `txn` does not have too many operations.
+/// Returns the smallest value of the limit `max_txn_ops` that permits `txn`.
 fn need(txn: &Txn) -> usize {
     let ops = txn.success.iter().chain(&txn.failure);
     let nested = ops.map(|op| if let Op::Txn(nested) = op { need(nested) } else { 0 }).max();

@@ -1,4 +1,4 @@
-//! Loading a snapshot into a store that has never been written.
+//! Tests loading a snapshot into a store that has never been written to.
 
 use std::sync::Arc;
 
@@ -73,8 +73,8 @@ fn a_loaded_store_is_its_source() {
     assert_eq!(store.put("next", ""), source.state.revision() + 1);
 }
 
-/// The storage holds the progress of an unfinished load. So a member that restarts during a load, or is sent
-/// another member's state, can continue the load like the other members.
+/// The storage records the progress of an unfinished load of a snapshot. So a member can continue the load
+/// like the other members, even after it has restarted or has been sent another member's state.
 #[test]
 fn an_unfinished_load_is_in_the_storage() {
     let (source, all, loaded) = source();

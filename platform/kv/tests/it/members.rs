@@ -159,7 +159,7 @@ fn a_lost_member_is_replaced_in_one_step() {
     assert!(!new.is_started() && members.is_removed(20));
     assert_eq!(refused(&members, MemberChange::Replace { old: 21, new: 21 }), Error::MemberExists);
     assert_eq!(refused(&members, MemberChange::Replace { old: 10, new: 40 }), Error::MemberExists);
-    // The member loses its disk again before it was promoted; it must still become a voter in the end.
+    // The member loses its disk again before it is promoted. It must still become a voter in the end.
     let members = with(members, &[MemberChange::Replace { old: 21, new: 22 }]);
     assert!(members.get(22).is_some_and(|member| member.is_returning && member.is_learner));
     // A member that was only a learner stays a learner.
@@ -221,8 +221,8 @@ fn an_initial_state_is_created_once() {
     let _ = State::found(state.into_storage(), [started(10, "a")], Bytes::new());
 }
 
-/// An entry with a configuration stores that configuration and changes nothing else. The configuration
-/// survives a restart.
+/// Applying a configuration entry (a membership) stores that configuration and changes nothing else. The
+/// configuration survives a restart.
 #[test]
 fn a_configuration_is_kept() {
     let mut state = State::found(MemoryStorage::new(), [started(10, "a")], Bytes::from_static(b"old"));

@@ -27,9 +27,11 @@ enum Step {
     Tick,
     Take(u64, usize),
     CatchUp(usize),
-    /// A revision's changes never reach the hub, but those of the next revision do.
+    /// The changes of one revision never reach the watch hub, which sends events to watchers. The changes of
+    /// the next revision do reach it.
     Lose,
-    /// The hub skips all unpublished changes, as it does when a snapshot replaces the state.
+    /// The watch hub, which sends events to watchers, skips the changes that it has not yet been given. This
+    /// is what happens when a snapshot replaces the state.
     Jump,
 }
 
@@ -212,7 +214,7 @@ impl World {
         }
     }
 
-    /// Delivers all messages until no watcher lags.
+    /// Delivers messages until none is left and no watcher lags.
     fn settle(&mut self) {
         self.publish(usize::from(u16::MAX).min(self.unpublished.len()));
         for _ in 0..1000 {
@@ -234,8 +236,8 @@ impl World {
         self.progress_everywhere();
     }
 
-    /// Sends a progress request on every stream. The hub answers it only if no watcher of that stream lags or
-    /// starts in the future.
+    /// Sends a progress request on every stream. The watch hub answers such a request only if no watcher of
+    /// that stream lags or starts at a future revision.
     fn progress_everywhere(&mut self) {
         let streams: Vec<_> = self.clients.keys().copied().collect();
         for StreamId(stream) in streams {

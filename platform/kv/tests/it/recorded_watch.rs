@@ -22,7 +22,7 @@ use quorate_kv::*;
 
 const STREAM: StreamId = StreamId(1);
 
-/// A store, a hub and one stream, whose client reads all messages immediately.
+/// A store, its watch hub, and one watch stream, whose client reads all messages immediately.
 struct Watching {
     store: Store,
     hub: Hub,

@@ -9,7 +9,7 @@ use quorate_kv::*;
 #[derive(Clone, Debug)]
 enum Step {
     Command(Command),
-    /// The host runs a step of physical compaction.
+    /// The host runs a step of physical compaction, which removes compacted records from the storage.
     Compact(usize),
     Restart,
     Read(Range),

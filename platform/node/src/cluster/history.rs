@@ -48,7 +48,7 @@ struct HistoryCalls;
 
 struct HistoryRequest {}
 
-/// The member is stopping.
+/// The error with which a member answers while it is stopping.
 struct NotServing {}
 
 layout!(struct History { release, max_level, applied, ages_ms, series });

@@ -75,7 +75,8 @@ impl Cluster {
     }
 }
 
-/// Raises the level step by step to the highest that this release supports, whenever this member leads.
+/// Whenever this member leads, raises the cluster's level step by step, up to the highest level that this
+/// release supports.
 pub async fn run(cluster: Arc<Cluster>) {
     while cluster.node.level.get() < cluster.levels().max {
         let has_risen = cluster.first.leadership.is_leader() && cluster.raise_level().await;

@@ -24,12 +24,12 @@ const PROMOTION_INTERVAL: Duration = Duration::from_millis(250);
 impl Cluster {
     /// Waits until the membership in the consensus core matches the members table.
     ///
-    /// If a member was `added`, it is enough that the change has begun. Completing the change may need the
-    /// new member's vote, as when a cluster grows from one to two, and the operator starts that member only
-    /// after this request has been answered.
+    /// If `added` is true, a member was added, and it is enough that the change has begun. Completing the
+    /// change may need the new member's vote, as when a cluster grows from one to two. But the operator
+    /// starts that member only after this request has been answered.
     ///
     /// # Errors
-    /// The change takes longer than the request timeout.
+    /// Fails if the change takes longer than the request timeout.
     pub async fn wait_reconciled(&self, added: bool) -> Result<(), RequestError> {
         let mut changed = self.first.view.changed.subscribe();
         let is_done = || {
@@ -84,8 +84,8 @@ impl Cluster {
         Ok(new)
     }
 
-    /// Refuses to replace the member `lost` if some groups have no majority without it. Such groups could not
-    /// add the new member.
+    /// Refuses to replace the member `lost` if some groups have no majority without that member. Such groups
+    /// could not add the new member.
     async fn guard_replacement(self: &Arc<Self>, lost: u64) -> Result<(), String> {
         let has_remedy = self.node.level.get() >= recovery::LEVEL;
         if !has_remedy || !self.node.config.strict_reconfig_check || self.directory().is_empty() {

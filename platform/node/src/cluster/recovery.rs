@@ -49,8 +49,8 @@ impl Cluster {
     /// Plans the recovery from the loss of these members. Changes nothing.
     ///
     /// # Errors
-    /// The cluster's level is too low, a lost member is still running, or it is not certain which replicas
-    /// are left.
+    /// Fails if the cluster's level is too low, if the first group has no majority, if a supposedly lost
+    /// member is still running, or if it is not certain which replicas are left.
     pub async fn plan_recovery(self: &Arc<Self>, lost: &[u64]) -> Result<Plan, NotRecovered> {
         if self.node.level.get() < LEVEL {
             return Err(NotRecovered::Level);
@@ -80,7 +80,7 @@ impl Cluster {
     /// rebuild would lose those entries.
     ///
     /// # Errors
-    /// No plan can be made, or the first group does not commit it.
+    /// Fails if no plan can be made, or if the first group does not commit the plan.
     pub async fn recover(self: &Arc<Self>, lost: &[u64]) -> Result<Plan, NotRecovered> {
         let mut plan = self.plan_recovery(lost).await?;
         let names = Vec::from_iter(plan.lost.iter().map(|id| self.members().name_of(*id)));

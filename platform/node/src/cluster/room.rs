@@ -38,8 +38,8 @@ impl Cluster {
     /// Checks that each of `members` can start another replica.
     ///
     /// # Errors
-    /// One of these members lacks the descriptors or threads for another replica. The error names the first
-    /// such member, and is logged.
+    /// Fails if one of these members lacks the file descriptors or threads for another replica. The error
+    /// names the first such member, and is logged.
     pub async fn check_room(&self, members: &[u64]) -> Result<(), NoRoom> {
         let answers = join_all(members.iter().map(|&member| async move {
             self.shortage_of(member)

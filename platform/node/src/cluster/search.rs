@@ -21,7 +21,7 @@ impl Cluster {
     /// reached. A request that may have arrived is not sent again.
     ///
     /// # Errors
-    /// No member could be reached, or the one that may have received the request did not answer.
+    /// Fails if no member can be reached, or if a member may have received the request but does not answer.
     pub async fn call_replica<I: Interface>(
         &self,
         group: &DirectoryEntry,

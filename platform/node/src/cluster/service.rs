@@ -34,7 +34,8 @@ pub type Job = Box<dyn FnOnce() + Send>;
 pub trait ServiceBuilder {
     fn listeners(&self, config: &Config) -> Vec<Listener>;
 
-    /// Applies the log of a group, by [running](Replay::run) the machine of the service's kind.
+    /// Applies the entries of a group's log, by [running](Replay::run) them through this service's state
+    /// machine.
     fn replay(&self, replay: Replay<'_>) -> ReplayResult;
 
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service>;
@@ -50,7 +51,7 @@ pub trait Service: Any + Send + Sync {
     /// Creates the state machine of a replica, and whatever serves its clients.
     ///
     /// # Errors
-    /// The stored state is not valid for this kind of group.
+    /// Fails if the stored state is not valid for this kind of group.
     fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError>;
 
     /// Runs the service's startup check; an error stops the member. Called once, when the member has caught
@@ -67,7 +68,7 @@ pub trait Service: Any + Send + Sync {
     fn before_replica_stops(&self, _group: GroupId) {}
 
     /// Called after the replicas have changed. `is_waiting` returns true for a group whose replica cannot
-    /// start yet for lack of descriptors or threads.
+    /// start yet for lack of file descriptors or threads.
     fn after_replicas_change(&self, _directory: &Directory, _is_waiting: &dyn Fn(GroupId) -> bool) {}
 
     /// Returns the number of sockets that the service has open for individual groups.
@@ -75,9 +76,9 @@ pub trait Service: Any + Send + Sync {
         0
     }
 
-    /// Returns the handle through which the volumes ask a group which blobs it still uses. It is needed for a
-    /// kind that [owns blobs](quorate_kv::GroupKind::owns_blobs). If the service of such a kind returns
-    /// `None`, the volumes delete no garbage at all, whichever group it belongs to.
+    /// Returns the handle through which the volumes ask a group which blobs it still uses. Every kind that
+    /// [owns blobs](quorate_kv::GroupKind::owns_blobs) must provide this handle. If its service returns
+    /// `None` instead, the volumes stop deleting garbage, even that of other groups.
     fn owner(&self, _name: &str, _group: GroupId) -> Option<Box<dyn Owner>> {
         None
     }
@@ -86,8 +87,8 @@ pub trait Service: Any + Send + Sync {
         Vec::new()
     }
 
-    /// Returns the few metrics of which the member keeps a [history](super::History). Called every two
-    /// seconds, so it must be cheap.
+    /// Returns the few metrics whose past values the member keeps in its [history](super::History). Called
+    /// every two seconds, so it must be cheap.
     fn readings(&self) -> Vec<super::Reading> {
         Vec::new()
     }
@@ -98,7 +99,7 @@ pub trait Service: Any + Send + Sync {
 
 /// A replica that is about to start.
 pub struct NewReplica<'a> {
-    /// The group's name in the directory, with the prefix of its kind.
+    /// The group's full name in the directory, including the prefix that identifies the group's kind.
     pub name: &'a str,
     pub settings: GroupSettings,
     pub replica: &'a Arc<Replica>,
@@ -107,7 +108,7 @@ pub struct NewReplica<'a> {
 
 /// The parts that a kind adds to a replica.
 pub struct Hosted {
-    /// See [`Cluster::host`].
+    /// The kind's own object for this replica, which [`Cluster::host`] returns.
     pub host: Arc<dyn Any + Send + Sync>,
     pub machine: Arc<dyn AnyMachine>,
     /// The kind's threads, each with its name.

@@ -69,7 +69,7 @@ pub(super) struct Surveys {
     /// Held while the file systems are asked for their space, so that a hung file system blocks only one
     /// thread.
     measuring: Arc<tokio::sync::Mutex<()>>,
-    /// The space of the data directory and of the blocks, as last measured.
+    /// The disk space for the data directory and for the blocks, as last measured.
     disks: Mutex<[DiskSpace; 2]>,
 }
 
@@ -102,7 +102,7 @@ impl Cluster {
             *cluster.surveys.last.lock() = Some((began, Arc::clone(&survey)));
             survey
         });
-        // The task fails only while the member stops, when no member can be asked.
+        // The task fails only while this member is stopping, and then no member can be asked anyway.
         task.await.unwrap_or_else(|_| Assessed::new(self.without_answers()))
     }
 

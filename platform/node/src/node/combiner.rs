@@ -1,31 +1,32 @@
-//! *Flat combining*: the thread that submits an input to a shared value also processes it.
+//! *Flat combining*: the thread that submits an input to a shared value also processes that input.
 //!
 //! The value is a consensus core or a state machine. Waking a thread costs more than most of their
 //! operations, so no single thread owns the value. Inputs go into a queue, and the thread that adds an input
 //! also runs the value. If another thread is running the value already, that other thread processes the new
 //! input (Hendler, Incze, Shavit, Tzafrir, "Flat combining and the synchronization-parallelism tradeoff",
-//! SPAA 2010). Each value still has a thread of its own, which handles timers, and which takes over when
-//! there is a lot to do, so that callers can return.
+//! SPAA 2010). Each combiner still has a dedicated thread. It handles timers, and takes over when there is a
+//! lot to do, so that callers can return.
 //!
 //! # Invariants
 //!
 //! 1. Every input is processed once, in the order of the calls.
 //! 2. A value that has ended is never run again; later inputs are dropped.
 //! 3. After [`Combiner::submit`] returns, the input has been processed, or a running thread will process it,
-//!    or the value's own thread has been woken for it.
+//!    or the dedicated thread has been woken for it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
 
-/// How many batches a caller processes before it leaves the rest to the value's own thread.
+/// How many batches a caller processes before it leaves the rest to the combiner's dedicated thread.
 const CALLER_BATCHES: usize = 4;
 
 pub trait Work: Send {
     type Input: Send;
 
-    /// Processes `inputs` and leaves the vector empty. Returns false when the value has ended permanently.
+    /// Processes `inputs` and leaves the vector empty. Returns false if `self` has ended and must never run
+    /// again.
     fn work(&mut self, inputs: &mut Vec<Self::Input>) -> bool;
 }
 
@@ -33,7 +34,7 @@ pub struct Combiner<W: Work> {
     inputs: Mutex<Vec<W::Input>>,
     value: Mutex<Value<W>>,
     ended: AtomicBool,
-    /// The value's own thread was woken and has not run yet.
+    /// True if the combiner's dedicated thread was woken and has not run yet.
     woken: Mutex<bool>,
     wakeup: Condvar,
 }
@@ -67,14 +68,14 @@ impl<W: Work> Combiner<W> {
         self.run_inline();
     }
 
-    /// Queues an input for the value's own thread.
+    /// Queues an input, and wakes the combiner's dedicated thread to process it.
     pub fn defer(&self, input: W::Input) {
         self.enqueue([input]);
         self.wake();
     }
 
-    /// Processes queued inputs on the calling thread, up to a few batches. If more remain, wakes the
-    /// value's own thread.
+    /// Processes a few batches of queued inputs on the calling thread. If more inputs remain, wakes the
+    /// combiner's dedicated thread.
     pub fn run_inline(&self) {
         for _ in 0..CALLER_BATCHES {
             if self.run_batch() {
@@ -84,8 +85,8 @@ impl<W: Work> Combiner<W> {
         self.wake();
     }
 
-    /// Processes all inputs, then sleeps until woken or until `deadline`. Called by the value's own thread.
-    /// Returns false when the value has ended.
+    /// Processes all inputs, then sleeps until woken or until `deadline`. Called by the combiner's dedicated
+    /// thread. Returns false if the `Work` has ended for good.
     pub fn run_until(&self, deadline: Option<Instant>) -> bool {
         while !self.run_batch() {}
         let mut woken = self.woken.lock();

@@ -87,8 +87,8 @@ impl Descriptors {
         self.services.read().iter().map(|budget| (budget.name, budget.connections.usage())).collect()
     }
 
-    /// Records the number of open files and ports of all groups except the first, and adjusts the connection
-    /// limits.
+    /// Records how many open files and ports the groups use, not counting the first group. Then adjusts the
+    /// connection limits.
     pub fn set_of_groups(&self, count: usize) {
         self.of_groups.store(count, Ordering::Relaxed);
         // Keep some descriptors free, so that a new group need not wait until connections have ended.
@@ -137,7 +137,7 @@ pub fn raise_file_limit() -> usize {
     limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
-/// A limit on the number of connections of a port on which each connection has its own thread.
+/// A limit on the number of connections, for a port that runs one thread per connection.
 #[derive(Debug)]
 pub struct Slots {
     of: &'static str,

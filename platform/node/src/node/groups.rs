@@ -1,8 +1,8 @@
-//! The groups of a member, as the lower layers (the log and the peers) see them.
+//! The groups of a member, as the lower layers (the log and the connections to peers) see them.
 //!
-//! The log and the peers serve all groups without knowing their types: they look a group up by its id and
-//! call its [`GroupHandle`]. A handle holds its group, which holds the `NodeContext`; [`Groups::clear`]
-//! breaks that reference cycle at shutdown.
+//! These layers serve all groups without knowing their types: they look a group up by its id and call its
+//! [`GroupHandle`]. A handle holds its group, and the group holds the `NodeContext`, which in turn holds the
+//! handles. [`Groups::clear`] breaks this reference cycle at shutdown.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,10 +16,10 @@ use quorate_protocol::{NodeId, Seq};
 use quorate_storage::{Image, ImageWriter, StorageError};
 use quorate_wire::{PeerRequest, PeerResponse, Roster};
 
-/// The interface through which the log and the peers call a group.
+/// The interface through which the log thread and the connections to peers call a group.
 pub trait GroupHandle: Send + Sync {
-    /// Reports that all writes up to `seq` are durable. `more_to_write` means that the log thread has other
-    /// work, so the group's own thread should handle the report.
+    /// Reports that all writes up to `seq` are durable. If `more_to_write` is true, the log thread is busy,
+    /// so the group should process the report on its own thread, not on the calling log thread.
     fn durable(&self, seq: Seq, more_to_write: bool);
 
     /// Asks the group to send all entries that its log still holds to the log thread, in a
@@ -29,14 +29,15 @@ pub trait GroupHandle: Send + Sync {
     /// Delivers a peer's message, still encoded.
     ///
     /// # Errors
-    /// The message is malformed; the connection is closed.
+    /// Fails if the message is malformed. The connection is then closed.
     fn receive(&self, from: NodeId, message: Bytes) -> io::Result<()>;
 
     /// Delivers a peer's message that carries a snapshot. Calls `accept` once the message is accepted, before
     /// the snapshot is installed.
     ///
     /// # Errors
-    /// The message is malformed or refers to a snapshot other than `image`; the connection is closed.
+    /// Fails if the message is malformed or refers to a snapshot other than `image`. The connection is then
+    /// closed.
     fn receive_snapshot(
         &self,
         from: NodeId,
@@ -48,7 +49,7 @@ pub trait GroupHandle: Send + Sync {
     /// Returns a writer for a snapshot from a peer.
     ///
     /// # Errors
-    /// The disk has failed.
+    /// Fails if the disk has failed.
     fn image_writer(&self) -> Result<ImageWriter, StorageError>;
 
     /// Reports that a connection to this peer opened or closed, so messages in flight may be lost.

@@ -25,8 +25,8 @@ impl Level {
     }
 
     /// Returns the levels that this member announces in a hello, the first frame of a peer connection.
-    /// Returns `None` while the cluster is at level 3, because releases of that level refuse a hello with
-    /// levels.
+    /// Returns `None` while the cluster is at level 3, because releases of that level refuse a hello that
+    /// contains levels.
     pub fn greeting(&self) -> Option<Levels> {
         (self.get() > Levels::UNSAID.max).then_some(Levels::OWN)
     }

@@ -47,7 +47,8 @@ struct Pending {
     /// The sequence number of the group's last write in the frame that is being filled.
     written: Option<Seq>,
     outbox: Outbox<GroupMessage>,
-    /// The group has been asked for its entries, to rewrite them, and has not answered yet.
+    /// True if the group has been asked for its entries, so that they can be rewritten, and has not answered
+    /// yet.
     rewriting: bool,
 }
 
@@ -209,8 +210,8 @@ impl LogWriter {
         // First commit the buffered writes and report them as durable.
         self.commit()?;
         match self.wal.rewrite(group, entries) {
-            // The log is unchanged. The group is asked for its entries again when the log needs
-            // its next segment.
+            // The rewrite was refused, so the log is unchanged. The group is asked for its entries again when
+            // the log needs its next segment.
             Err(error @ WalError::Refused { .. }) => tracing::warn!("old segments are kept: {error}"),
             result => result?,
         }

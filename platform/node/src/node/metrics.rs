@@ -16,22 +16,22 @@ use prometheus_client::registry::Registry;
 pub struct Metrics {
     pub registry: Registry,
 
-    /// Seconds a log fdatasync took.
+    /// The duration of each fdatasync of the log, in seconds.
     pub wal_fsync: Histogram,
     /// Seconds for which a checkpoint held up requests. Most of a checkpoint's work does not block requests.
     pub backend_commit: Histogram,
-    /// Seconds a checkpoint took.
+    /// The duration of each checkpoint, in seconds.
     pub checkpoint: Histogram,
-    /// Seconds it took to apply a batch of entries.
+    /// The time taken to apply each batch of entries, in seconds.
     pub apply: Histogram,
-    /// Batches that took longer than `--warning-apply-duration`.
+    /// The number of batches that took longer to apply than `--warning-apply-duration`.
     pub slow_applies: Counter,
     pub pending: Gauge,
     pub proposals_failed: Counter,
     /// Reads whose linearizability could not be confirmed.
     pub reads_failed: Counter,
-    /// The number of fdatasyncs of the log and, in `wal_sync_us`, their total time. The histogram `wal_fsync`
-    /// does not expose these.
+    /// The number of fdatasyncs of the log; `wal_sync_us` has their total time. These two values cannot be
+    /// read from the histogram `wal_fsync`.
     pub wal_syncs: AtomicU64,
     pub wal_sync_us: AtomicU64,
     /// Bytes written to the log.
@@ -40,7 +40,7 @@ pub struct Metrics {
     pub wal_damaged_places: AtomicU64,
     /// Bytes of the log read again to look for damage.
     pub wal_scrubbed_bytes: AtomicU64,
-    /// Complete scrubbing passes over the log.
+    /// The number of complete scrubbing passes over the log.
     pub wal_scrub_rounds: AtomicU64,
     pub leader_changes: Counter,
 }

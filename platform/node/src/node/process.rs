@@ -33,7 +33,8 @@ pub fn usage() -> Usage {
     }
 }
 
-/// Reads only the resident memory and the CPU time of [`usage`], without the cost of counting the open files.
+/// Like [`usage`], but reads only the resident memory and the CPU time. That avoids the cost of counting the
+/// open files.
 pub fn resident_bytes_and_cpu_ms() -> (u64, u64) {
     let field = stat();
     let cpu_ms = (field(14) + field(15)) as u64 * 1000 / rustix::param::clock_ticks_per_second().max(1);

@@ -2,8 +2,8 @@
 
 use tokio::sync::watch;
 
-/// Signals that the member may serve clients. After a restart, that is only once it has applied again all
-/// entries that it had applied before, because clients may have seen their effects.
+/// Signals that the member may serve clients. A restarted member is ready only once it has reapplied all
+/// entries that it had applied before the restart, because clients may have seen their effects.
 #[derive(Debug)]
 pub struct Readiness(watch::Sender<bool>);
 

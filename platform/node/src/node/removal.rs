@@ -27,7 +27,7 @@ impl Removal {
     /// Checks whether the data directory has the file that records a removal.
     ///
     /// # Errors
-    /// The file system does not say whether the file exists.
+    /// Fails if the file system cannot tell whether the file exists.
     pub fn read(data_dir: &Path) -> io::Result<Self> {
         Ok(Removal { data_dir: data_dir.to_owned(), is_known: data_dir.join(FILE).try_exists()?.into() })
     }
@@ -59,7 +59,7 @@ impl Removal {
     /// removed member founds a new cluster.
     ///
     /// # Errors
-    /// The file exists, and cannot be deleted.
+    /// Fails if the file exists and cannot be deleted durably.
     pub fn forget(data_dir: &Path) -> io::Result<()> {
         match fs::remove_file(data_dir.join(FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

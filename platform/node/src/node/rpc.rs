@@ -42,7 +42,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A tunnel with requests in flight is closed if it is silent for the request timeout plus this margin.
 const ANSWER_MARGIN: Duration = Duration::from_secs(5);
 
-/// The calls of one service.
+/// Describes the calls that members make to each other for one service.
 pub trait Interface: 'static {
     /// The bytes that precede each request, and distinguish it from requests of other interfaces: a zero, and
     /// then a name. As an exception, the interfaces introduced with cluster level 5 have an empty prefix, and
@@ -136,7 +136,7 @@ impl Rpc {
     /// future's timeout closes the tunnel.
     ///
     /// # Errors
-    /// No answer was received. The error says whether the request may have been carried out.
+    /// Fails if no answer is received. The error says whether the request may have been carried out.
     pub async fn call<I: Interface>(
         &self,
         member: u64,

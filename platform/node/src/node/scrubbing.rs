@@ -30,7 +30,7 @@ pub struct Scrubber {
 }
 
 impl Scrubber {
-    /// Creates a scrubber whose first step is due in a second.
+    /// Creates a scrubber whose first step is due after one second.
     pub fn new(wal: &Wal<RealDisk>, metrics: &Metrics) -> Self {
         update_metrics(wal, metrics);
         Scrubber { last_run: Instant::now() }
@@ -54,8 +54,8 @@ impl Scrubber {
                      more is found damaged, replace the disk and start with --replace-lost-disk"
                 );
             }),
-            // The cause may be a lack of descriptors. If the disk has failed, the next write fails too, and
-            // stops the member.
+            // The cause may be a lack of file descriptors. If the disk has failed, the next write fails too,
+            // and stops the member.
             Err(error) => tracing::warn!("the log could not be checked for damage: {error}"),
         }
         update_metrics(wal, metrics);

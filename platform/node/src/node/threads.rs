@@ -16,8 +16,8 @@ use super::process;
 /// The maximum number of threads of one replica.
 const PER_REPLICA: usize = 4;
 
-/// Threads reserved for the log, peers, snapshots and the runtimes, in addition to one for each processor and
-/// the threads that wait for the disk.
+/// The number of threads reserved for the log, peers, snapshots and the runtimes. On top of this, the budget
+/// reserves one thread per processor, and the threads that wait for the disk.
 const RESERVED: usize = 64;
 
 /// The maximum number of threads that wait for the block storage's disk.
@@ -64,7 +64,7 @@ impl ThreadBudget {
         self.of_replicas.load(Ordering::Relaxed)
     }
 
-    /// Measures how many more threads replicas may take. Takes a millisecond or two.
+    /// Measures how many more threads are available for replicas. This takes a millisecond or two.
     pub fn measure(&self) {
         let allowed = self.limit().saturating_sub(self.used()).min(BATCH);
         let spare = if allowed == 0 { 0 } else { probe(allowed + BATCH).saturating_sub(BATCH) };
@@ -109,7 +109,7 @@ fn disk_share(limit: usize) -> usize {
 /// of threads.
 ///
 /// # Errors
-/// The system is out of threads; `work` is dropped.
+/// Fails if the system is out of threads. `work` is then dropped.
 pub fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let explain = |error: io::Error| {
         io::Error::new(error.kind(), format!("cannot start a thread: {error}: raise the limit of threads"))
@@ -131,9 +131,9 @@ fn number(path: impl AsRef<Path>) -> Option<usize> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// Returns how many threads this process may have. That is the lowest of three limits: the user's, the
-/// control groups', and the limit that follows from the limit on memory mappings. The user's limit is applied
-/// to root too, although Linux exempts root.
+/// Returns how many threads this process may have. That is the lowest of three limits: the user's limit, the
+/// limit of the control groups, and the number of threads for which there are enough memory mappings. The
+/// user's limit is applied to root too, although Linux exempts root.
 fn system_limit() -> usize {
     let of_user = getrlimit(Resource::Nproc).current.and_then(|limit| usize::try_from(limit).ok());
     let mappings = number("/proc/sys/vm/max_map_count");

@@ -44,12 +44,12 @@ pub struct Binder {
 }
 
 impl Binder {
-    /// Binds the URLs of one flag. URLs with the same address share a port, which, as in etcd, serves both
-    /// plaintext and TLS if their schemes differ. Call this function within the tokio runtime that serves
-    /// clients.
+    /// Binds the URLs of one flag. URLs with the same address share a port. If their schemes differ, that
+    /// port serves both plaintext and TLS, as in etcd. Call this function within the tokio runtime that
+    /// serves clients.
     ///
     /// # Errors
-    /// A port is in use, or needs permissions that the process lacks.
+    /// Fails if a port is in use, or if the process lacks the permission to bind it.
     pub fn bind(&self, listener: &Listener) -> Result<Vec<Port>, BindError> {
         let Listener { flag, urls, .. } = listener;
         let handshakes = match listener.asks_for_certificates {
@@ -96,7 +96,7 @@ pub fn ipv6_ports(config: &Config, listeners: &[Listener]) -> Vec<u16> {
 /// contacts a peer or writes a file.
 ///
 /// # Errors
-/// A port is in use, or needs permissions that the process lacks.
+/// Fails if a port is in use, or if the process lacks the permission to bind it.
 pub fn check_free(config: &Config, listeners: &[Listener]) -> Result<(), BindError> {
     let ipv6_ports = ipv6_ports(config, listeners);
     let clients = listeners.iter().map(|listener| (listener.flag, listener.urls.as_slice()));
@@ -186,8 +186,10 @@ fn remove_left_over(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Binds the listeners for `--listen-peer-urls`.
+///
 /// # Errors
-/// A port is in use, for example.
+/// Fails if, for example, a port is in use.
 pub fn bind_peers(config: &Config, ipv6_ports: &[u16]) -> Result<Vec<TcpListener>, BindError> {
     let listen = |url: &Url| {
         let socket = bind(url.bind_address().expect("a valid configuration binds"), ipv6_ports);

@@ -2,7 +2,8 @@
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConnectionInfo {
-    /// The common name of the client's certificate, if it was verified and such names count as user names.
+    /// The common name in the client's certificate. Set only if the certificate was verified, and the port
+    /// accepts common names as user names.
     pub certificate_name: Option<String>,
     pub has_tls: bool,
 }

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 pub struct DrainGuard {
     closing: watch::Receiver<bool>,
     held: mpsc::Sender<Infallible>,
-    /// The connection's slot in its port's limit.
+    /// The connection's place in the port's limit on the number of connections.
     slot: Option<Arc<Slot>>,
     _busy: Option<Arc<Busy>>,
 }
@@ -23,7 +23,8 @@ impl DrainGuard {
         WeakDrainGuard { closing: self.closing.clone(), open: self.held.downgrade() }
     }
 
-    /// Returns a guard for a connection that holds `slot` until it ends.
+    /// Returns a guard for a connection. The guard holds `slot`, a place in the port's connection limit,
+    /// until the connection ends.
     pub fn with_slot(&self, slot: Slot) -> DrainGuard {
         DrainGuard { slot: Some(Arc::new(slot)), ..self.clone() }
     }
@@ -33,8 +34,8 @@ impl DrainGuard {
         self._busy = Some(Arc::new(busy));
     }
 
-    /// Returns the `Client` under which the connection counts in its budget. Without a slot, returns a new
-    /// client that does not count against any port's limit.
+    /// Returns the `Client` to which the budget charges this connection. If the guard has no slot in a port's
+    /// connection limit, returns a new client that does not count against any such limit.
     pub fn client(&self) -> Client {
         self.slot.as_ref().map_or_else(Client::default, |slot| slot.client().clone())
     }

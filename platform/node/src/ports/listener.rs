@@ -27,8 +27,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(20);
 /// are closing.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// While the ports for long transfers are closing, their idle and stalled connections are ended at
-/// this interval.
+/// The interval at which idle and stalled connections are ended while the ports for long transfers (such as
+/// S3's) are closing.
 const INACTIVE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The open client ports of a member. Dropping this tells all listeners and connections to close.
@@ -43,7 +43,7 @@ pub struct ClientPorts {
 struct Phase {
     ports: Drain,
     connections: Drain,
-    /// More ports can be opened for as long as these guards are held.
+    /// New ports can be opened only while these guards are held.
     guards: Option<[DrainGuard; 2]>,
 }
 
@@ -79,8 +79,10 @@ pub struct PortOpener {
 }
 
 impl PortOpener {
+    /// Binds the ports of a listener.
+    ///
     /// # Errors
-    /// A port is in use, for example.
+    /// Fails if, for example, a port is in use.
     pub fn bind(&self, listener: &Listener) -> Result<Vec<Port>, BindError> {
         let _entered = self.node.runtime.enter();
         self.binder.bind(listener)
@@ -204,7 +206,7 @@ impl Accepting {
     }
 
     fn serve(&self, port: &Port, socket: Socket, slot: Option<Slot>) {
-        // A connection that got no slot is closed, by dropping its socket.
+        // Without a slot (a permit from the connection budget), the socket is dropped, which closes it.
         if let Some(slot) = slot {
             tokio::spawn(connect(
                 Arc::clone(&self.frontend),

@@ -47,8 +47,10 @@ impl Port {
         Port { listener: Listener::Unix(listener, path), acceptor }
     }
 
+    /// Accepts the next connection.
+    ///
     /// # Errors
-    /// There are no file descriptors left, for example.
+    /// Fails if, for example, no file descriptors are left.
     pub async fn accept(&self) -> io::Result<Socket> {
         match &self.listener {
             Listener::Tcp(listener) => listener.accept().await.map(|(stream, _)| Socket::tcp(stream)),
@@ -73,7 +75,7 @@ impl Port {
     /// directly, so it also finds a connection that the runtime has not noticed yet.
     ///
     /// # Errors
-    /// No connection is pending.
+    /// Fails if no connection is pending.
     pub fn accept_waiting(&self) -> io::Result<Socket> {
         let accept = |listener: SockRef<'_>| {
             let (socket, _) = listener.accept()?;

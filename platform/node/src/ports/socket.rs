@@ -48,8 +48,10 @@ impl Socket {
         Socket::Tcp(stream)
     }
 
+    /// Converts a tunnel from another member into a socket.
+    ///
     /// # Errors
-    /// The socket cannot be registered with the calling runtime.
+    /// Fails if the socket cannot be registered with the calling runtime.
     pub fn from_tunnel(tunnel: Tunnel) -> io::Result<Socket> {
         Ok(match tunnel {
             Tunnel::Tcp(stream) => Socket::tcp(TcpStream::from_std(stream)?),
@@ -71,7 +73,7 @@ impl Socket {
     /// Moves the socket to the calling runtime, so that its I/O events need not wake another thread.
     ///
     /// # Errors
-    /// The socket cannot be registered with the runtime.
+    /// Fails if the socket cannot be registered with the runtime.
     pub fn adopt(self) -> io::Result<Socket> {
         Ok(match self {
             Socket::Tcp(stream) => Socket::Tcp(TcpStream::from_std(stream.into_std()?)?),

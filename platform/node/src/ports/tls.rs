@@ -97,8 +97,10 @@ impl Acceptor {
         Acceptor { has_http2: false, ..self }
     }
 
+    /// Turns an accepted socket into a connection, with a TLS handshake if the port and the client use TLS.
+    ///
     /// # Errors
-    /// The client is refused, or has disconnected. The error has been logged already.
+    /// Fails if the client is refused, or has disconnected. The error has been logged already.
     pub async fn accept(&self, socket: Socket) -> io::Result<(Socket, Arc<ConnectionInfo>)> {
         let Some(tls) = &self.tls else { return Ok((socket, Arc::default())) };
         let from = match &socket {
@@ -188,7 +190,7 @@ impl Handshakes {
     /// counts as the client's user name.
     ///
     /// # Errors
-    /// The threads cannot be started.
+    /// Fails if the threads cannot be started.
     pub fn new(server: quorate_tls::Server, names_users: bool) -> io::Result<Handshakes> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -1,5 +1,5 @@
-//! Metrics of the blocks on this member. The series exist even before the first volume does, so that alerts
-//! never refer to a missing series.
+//! Metrics of the blocks on this member. The time series exist even before the first volume does, so that
+//! alerts never refer to a missing series.
 
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 

@@ -26,11 +26,11 @@ use crate::node::ManagerInput;
 use crate::node::combiner::{Combiner, Work};
 use crate::node::log_input::LogInput;
 
-/// The maximum number of commands applied under one hold of the state's lock.
+/// The maximum number of commands that are applied before the state's lock is released again.
 const SLICE: usize = 128;
 
-/// The maximum number of committed entries that the thread running the orderer applies itself. More are left
-/// to the apply thread.
+/// The thread that runs the orderer applies a batch of up to this many committed entries itself. It leaves a
+/// larger batch to the apply thread.
 const MAX_APPLIED_INLINE: usize = 64;
 
 type StateOf<H> = <<H as KindHost>::Kind as Kind>::State;
@@ -57,8 +57,8 @@ pub trait KindHost: Sized + Send + Sync + 'static {
 
     fn proposer(&self) -> &Proposer<Self::Outcome>;
 
-    /// Returns the member and the request that proposed an entry, or `None` if the entry is of a type for
-    /// which no client waits.
+    /// Returns the member and the request that proposed an entry. Returns `None` for types of entries that no
+    /// client waits for.
     fn origin_of(entry: &Bytes) -> Option<Origin>;
 
     /// Encodes a command that changes nothing.
@@ -197,7 +197,7 @@ impl<H: KindHost> Work for Applier<H> {
 }
 
 impl<H: KindHost> Applier<H> {
-    /// Processes one input. An error is the reason why the member must stop.
+    /// Processes one input. If this fails, the member must stop, and the error says why.
     fn take(&mut self, input: ApplyInput) -> Result<(), String> {
         match input {
             ApplyInput::Entries(entries) => {

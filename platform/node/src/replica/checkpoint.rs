@@ -15,7 +15,7 @@ use quorate_storage::{StorageError, Store};
 use super::Replica;
 use super::handles::AnyMachine;
 
-/// A checkpoint is due once this many bytes of records are not yet in the file.
+/// A checkpoint is due once this many bytes of records are waiting to be written to the state's file.
 const MAX_PENDING_BYTES: u64 = 8 << 20;
 
 /// A checkpoint is due once this much time has passed since the last one.
@@ -104,7 +104,7 @@ fn shrink_if_nearly_empty(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
 /// the checkpoint covers, or 0 if the replica has ended.
 ///
 /// # Errors
-/// The disk has failed; the member must stop.
+/// Fails on a disk error. The member must then stop.
 pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     let Some(machine) = replica.machine() else { return Ok(0) };
     let (files, began) = (replica.files_lock.lock(), Instant::now());

@@ -4,8 +4,8 @@
 //! last applied membership, and the status that its orderer last reported.
 //!
 //! A member that has just joined has no members table yet, and a member that was down may have an outdated
-//! table. A member therefore also connects to *unconfirmed peers*: members that it has learned of from other
-//! members' lists (*rosters*), and that its own table does not list yet.
+//! table. A member therefore also connects to *unconfirmed peers*. These are members that appear in another
+//! member's list (its *roster*), but not yet in this member's own table.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ struct View {
     last: LogId,
     /// The index after which this member's log begins.
     base: Index,
-    /// See [`ReplicaReport::chosen`].
+    /// The commit index if the log can have holes, and otherwise 0. See [`ReplicaReport::chosen`].
     chosen: Index,
     unconfirmed_peers: PeerAddresses,
 }
@@ -68,7 +68,7 @@ impl ClusterView {
         }
     }
 
-    /// Returns the write quorum as last applied; 0 for a majority.
+    /// Returns the write quorum of the last applied membership; 0 means a majority.
     pub fn write_quorum(&self) -> u32 {
         self.known.read().applied.write_quorum()
     }
@@ -83,8 +83,8 @@ impl ClusterView {
         Arc::clone(&self.known.read().table)
     }
 
-    /// Returns true if the member is a learner. Every request calls this, so it does not clone the table's
-    /// `Arc` as [`table`](Self::table) does.
+    /// Returns true if the member is a learner. This function runs for every request, so unlike
+    /// [`table`](Self::table) it avoids cloning the table's `Arc`.
     pub fn is_learner(&self, id: u64) -> bool {
         self.known.read().table.get(id).is_some_and(|member| member.is_learner)
     }
@@ -103,7 +103,8 @@ impl ClusterView {
         }
     }
 
-    /// See [`Orderer::settled`](quorate_group::Orderer::settled).
+    /// Returns the version of the target membership, if this replica leads and has completed the move to that
+    /// target. See [`Orderer::settled`](quorate_group::Orderer::settled).
     pub fn settled(&self) -> Option<u64> {
         self.known.read().settled
     }
@@ -113,7 +114,7 @@ impl ClusterView {
         self.known.read().in_force.contains(node)
     }
 
-    /// Returns true if the voters for which `holds` is true are an election quorum of the
+    /// Returns true if the voters that satisfy the predicate `holds` form an election quorum of the
     /// membership in force.
     pub fn has_election_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         self.known.read().in_force.has_election_quorum(holds)
@@ -137,8 +138,8 @@ impl ClusterView {
         is_new
     }
 
-    /// Finds the members in a peer's list that are not in the members table, and records them as unconfirmed
-    /// peers. Returns true if any of them is new or has new addresses.
+    /// Records the members of a peer's roster as unconfirmed peers, unless the members table already lists
+    /// them. Returns true if any unconfirmed peer is new or has new addresses.
     pub fn add_unconfirmed(&self, roster: &Roster) -> bool {
         let mut known = self.known.write();
         let is_new = |node: &NodeId, at: &Vec<String>| {
@@ -163,9 +164,11 @@ impl ClusterView {
         known.in_force.leave_joint() == known.target.membership(&known.in_force)
     }
 
-    /// Returns the peers that this member needs links to, and the former members whose connections it
-    /// refuses. The link to a removed member is kept until the membership without that member is committed.
-    /// The members table has already dropped its address, so the address is taken from `linked`, the current
+    /// Returns two things: the peers to which this member needs links, and the former members whose
+    /// connections it refuses.
+    ///
+    /// The link to a removed member is kept until the membership without that member is committed. The
+    /// members table no longer has that member's address, so the address is taken from `linked`, the current
     /// links.
     pub fn peers(&self, linked: PeerAddresses) -> (PeerAddresses, Vec<NodeId>) {
         let known = self.known.read();
@@ -181,7 +184,7 @@ impl ClusterView {
         (wanted, removed.filter(|node| !configured.contains(node)).collect())
     }
 
-    /// See [`Target::successor`].
+    /// Returns the peer to which a departing leader transfers its leadership. See [`Target::successor`].
     pub fn successor(&self) -> Option<NodeId> {
         let known = self.known.read();
         known.target.successor(&known.in_force, &known.progress)
@@ -198,7 +201,7 @@ impl ClusterView {
         Some(id == own || peer.is_some_and(|peer| enough(peer.matched.0)))
     }
 
-    /// See [`Replica::report`](super::Replica::report).
+    /// Returns this replica's part of the member's report. See [`Replica::report`](super::Replica::report).
     pub(super) fn report(&self, is_leader: bool) -> Option<ReplicaReport> {
         let known = self.known.read();
         (!known.in_force.is_empty()).then(|| ReplicaReport {

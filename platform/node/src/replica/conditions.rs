@@ -38,7 +38,8 @@ pub async fn wait_for<T>(deadline: Deadline, outcome: impl Future<Output = Optio
 }
 
 impl Replica {
-    /// Returns the deadline of a request that starts now, whose client waits no longer than `timeout`.
+    /// Returns the deadline of a request that starts now. `timeout` is the longest time that the client will
+    /// wait.
     pub fn deadline(&self, timeout: Option<Duration>) -> Deadline {
         let limit = self.node.request_timeout();
         let (timeout, is_clients) = match timeout {
@@ -56,7 +57,7 @@ impl Replica {
         }
     }
 
-    /// Returns the error for a request that took too long. The error names the likely cause, if there is one.
+    /// Returns the error for a request that took too long. The error names the likely cause, if one is known.
     pub fn timeout_error(&self) -> RequestError {
         let window_ms = self.node.request_timeout().as_millis() as u64;
         let peers = &self.node.peers;
@@ -73,7 +74,7 @@ impl Replica {
     /// compaction has advanced or a checkpoint has been written.
     ///
     /// # Errors
-    /// The deadline has passed, or the group stops.
+    /// Fails if the deadline passes or the group stops.
     pub async fn wait_until(
         &self,
         deadline: Deadline,
@@ -93,7 +94,7 @@ impl Replica {
     /// Waits before a retry: until the leader changes, but no longer than `interval`.
     ///
     /// # Errors
-    /// The deadline has passed, or the group stops.
+    /// Fails if the deadline has passed or the group is stopping.
     pub async fn pause(&self, interval: Duration, deadline: Deadline) -> Result<(), RequestError> {
         self.check_waiting(deadline)?;
         let _ =

@@ -1,12 +1,12 @@
 //! Runs a replica's [`Orderer`], and carries out its outputs.
 //!
-//! The thread that has an input runs the orderer (see [`combiner`](crate::node::combiner)): a peer's receiver
-//! thread for a message, the log thread for a completed write, a client's thread for a proposal. A run takes
-//! everything that has arrived, merges the proposals into one batch and the reads into another, and never
-//! waits for a disk or a socket. A run waits only to install a snapshot or to rebuild the replica after a
-//! loss of quorum. In both cases the replica has nothing else to do.
+//! Whichever thread has an input for the orderer also runs it (see [`combiner`](crate::node::combiner)): a
+//! peer's receiver thread for a message, the log thread for a completed write, a client's thread for a
+//! proposal. A run takes everything that has arrived, and merges the proposals into one batch and the reads
+//! into another. It does not wait for a disk or a socket, except to install a snapshot or to rebuild the
+//! replica after a loss of quorum. In both cases the replica has nothing else to do.
 //!
-//! While a log write is in progress, or a round of heartbeats that confirms reads, clients only queue their
+//! While the core waits for a log write, or for heartbeats that confirm reads, clients only queue their
 //! requests. The run that handles the completion then takes all queued requests together. So requests are
 //! batched all the way from the client's connection.
 
@@ -81,7 +81,7 @@ pub struct Driver<C: Core> {
     rebuild: Option<Index>,
 }
 
-/// Runs the core's own thread, which takes over work that other threads leave to it. It also generates the
+/// Runs the core's own thread, which does the work that other threads leave unfinished. It also generates the
 /// core's ticks, unless `has_clock` says that another thread does.
 pub fn run<C: Core>(core: &Combiner<Driver<C>>, has_clock: bool) {
     let mut next = Instant::now() + TICK;
@@ -94,8 +94,8 @@ pub fn run<C: Core>(core: &Combiner<Driver<C>>, has_clock: bool) {
     }
 }
 
-/// Generates ticks for all groups but the first, except quiescent ones, until the member stops. One thread
-/// does this for all of them, because a timer in each group's thread would cause too many wake-ups.
+/// Generates ticks until the member stops. The first group and quiescent groups get no ticks from here. One
+/// thread serves all other groups, because a timer in each group's thread would cause too many wake-ups.
 pub fn run_clock(first: &Replica) {
     let mut turn = 0;
     while !first.is_stopping() {
@@ -218,8 +218,8 @@ impl<C: Core> Driver<C> {
     }
 
     /// Tells the core that a snapshot is ready for a peer, and drops the snapshot unless the core sends it.
-    /// The core's outputs decide this, not its role: under Zab, a candidate sends snapshots to its followers
-    /// before it is the leader.
+    /// This looks at the core's outputs, not at its role, because under Zab a candidate sends snapshots to
+    /// its followers before it is the leader.
     fn offer_image(&mut self, to: NodeId, ready: Input<C::Message>) {
         self.orderer.step(ready, &mut self.outputs);
         let sends_it = |output: &Output<C::Message>| match output {
@@ -311,8 +311,8 @@ impl<C: Core> Driver<C> {
                 entries.last().inspect(|last| replica.committed.store(last.id.index.0, Ordering::SeqCst));
                 self.machine.submit(ApplyInput::Entries(entries));
             }
-            // The read index is applied already, so complete the reads here. The machine would do the same,
-            // but only after its current work.
+            // The read index has already been applied, so complete the reads here. The state machine would do
+            // the same, but only after its current work.
             Output::ReadsConfirmed { ids, index } if replica.applied.load(Ordering::SeqCst) >= index.0 => {
                 replica.reads.complete(ids.into_iter().map(|id| (id.0, true)));
             }
@@ -350,7 +350,7 @@ impl<C: Core> Driver<C> {
         };
         let (done, installed) = crossbeam_channel::bounded(1);
         self.machine.submit(ApplyInput::Install(image, done));
-        // An error means that the installation has failed and the member stops.
+        // An error means that the installation has failed, in which case the member is stopping.
         let _ = installed.recv();
         self.replica.committed.store(id.index.0, Ordering::SeqCst);
     }

@@ -68,8 +68,8 @@ impl<C: Core> ConsensusHandle<C> {
     fn submit_unless(&self, will_run: &AtomicBool, input: Input<C::Message>) {
         let Some(core) = self.core.upgrade() else { return };
         core.enqueue([ConsensusInput::Orderer(input)]);
-        // Read the flag after the input is queued. A run that clears the flag checks the queue again
-        // afterwards, so the input cannot be missed.
+        // Read `will_run` only after the input is queued. The thread that clears this flag checks the queue
+        // again afterwards, so the input cannot be missed.
         if !will_run.load(Ordering::SeqCst) {
             core.run_inline();
         }

@@ -22,8 +22,9 @@ pub trait AnyOrderer: Send + Sync {
 
     fn suspend(&self, is_suspended: bool);
 
-    /// See [`Orderer::rebuild`](quorate_group::Orderer::rebuild). Does nothing unless
-    /// `Orderer::needs_rebuild` is true.
+    /// Makes this replica the only voter, by an entry at `index`: see
+    /// [`Orderer::rebuild`](quorate_group::Orderer::rebuild). Does nothing unless `Orderer::needs_rebuild` is
+    /// true.
     fn rebuild(&self, index: Index);
 
     /// Tells the orderer that ticks may be due.
@@ -46,9 +47,9 @@ pub enum ApplyInput {
     },
     Dropped(Vec<Bytes>, DropReason),
     Ticks(u32),
-    /// Replace the state with this snapshot, and then signal the sender.
+    /// Replace the state with this snapshot, and then signal on the channel.
     Install(Image, crossbeam_channel::Sender<()>),
-    /// Make all that has been applied durable, and then signal the sender.
+    /// Make all that has been applied durable, and then signal on the channel.
     Checkpoint(crossbeam_channel::Sender<()>),
     Stop,
 }
@@ -62,8 +63,9 @@ pub trait AnyMachine: Send + Sync {
     /// Calls `read` under the state's read lock.
     fn lock_shared(&self, read: &mut dyn FnMut(&State<Store>));
 
-    /// Calls `write` under the state's write lock. If `is_saving` is true, the kind first writes to the store
-    /// any state that it keeps elsewhere and that a checkpoint must contain.
+    /// Calls `write` under the state's write lock. A kind may keep some state outside the store. If
+    /// `is_saving` is true, the kind first writes to the store the part of that state that a checkpoint must
+    /// contain.
     fn lock_exclusive(&self, is_saving: bool, write: &mut dyn FnMut(&mut State<Store>));
 
     /// See [`KindHost::answer`](super::apply::KindHost::answer).

@@ -25,8 +25,8 @@ const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 /// groups may need the member's vote to commit its removal.
 const KEYSPACES_GRACE: Duration = Duration::from_secs(5);
 
-/// The delay between two attempts at the linearizable read that precedes a new target membership, and between
-/// two checks of whether all groups have removed this member.
+/// The delay between attempts in two loops. One loop retries a linearizable read of the directory, before a
+/// group gets a new target membership. The other checks whether all groups have removed this member.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Replica {

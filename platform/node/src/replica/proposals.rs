@@ -17,8 +17,8 @@ use super::waiters::{Inbox, Sent, Waiter, Waiters};
 use super::{MAX_REQUESTS, Replica, RequestError};
 use crate::node::entropy;
 
-/// The time allowed for forwarding to a new leader the proposals that the former leader has not accepted. It
-/// begins when the new leader's first entry is applied here.
+/// If a former leader has not accepted some proposals, this is the time allowed for forwarding them to the
+/// new leader. The time begins when the new leader's first entry is applied here.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
 /// New writes are refused while more than this many entries are committed but not applied.
@@ -36,7 +36,7 @@ pub struct Origin {
 pub enum ProposalError {
     /// The command is not in the log, and never will be.
     Refused(RequestError),
-    /// The command may have been committed, or may still be.
+    /// The command may have been committed, or may still be committed later.
     Unknown(RequestError),
 }
 
@@ -55,14 +55,14 @@ pub struct Proposer<T> {
     waiters: Waiters<Proposed<T>>,
 }
 
-/// A reserved request number and waiter, with which one command can be proposed.
+/// A reservation for proposing one command. It holds a request number and the waiter for the outcome.
 pub struct Ticket<'a, T> {
     proposer: &'a Proposer<T>,
     waiter: Waiter<'a, Proposed<T>>,
     deadline: Deadline,
 }
 
-/// A guard that counts a proposal in the gauge of pending proposals until the guard is dropped.
+/// A guard that keeps a proposal counted in the gauge of pending proposals until the guard is dropped.
 struct Pending<'a>(&'a Gauge);
 
 impl<'a> Pending<'a> {
@@ -87,8 +87,8 @@ impl<T> Proposer<T> {
     /// Checks whether a client's write can be accepted now.
     ///
     /// # Errors
-    /// The replica is stopping, its member has been removed, or too many committed entries are waiting to be
-    /// applied.
+    /// Fails if the replica is stopping, if its member has been removed, or if too many committed entries are
+    /// waiting to be applied.
     pub fn check(&self) -> Result<(), RequestError> {
         let replica = &self.replica;
         if replica.is_stopping() || replica.node.removal.is_known() {
@@ -103,11 +103,11 @@ impl<T> Proposer<T> {
     }
 
     /// Reserves a ticket for a proposal. For a command that makes the state grow, `growth` is the number of
-    /// bytes that count against the quota. Such a command first waits as long as too many changes are not yet
-    /// in a checkpoint.
+    /// bytes that count against the quota. If too many changes are not yet saved in a checkpoint, such a
+    /// command first waits for the checkpoints to catch up.
     ///
     /// # Errors
-    /// Too many proposals are in progress, or the checkpoints have not caught up in time.
+    /// Fails if too many proposals are in progress, or if the checkpoints have not caught up by the deadline.
     pub async fn reserve(
         &self,
         growth: Option<u64>,
@@ -122,11 +122,11 @@ impl<T> Proposer<T> {
         Ok(Ticket { proposer: self, waiter, deadline })
     }
 
-    /// Registers a proposal that the caller submits to the orderer itself, as part of a batch. Its outcome
-    /// arrives in `inbox`; pass it to [`result`](Self::result).
+    /// Registers a proposal without submitting it: the caller submits it to the orderer, as part of a batch.
+    /// The outcome arrives in `inbox`, and should be passed to [`result`](Self::result).
     ///
     /// # Errors
-    /// Too many proposals are in progress.
+    /// Fails if too many proposals are in progress.
     pub fn reserve_batched(
         &self,
         bytes: u64,
@@ -141,8 +141,8 @@ impl<T> Proposer<T> {
         Sent { leader: self.replica.leadership.leader().unwrap_or(0), bytes }
     }
 
-    /// Returns the result of a proposal, given how the wait for it ended. Counts a failure in the metrics,
-    /// unless the member is stopping.
+    /// Returns the result of a proposal, given how the wait for it ended. A failure is counted in the
+    /// metrics, unless the member is stopping.
     pub fn result(&self, waited: Waited<Proposed<T>>, deadline: Deadline) -> Proposed<T> {
         let error = match waited {
             Waited::Done(Ok(outcome)) => return Ok(outcome),
@@ -159,7 +159,7 @@ impl<T> Proposer<T> {
         self.waiters.forget(request);
     }
 
-    /// Returns the bytes of the quota that the proposals in progress will take.
+    /// Returns how many bytes of the quota are reserved for the proposals in progress.
     pub fn bytes(&self) -> u64 {
         self.waiters.bytes()
     }
@@ -170,8 +170,8 @@ impl<T> Proposer<T> {
         self.complete_after(outcomes, || {});
     }
 
-    /// Like [`complete`](Self::complete), but calls `act` after the requests' quota bytes are released and
-    /// before any client is answered.
+    /// Like [`complete`](Self::complete), but also calls `act`. The call comes after the requests have
+    /// released their reservations in the quota, and before any client is answered.
     pub fn complete_after(&self, outcomes: impl IntoIterator<Item = (Origin, T)>, act: impl FnOnce()) {
         let own = outcomes.into_iter().filter(|(origin, _)| origin.member == self.replica.member());
         self.waiters.complete_after(own.map(|(origin, outcome)| (origin.request, Ok(outcome))), act);
@@ -192,10 +192,11 @@ impl<T> Proposer<T> {
         self.waiters.next()
     }
 
-    /// Fails the proposals with request numbers below `before` that were probably lost in a leader change.
-    /// Called when a new leader's first entry has been applied. By then, everything that its predecessors
-    /// have committed is applied, too. A proposal that was sent to a predecessor and is not applied by then
-    /// is probably lost: its client gets an error without waiting for the request timeout.
+    /// Fails the proposals that were probably lost in a leader change. Only request numbers below `before`
+    /// are affected. This is called when a new leader's first entry has been applied. By then, everything
+    /// that earlier leaders have committed is applied, too. So if a proposal was sent to an earlier leader
+    /// and is still not applied, it is probably lost. Its client gets an error without waiting for the
+    /// request timeout.
     ///
     /// But a leader that has transferred its leadership tells the sender which proposals it has not accepted,
     /// and the sender proposes those again. So this function waits for a short grace period, and then
@@ -226,7 +227,7 @@ impl<T> Proposer<T> {
 }
 
 impl<T> Ticket<'_, T> {
-    /// Returns the origin that the entry must name.
+    /// Returns the `Origin` that the caller must encode in the proposed entry.
     pub fn origin(&self) -> Origin {
         Origin { member: self.proposer.replica.member(), request: self.waiter.number() }
     }

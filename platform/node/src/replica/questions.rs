@@ -18,7 +18,7 @@ impl Replica {
     /// Sends a question to the leader. If this member leads, `here` answers it.
     ///
     /// # Errors
-    /// No leader has answered by the deadline, or the group stops.
+    /// Fails if no leader has answered by the deadline, or if the group stops.
     pub async fn ask_leader(
         &self,
         ask: &PeerRequest,

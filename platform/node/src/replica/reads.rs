@@ -18,7 +18,7 @@ impl Replica {
     /// Waits until a read of this member's state is linearizable.
     ///
     /// # Errors
-    /// The read could not be confirmed.
+    /// Fails if the read cannot be confirmed by the deadline.
     pub async fn confirm_read_by(&self, deadline: Deadline) -> Result<(), RequestError> {
         let waiter = self.reads.register(0).ok_or(RequestError::Overloaded)?;
         let begun = now_ms();
@@ -29,8 +29,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns true if this member has applied again all entries that it had applied before its restart.
-    /// Until then, its state may be older than what clients have seen.
+    /// Returns true if this member has reapplied all entries that it had applied before its restart. Until
+    /// then, its state may be older than what clients have seen.
     pub fn has_caught_up(&self) -> bool {
         match self.first {
             None => self.node.readiness.is_set(),
@@ -43,7 +43,7 @@ impl Replica {
     /// does not wake thousands of quiescent groups.
     ///
     /// # Errors
-    /// The group has no majority, for example.
+    /// Fails if, for example, the group has no majority.
     pub async fn catch_up(&self) -> Result<(), RequestError> {
         if self.has_caught_up() { Ok(()) } else { self.confirm_read().await }
     }
@@ -58,7 +58,7 @@ impl Replica {
     /// `Waited::Done(true)` means that the read was confirmed.
     ///
     /// # Errors
-    /// The read could not be confirmed.
+    /// Fails if the read was not confirmed.
     pub fn read_result(&self, waited: Waited<bool>, deadline: Deadline) -> Result<(), RequestError> {
         let error = match waited {
             Waited::Done(true) => return Ok(()),

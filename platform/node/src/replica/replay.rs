@@ -35,8 +35,10 @@ pub struct Replay<'a> {
 }
 
 impl Replay<'_> {
+    /// Applies the log to the state, and passes the result to `finish`.
+    ///
     /// # Errors
-    /// The state or an entry is not valid for this kind of group, or the disk fails.
+    /// Fails if the state or an entry is not valid for this kind of group, or if the disk fails.
     pub fn run<K: Kind<State: Replicated<Storage = Store>>>(self, kind: K) -> ReplayResult {
         let mut state: K::State = self.files.restore(self.store)?;
         apply_log(kind, &mut state, self.recovered)?;

@@ -20,8 +20,8 @@ use std::time::Duration;
 /// The length of a tick.
 pub const TICK: Duration = Duration::from_millis(10);
 
-/// A group other than the first gets this many ticks at once while it has a leader, so that it is
-/// woken less often.
+/// While a group has a leader, it gets its ticks in batches of this size, so that it is woken less often.
+/// This does not apply to the first group.
 pub const TICKS_OF_KEYSPACE: u32 = 5;
 
 /// The maximum number of ticks processed at once without leases.
@@ -51,8 +51,8 @@ impl Ticks {
         Ticks { next_at: now() + TICK, leases, max }
     }
 
-    /// Returns the number of ticks to process before the current inputs. `woken` means that the core's thread
-    /// was woken by its timer.
+    /// Returns the number of ticks to process before the current inputs. `woken` is true if the consensus
+    /// thread was woken by its timer.
     pub fn due(&mut self, woken: bool) -> u32 {
         match woken || self.leases {
             true => self.due_at(now()),

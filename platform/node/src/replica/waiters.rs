@@ -43,7 +43,7 @@ impl<T> Inbox<T> {
     }
 }
 
-/// Arrivals for an inbox.
+/// An inbox, and the outcomes to deliver to it.
 type Delivery<T> = (Arc<Inbox<T>>, Vec<Arrival<T>>);
 
 #[derive(Debug)]
@@ -62,7 +62,7 @@ pub struct Sent {
 }
 
 impl From<u64> for Sent {
-    /// Describes a request to `leader` that takes none of the quota.
+    /// Describes a request that is sent to `leader` and uses none of the storage quota.
     fn from(leader: u64) -> Self {
         Sent { leader, bytes: 0 }
     }
@@ -75,7 +75,7 @@ pub struct Waiters<T> {
     closed: AtomicBool,
     /// The waiting requests, by number.
     waiting: Mutex<HashMap<u64, (Sent, Client<T>)>>,
-    /// The sum of the quota bytes in `waiting`.
+    /// The total number of bytes that the requests in `waiting` will count against the quota.
     bytes: AtomicU64,
 }
 
@@ -147,7 +147,7 @@ impl<T> Waiters<T> {
         Some(client)
     }
 
-    /// Returns the bytes of the quota that the requests in progress will take.
+    /// Returns the number of bytes that the requests in progress will count against the storage quota.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -206,7 +206,7 @@ impl<T> Waiters<T> {
 }
 
 impl<T> Client<T> {
-    /// Tells the client that the member stops. A task learns this when its sender is dropped.
+    /// Tells the client that the member is stopping. A `Client::Task` learns this when its sender is dropped.
     fn stop(self, number: u64) {
         if let Client::Batched(inbox) = self {
             inbox.put(&mut vec![(number, None)]);

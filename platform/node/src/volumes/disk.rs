@@ -58,7 +58,7 @@ impl Disk {
     }
 
     pub async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
-        // Log an error only if the block still counts as stored, which it stops doing after a failed read. So
+        // Log an error only if the block still counts as stored. After a failed read it no longer does. So
         // each unreadable block is logged once, and nothing is logged if the whole folder is gone.
         let is_news = self.has_block(block);
         let read = self.run(move |folder| folder.blocks.read(block.to_key(), offset, length)).await?;

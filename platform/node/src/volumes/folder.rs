@@ -24,12 +24,13 @@ use quorate_wal::{Disk, RealDisk};
 use crate::node::identity::Identity;
 use quorate_config::Config;
 
-/// The file in the data directory that has the copy of the folder's label.
+/// The name of the file in the data directory that holds the copy of the folder's label.
 const COPY: &str = "files-label";
 
 /// How often the generation counter in the label is incremented while blocks are written. If the data
-/// directory is restored from a backup, its copy of the label has a lower counter than the folder. The
-/// difference reveals that the data directory is outdated, unless the backup is younger than this interval.
+/// directory is restored from a backup, its copy of the label has a lower counter than the folder's label.
+/// The difference reveals that the data directory is outdated, unless the backup is more recent than the last
+/// increment.
 const GENERATION_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The delay before packs that failed to load are tried again. It doubles up to `MAX_RELOAD_INTERVAL`,
@@ -51,7 +52,8 @@ pub enum FolderError {
 pub struct Known {
     pub directory: Arc<Directory>,
     pub members: Arc<Members>,
-    /// Whether a linearizable read since the member's start has confirmed that both fields are current.
+    /// True if `directory` and `members` have been confirmed as current by a linearizable read since the
+    /// member started.
     pub is_confirmed: bool,
 }
 
@@ -119,7 +121,7 @@ impl Folder {
     /// Checks whether the folder would be refused, without changing anything.
     ///
     /// # Errors
-    /// The folder is refused.
+    /// Returns `FolderError::Refused` if the folder would be refused.
     pub fn preview(&self, known: &Known) -> Result<(), FolderError> {
         match self.judge(known) {
             Ok((Verdict::Refuse(refusal), _)) => Err(self.refused(refusal)),
@@ -130,7 +132,7 @@ impl Folder {
     /// Runs the first [check](Self::check).
     ///
     /// # Errors
-    /// The folder is missing, belongs to another member, or is in use.
+    /// Fails if the folder is missing, belongs to another member, or is in use.
     pub fn open(&self, known: &Known) -> Result<(), FolderError> {
         match self.maintain(&mut self.state.lock(), known) {
             Err(error @ FolderError::Undecided { .. }) => {
@@ -151,7 +153,7 @@ impl Folder {
     /// that can be read or written has changed.
     ///
     /// # Errors
-    /// The folder has turned out not to be this member's, so the member must stop.
+    /// Fails if the folder turns out not to be this member's. The member must then stop.
     pub fn check(&self, known: &Known) -> Result<bool, FolderError> {
         let mut state = self.state.lock();
         let (had_failed, had_left_out) = (self.has_failed(), state.left_out.is_some());
@@ -252,8 +254,8 @@ impl Folder {
         Ok(label)
     }
 
-    /// Decides whether the folder is this member's. Also returns whether both the folder and the data
-    /// directory already have the label that the verdict names.
+    /// Decides whether the folder is this member's. The returned `bool` is true if the verdict's label is
+    /// already stored in both the folder and the data directory.
     fn judge(&self, known: &Known) -> Result<(Verdict, bool), BlockError> {
         // If the copy of the label is damaged, use a blank label with this member's id. The copy's existence
         // still shows that this member has had a folder.
@@ -330,7 +332,7 @@ impl Folder {
     /// Prepares for writing a block. Call it before each write.
     ///
     /// # Errors
-    /// The block must not be written.
+    /// Fails if the label cannot be updated. The block must then not be written.
     pub fn begin_write(&self) -> Result<(), BlockError> {
         if !self.has_generation.load(Ordering::Acquire) {
             let mut state = self.state.lock();

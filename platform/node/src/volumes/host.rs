@@ -1,4 +1,4 @@
-//! The member as the [`Host`] of its volumes.
+//! Implements [`Host`] for a member, so that the member can run its volumes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -66,7 +66,7 @@ pub struct VolumeHost {
 }
 
 impl VolumeHost {
-    /// Creates the volumes with this member as their host.
+    /// Creates this member's `Volumes`, with a `VolumeHost` as their host.
     pub fn volumes(cluster: &Arc<Cluster>, runtime: &Handle, folder: &Arc<Folder>) -> Volumes {
         let host = Arc::new_cyclic(|own| VolumeHost {
             own: own.clone(),

@@ -1,4 +1,4 @@
-//! Checks the [`Folder`] once a second, and gives the object store its id.
+//! Checks the [`Folder`] of this member's blocks once a second, and assigns an id to the object store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,13 @@ use crate::cluster::Cluster;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Checks the folder until the member stops.
+/// Checks the folder of blocks periodically, until the member stops.
 pub async fn watch_folder(cluster: Arc<Cluster>, folder: Arc<Folder>, volumes: Volumes) {
     let mut is_confirmed = false;
     loop {
-        // To decide who owns the folder, `check` may need a directory that a linearizable read has confirmed
-        // as current. An undecided folder counts as failed, so only a failed folder needs that read.
+        // To decide who owns the folder, `check` may need an up-to-date cluster directory, which takes a
+        // linearizable read. A folder with an undecided owner counts as failed, so only a failed folder needs
+        // that read.
         is_confirmed = is_confirmed || (folder.has_failed() && cluster.first.confirm_read().await.is_ok());
         let Some(known) = known(&cluster, is_confirmed) else { return };
         let checked = Arc::clone(&folder);
@@ -30,8 +31,8 @@ pub async fn watch_folder(cluster: Arc<Cluster>, folder: Arc<Folder>, volumes: V
     }
 }
 
-/// Gives the object store an id, and returns once it has one. If this member is the leader, it proposes the
-/// random `id` as soon as there are volumes and the cluster's level allows the command.
+/// Gives the object store an id, and returns once the store has one. If this member is the leader, it
+/// proposes the random `id` as soon as there are volumes and the cluster's level allows the command.
 pub async fn identify_store(cluster: Arc<Cluster>, id: u64) {
     let command = Command::Keyspace(DirectoryChange::IdentifyStore { id });
     loop {

@@ -1,5 +1,5 @@
-//! Damage of a stopped member's state files: after any flipped bit, misplaced page or missing file, an opened
-//! store has exactly the data that was written, or reports damage.
+//! Damages the state files of a stopped member by flipping a bit, misplacing a page or removing a file. When
+//! the store is opened, it must either have exactly the data that was written, or report the damage.
 
 use std::fs;
 use std::io::Error;
@@ -167,8 +167,9 @@ fn damage_of_real_files_is_detected() {
     assert!(Store::open(&dir, &options()).err().is_some_and(|error| error.is_damage()), "missing");
 }
 
-/// A crash between activating a new generation and deleting the old one leaves both files. Whichever bit of
-/// `CURRENT` is then flipped, the store must not open the old generation.
+/// The file `CURRENT` names the active generation of the state file. A crash between activating a new
+/// generation and deleting the old one leaves the files of both. Whichever bit of `CURRENT` is then flipped,
+/// the store must not open the old generation.
 #[test]
 fn a_flipped_bit_does_not_select_another_generation() {
     let home = tempfile::tempdir().unwrap();
@@ -196,7 +197,7 @@ fn a_flipped_bit_does_not_select_another_generation() {
 }
 
 /// Removes a record or a lease directly from the file. All remaining checksums are valid, so only the stored
-/// tally can reveal the loss.
+/// totals (`Tally`) can reveal the loss.
 #[test]
 fn missing_records_are_detected() {
     let (good, _) = stopped();
@@ -227,7 +228,7 @@ fn missing_records_are_detected() {
     }
 }
 
-/// A disk that makes the engine panic.
+/// A disk that makes the storage engine panic.
 #[derive(Debug)]
 struct Trap(Disk);
 

@@ -1,5 +1,5 @@
-//! Errors that ordinary damage does not cause: files and images with valid checksums and invalid content, and
-//! directories in which a file or folder is in the way of one that the store needs.
+//! Tests of errors that ordinary damage does not cause. In some, a file or image has valid checksums but
+//! invalid content. In others, a stray file or folder occupies a path that the store needs.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -93,8 +93,8 @@ fn a_missing_table_is_detected() {
     }
 }
 
-/// Stores a lease with a wrong checksum, one with a valid checksum but too short a value, and an empty one.
-/// Each must be reported as damage.
+/// Stores three damaged leases: one has a wrong checksum, one has a valid checksum but a value that is too
+/// short, and one is empty. Each must be reported as damage.
 #[test]
 fn a_damaged_lease_is_never_returned() {
     for value in [sealed(8, &60i64.to_le_bytes()), sealed(7, &[60]), vec![]] {
@@ -120,7 +120,7 @@ fn lease(id: i64) -> Vec<u8> {
     [id.to_le_bytes(), 60i64.to_le_bytes()].concat()
 }
 
-/// Images from a faulty sender: each block arrives as it was sent, but the whole is not a valid image.
+/// Images from a faulty sender: each chunk arrives intact, but together the chunks are not a valid image.
 #[test]
 fn an_invalid_image_is_refused() {
     let begin = image::encode(&Model::default()).remove(0);

@@ -66,17 +66,17 @@ fn a_flipped_bit_after_a_crash_does_not_restore_an_old_commit() {
     let expected = contents(&store);
     let good = disk.after_power_cut(|| false).bytes();
     let mut noticed = 0;
-    // Flip a sample of the header's bits, and one bit in a sample of the pages' non-zero bytes.
+    // Flip one bit at a time: each bit of every third header byte, then one bit of some non-zero page bytes.
     let header = (0..320).step_by(3).flat_map(|at| (0..8).map(move |bit| (at, bit)));
     let used = (4096..good.len()).filter(|at| good[*at] != 0).step_by(997).map(|at| (at, at % 8));
     for (at, bit) in header.chain(used) {
         let mut bytes = good.clone();
         bytes[at] ^= 1 << bit;
         match Store::with_backend("disk", Disk::with_bytes(bytes), &options()) {
-            // One bit of the header selects which of redb's last two commits is current. It has no checksum.
-            // Flipping it does restore the whole previous checkpoint, so the test allows that. If the log has
-            // purged the entries after that checkpoint, the host notices the gap between state and log, and
-            // treats the state as damaged.
+            // One bit of the header selects which of redb's last two commits is current, and no checksum
+            // covers that bit. Flipping it restores the whole previous checkpoint, so the test allows this
+            // result. If the log has purged the entries after that checkpoint, the host notices the gap
+            // between state and log, and treats the state as damaged.
             Ok(store) if (at, bit) == (9, 0) => assert!(past.contains(&contents(&store))),
             Ok(store) => assert_eq!(contents(&store), expected, "byte {at}, bit {bit}"),
             Err(_) => noticed += 1,
@@ -199,8 +199,8 @@ fn a_file_shrinks_unless_it_is_read() {
     assert_eq!(contents(&restarted), expected);
 }
 
-/// Makes `shrink` fail at its first write, in the next run at its second, and so on. Then the power is cut,
-/// and the disk keeps all unsynced writes, none of them, or every second one.
+/// Makes `shrink` fail at each of its writes in turn. After each failure the power is cut, and the disk keeps
+/// all unsynced writes, none of them, or every second one.
 #[test]
 fn a_file_that_fails_to_shrink_loses_nothing() {
     for after in 0.. {
@@ -231,8 +231,8 @@ fn an_interrupted_snapshot_is_deleted() {
     let mut model = Model::default();
     fill(&mut model, 2, 5000);
     let blocks = image::encode(&model);
-    // Abandon a new generation in three ways: drop its writer, leave half-written files as a killed process
-    // would, and finish one without making it current. None of them may remain after the next open.
+    // Abandon a new state file in three ways: drop its writer, leave half-written files as a killed process
+    // would, and finish the file without making it current. No such file may remain after the next open.
     let mut writer = ImageWriter::create(dir.path(), &options()).unwrap();
     writer.write(&blocks[0]).unwrap();
     assert_eq!(writer.meta(), Some(&model.meta));

@@ -47,8 +47,8 @@ fn cut(blocks: &[Bytes], sizes: &[usize]) -> Vec<Bytes> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
-    /// An image has the same bytes whether it is streamed from a file or encoded in memory. However it is
-    /// split into pieces, it restores the same state, both in a file and in memory.
+    /// An image has the same bytes whether it is streamed from a file or encoded in memory. No matter how it
+    /// is split into pieces, it restores the same state, both in a file and in memory.
     #[test]
     fn an_image_restores_the_state(model in model(), sizes in vec(1usize..400_000, 1..4)) {
         let mut store = store_of(&model);
@@ -67,7 +67,7 @@ proptest! {
             writer.write(piece).unwrap();
         }
         prop_assert_eq!(writer.finish().unwrap().meta, model.meta.clone());
-        // Without a `CURRENT` file, `open` uses the only generation in the directory.
+        // No `CURRENT` file names the state file to use, so `open` uses the only one in the directory.
         prop_assert_eq!(contents(&Store::open(dir.path(), &options()).unwrap()), model);
     }
 
@@ -197,8 +197,8 @@ fn stream_errors_differ_from_disk_errors() {
     );
 }
 
-/// A leader that loses a connection may send the image again while the first is still on its way. So
-/// installing the first image must not delete the second.
+/// A leader that loses a connection may send the image again while the first copy is still on its way. So
+/// installing the first copy must not delete the second.
 #[test]
 fn installing_an_image_leaves_another_that_arrives_meanwhile() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! Tests that new records can reuse the revisions of discarded ones, as when a snapshot is loaded again.
+//! Tests that new records can reuse the revisions of discarded records, as happens when a snapshot is loaded
+//! again.
 
 use quorate_kv::{Meta, Revision, Storage};
 use quorate_storage::Store;
@@ -23,7 +24,7 @@ fn discarded_records_are_replaced_in_one_checkpoint() {
     let before = contents(&store);
     assert_eq!(before.records.len(), 250);
     drop(store);
-    // Opening verifies the stored tally against all records.
+    // With `verify`, opening checks the stored counts and checksum total against all records.
     let store =
         Store::open(directory.path(), &quorate_storage::Options { verify: true, ..options() }).unwrap();
     assert_eq!(contents(&store), before);

@@ -1,5 +1,5 @@
-//! Tests with certificates of version 1, made from newer ones by removing the newer fields and signing the
-//! rest again.
+//! Tests with X.509 certificates of version 1. Each is made from a certificate of a later version, by
+//! removing the newer fields and signing the rest again.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ fn below(issuer: &Issuer, params: CertificateParams) -> Issuer {
     CertifiedIssuer::signed_by(params, key(), issuer).expect("a certificate")
 }
 
-/// Returns the same certificate in version 1.
+/// Returns the same certificate, converted to X.509 version 1.
 fn version_1(certificate: &CertificateDer<'_>, issuer: &KeyPair) -> CertificateDer<'static> {
     let sequence = |elements: &[Vec<u8>]| {
         yasna::construct_der(|writer| {

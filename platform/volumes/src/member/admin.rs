@@ -8,11 +8,11 @@ use crate::error::Error;
 use crate::message::{Health, Report, Request, Response};
 use crate::tasks::within;
 
-/// The interval at which a member is asked whether it is done.
+/// The interval at which a member is asked whether it has finished an operator's command.
 const POLL_MS: u64 = 100;
 
 impl Volumes {
-    /// Returns the report of every voter, by id; `None` for a voter that does not answer.
+    /// Returns each voter's id with its report, or with `None` if the voter does not answer.
     pub async fn reports(&self) -> Vec<(u64, Option<Report>)> {
         self.ask_all(&Request::Report).await
     }
@@ -23,8 +23,8 @@ impl Volumes {
         answers.into_iter().map(|(member, answer)| (member, report_in(answer))).collect()
     }
 
-    /// Returns the report and the health of every voter, by id. Below level 6, other members send only a
-    /// report. If `limit_ms` is given, it limits the wait for each member.
+    /// Returns each voter's id with its `Report` and its `Health`. Below cluster level 6, other members send
+    /// no `Health`. If `limit_ms` is given, it limits the wait for each member.
     ///
     /// A member that has missed blocks of an upload, and has not received the hint yet, reports too few
     /// missing blocks. [`Health::is_counted`] is set to false for such a member.
@@ -63,7 +63,7 @@ impl Volumes {
         answers.into_iter().map(|(member, answer)| (member, report_in(answer))).collect()
     }
 
-    /// Sends a request to all voters at once, and returns their answers by id.
+    /// Sends a request to all voters at once, and returns each voter's id with its answer.
     async fn answers(&self, request: &Request, limit_ms: Option<u64>) -> Vec<(u64, Result<Response, Error>)> {
         let call = |member| (self.host.call(member, request.clone()), limit_ms.map(|ms| self.host.sleep(ms)));
         let ask = |member| (member, self.is_alive(member).then(|| call(member)));
@@ -81,7 +81,7 @@ impl Volumes {
     }
 
     /// Sends a request to all members, and waits until each is done, has restarted or no longer answers.
-    /// `is_done` gets a member's report from the time of the request, and its latest report.
+    /// `is_done` gets two reports of a member: the one from the time of the request, and the latest one.
     async fn run_everywhere(&self, request: &Request, is_done: fn(&Report, &Report) -> bool) {
         for (member, asked) in self.ask_all(request).await {
             let Some(asked) = asked else { continue };

@@ -25,7 +25,7 @@ struct Section {
     length: u32,
 }
 
-/// See the [module](self).
+/// A read of a byte range from a sequence of blobs. See the [module](self).
 pub struct Download {
     volumes: Volumes,
     owner: u32,
@@ -38,12 +38,13 @@ pub struct Download {
     max_section_bytes: u32,
     /// Members that have left a read of this download unanswered. They are asked last.
     silent: BTreeSet<u64>,
-    /// When the download began, or last asked for its blobs to be kept.
+    /// When the download began, or when it last asked the members to keep its blobs.
     retained_ms: u64,
 }
 
 impl Volumes {
-    /// Starts a download of a range of the blobs' concatenation. The range is clamped to their size.
+    /// Starts a download of a byte range of the concatenated `blobs`. The range is clamped to their total
+    /// size.
     pub fn download(&self, owner: u32, blobs: &[Blob], range: Range<u64>) -> Download {
         Download {
             volumes: self.clone(),
@@ -68,7 +69,8 @@ impl Download {
     /// Returns the next bytes, which are never empty, or `None` at the end.
     ///
     /// # Errors
-    /// [`Error::Unreadable`]. The method must not be called again after that.
+    /// Returns [`Error::Unreadable`] if a block cannot be read from any member. The method must not be called
+    /// again after that.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         self.retain_blobs();
         while self.asked.len() < self.max_asked
@@ -135,8 +137,8 @@ impl Volumes {
             (
                 member != own || !has_own,
                 silent.contains(&member) || self.is_suspected(member),
-                // If this member has no sound copy, it comes after the other responsive members. It is still
-                // asked, because it may have a copy that failed an earlier read, and no other may be left.
+                // If this member has no known good copy, it comes after the other responsive members. It is
+                // still asked: it may have a copy that once failed to be read, and that may be the last copy.
                 member == own,
                 !volume.is_held_by(member),
                 volume.joining.contains(&member),

@@ -31,10 +31,11 @@ const WINDOW: usize = 4;
 const LIST_TIMEOUT_MS: u64 = 20_000;
 
 impl Volumes {
-    /// Fetches the missing blocks of `answering`, the owners that have answered in this round.
+    /// Fetches the missing blocks of `answering`, the owners that have answered in this round of repair.
     ///
     /// # Errors
-    /// Some blocks are still missing, or some owners do not answer. The text gives the reason.
+    /// Fails if some blocks are still missing, or if some owners do not answer. The error's text gives the
+    /// reason.
     pub(super) async fn fill(&self, rounds: &mut Rounds, answering: Vec<OwnerHandle>) -> Result<(), String> {
         let volumes: Vec<u32> = rounds.volumes.keys().copied().collect();
         // Count the missing blocks before fetching any, so that the operator can see the progress.
@@ -126,8 +127,9 @@ impl Volumes {
         self.state(|state| state.complete = complete);
     }
 
-    /// If this member is joining volume `id`, fetches all blocks of `owner` that the volume's other members
-    /// have. This is for an owner that does not answer. Leaving members are asked only if they are alive.
+    /// If this member is joining volume `id`, fetches every block of `owner` that the volume's other members
+    /// have. Used when the owner does not answer, and so cannot list its blobs. Leaving members are asked
+    /// only if they are alive.
     async fn copy_unlisted(&self, id: u32, owner: u32) -> Result<(), Error> {
         let own = self.host.member();
         let Some(volume) = self.volume(id).filter(|volume| volume.joining.contains(&own)) else {
@@ -187,7 +189,8 @@ impl Volumes {
     }
 }
 
-/// A cursor that reads, page by page, the blocks of an owner's committed blobs in some volumes.
+/// A cursor over the blocks of an owner's committed blobs. It reads them page by page, and only for the given
+/// volumes.
 pub(super) struct Listed<'a> {
     volumes: &'a [u32],
     after: Option<BlobId>,
@@ -215,7 +218,7 @@ impl<'a> Listed<'a> {
         Some(blobs.into_iter().flat_map(blocks_of).collect())
     }
 
-    /// Returns the blocks of the next page that this member lacks.
+    /// Reads the next page, and returns those of its blocks that this member lacks.
     async fn next_missing(&mut self, owner: &mut OwnerHandle, member: &Volumes) -> Option<Vec<BlockId>> {
         let mut blocks = self.next(owner).await?;
         blocks.retain(|block| !member.host.has_block(*block));

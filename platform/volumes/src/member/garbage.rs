@@ -25,15 +25,16 @@ const PAGE_BLOCKS: usize = 4096;
 
 const GRACE_EPOCHS: u32 = 2;
 
-/// The blobs on this disk that their owner did not list at the last check. Maps (owner, blob) to the owner's
-/// epoch when the blob was first found unlisted.
+/// The blobs on this disk that their owner did not list at the last check. Maps (owner, blob) to the epoch
+/// that the owner had when the blob was first found to be unlisted.
 pub(super) type Unlisted = BTreeMap<(u32, BlobId), u32>;
 
 impl Volumes {
     /// Removes the garbage of the owners in `of`, and all blocks of deleted owners.
     ///
     /// # Errors
-    /// An owner does not answer, or the disk fails to remove blocks. The text says which.
+    /// Fails if an owner does not answer, or if blocks cannot be removed from the disk. The error's text says
+    /// which of the two happened.
     pub(super) async fn remove_garbage(
         &self,
         of: Vec<&mut OwnerHandle>,
@@ -79,8 +80,8 @@ impl Volumes {
         result
     }
 
-    /// Returns the next page of local blocks whose owner `is_wanted`, ordered by owner, and advances `from`.
-    /// Returns `None` at the end.
+    /// Returns the next page of local blocks, ordered by owner, and advances `from`. Includes a block only if
+    /// `is_wanted` accepts its owner. Returns `None` at the end.
     fn page_of(&self, from: &mut Option<BlockId>, is_wanted: impl Fn(u32) -> bool) -> Option<Vec<BlockId>> {
         let mut first = self.host.blocks((*from)?, 1).pop()?;
         while !is_wanted(first.bucket) {

@@ -1,4 +1,4 @@
-//! The failure detector of the volumes, and the hints to members that uploads have left out.
+//! The failure detector of the volumes. It also sends hints to the members that an upload has skipped.
 //!
 //! A member that hangs stays connected, so every request to it would wait for a timeout. Members therefore
 //! send each other a heartbeat twice a second, over the same path as requests.
@@ -117,8 +117,8 @@ impl Volumes {
     }
 
     /// Waits for the answer to a request that may be repeated elsewhere. Fails with [`Error::OutcomeUnknown`]
-    /// as soon as the member becomes suspected. If the member was suspected before the call, this waits for
-    /// its answer: a caller asks such a member only as a last resort.
+    /// as soon as the member is suspected of hanging. If the member was already suspected before the call,
+    /// the function keeps waiting, because a caller asks such a member only as a last resort.
     pub async fn unless_suspected<T, E: From<Error>>(
         &self,
         member: u64,

@@ -1,8 +1,8 @@
-//! Finds the blobs that cannot be read whole, because no running member has one of their blocks.
+//! Finds the blobs that cannot be read whole, because one of their blocks is on no running member.
 //!
-//! The replicas of a volume are first asked which blocks they lack, which they can answer without reading
-//! their disks. Only a block that none of them confirms is then read from all members, as a download would
-//! read it.
+//! The replicas of a volume are first asked which blocks they lack. They can answer that without reading
+//! their disks. Only if no replica confirms that it has a block is the block read from all members, as in a
+//! download.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ use crate::message::{Request, Response};
 const BATCH_BLOCKS: usize = 4096;
 
 impl Volumes {
-    /// Returns the blobs among `blobs` with at least one block that no running member can read.
+    /// Returns the ids of those `blobs` that have a block which no running member can read.
     pub async fn unreadable(&self, owner: u32, blobs: impl Iterator<Item = Blob>) -> BTreeSet<BlobId> {
         let mut by_volume: BTreeMap<u32, Vec<Blob>> = BTreeMap::new();
         for blob in blobs {

@@ -35,8 +35,8 @@ impl Volumes {
     /// Hands over the blocks of all volumes of which this member is no longer a replica.
     ///
     /// # Errors
-    /// This member still has blocks of volumes of which it is not a replica. The text gives the reason for
-    /// the last such volume.
+    /// Fails if some blocks could not be handed over. If several volumes fail, the error is that of the last
+    /// one.
     pub(super) async fn hand_over_all(&self) -> Result<(), String> {
         let (mut next, mut result) = (Some(0), Ok(()));
         while let Some(first) = next.and_then(|id| self.host.blocks(BlockId::first_of(id), 1).pop()) {
@@ -98,7 +98,8 @@ impl Volumes {
         Ok(())
     }
 
-    /// Sends a replica the blocks that it lacks. On success it has confirmed all of `blocks`.
+    /// Sends a replica the blocks that it lacks. On success, the replica has confirmed that it has all of
+    /// `blocks`.
     pub(super) async fn supply(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
         let Response::Blocks(lacking) = self.ask(member, Request::Lacks(blocks.into())).await? else {
             return Err(Error::Unavailable);
@@ -114,8 +115,9 @@ impl Volumes {
         Ok(())
     }
 
-    /// Like `supply`, for the only remaining replica. Also reads its copies, because one may have undetected
-    /// damage. A failed read makes the replica count that block as missing, so the next attempt sends it.
+    /// Like `supply`, for the only remaining replica. Also reads the replica's copies, in case one has
+    /// undetected damage. After a failed read the replica counts that block as missing, so the next attempt
+    /// sends the block.
     pub(super) async fn supply_last(&self, member: u64, blocks: &[BlockId]) -> Result<(), Error> {
         self.supply(member, blocks).await?;
         self.verify_at(member, blocks).await
@@ -139,9 +141,9 @@ impl Volumes {
         }
     }
 
-    /// Ends the moves whose members have done their part. A leaving member that is down or hangs is not
-    /// waited for: it may be dead, and the new replicas have all blocks that the owners list. If it comes
-    /// back, it hands over its blocks then.
+    /// Settles each move whose members have all done their part. It does not wait for a leaving member that
+    /// is down or hangs: that member may be dead, and the new replicas have all blocks that the owners list.
+    /// If the member comes back, it hands over its blocks then.
     pub(super) async fn settle_moves(&self) {
         let directory = self.host.directory();
         let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);

@@ -20,7 +20,8 @@ pub(super) struct OwnerHandle {
     owner: Option<Box<dyn Owner>>,
 }
 
-/// Returns the kind, the name without its prefix, and the id of every owner.
+/// Returns the kind, name and id of every owner. The name lacks the prefix that the directory adds for the
+/// kind.
 pub(super) fn owners_in(directory: &Directory) -> impl Iterator<Item = (GroupKind, &str, u32)> {
     let kinds = GroupKind::ALL.into_iter().filter(|kind| kind.owns_blobs());
     kinds.flat_map(|kind| directory.of_kind(kind).map(move |(name, entry)| (kind, name, entry.id)))
@@ -40,7 +41,8 @@ impl Volumes {
 }
 
 impl OwnerHandle {
-    /// Returns the owner's count of changes, if the cluster's level supports it, and its epoch.
+    /// Returns the owner's count of changes, and its epoch. The count is `None` if the cluster's level is too
+    /// low to support it.
     pub async fn changes(&mut self, level: u32) -> Result<(Option<u64>, u32), Error> {
         if level < CHANGES_LEVEL {
             return Ok((None, self.owner()?.epoch().await?));

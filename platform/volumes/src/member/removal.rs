@@ -30,33 +30,33 @@ use crate::tasks::within;
 /// member that needs more time must be drained first.
 const TIMEOUT_MS: u64 = 3_000;
 
-/// How long a member that has agreed to its removal accepts no blocks, unless it is told earlier that it
-/// stays. This is much longer than a membership change may take.
+/// How long a member refuses blocks after it has agreed to its removal, unless the removal is cancelled
+/// earlier. This is much longer than a membership change may take.
 const PAUSE_MS: u64 = 60_000;
 
 /// The number of blocks that are confirmed at a time.
 const PAGE_BLOCKS: usize = 4096;
 
-/// The result of `secure_blocks_of`: the member may now be removed. If the removal then certainly fails, pass
-/// this value to [`Volumes::cancel_removal`].
+/// The result of `secure_blocks_of`: the member may now be removed. If the removal is then known to have
+/// failed, pass this value to [`Volumes::cancel_removal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Removal {
     member: u64,
-    /// The id of this attempt at removal, if the member was asked to stop accepting blocks.
-    /// Cancelling needs it.
+    /// The id of this attempt at removal, if the member was asked to stop accepting blocks. The id is needed
+    /// to cancel the removal.
     attempt: Option<u64>,
-    /// The number of blocks that no other answering member has; `None` if they could not be counted in
-    /// time.
+    /// The number of the member's blocks for which no other member has confirmed a copy; `None` if the blocks
+    /// could not be counted in time.
     pub blocks_without_copy: Option<u64>,
 }
 
 impl Volumes {
-    /// Makes sure that the cluster can do without a member's blocks. Call it before the member's removal is
+    /// Makes sure that the cluster can do without a member's blocks. Call this before the member's removal is
     /// proposed.
     ///
     /// # Errors
-    /// [`Error::Unconfirmed`]: the member answers, and the replicas that stay have not confirmed its blocks
-    /// in time.
+    /// Returns [`Error::Unconfirmed`] if the member is alive, but the remaining replicas do not confirm in
+    /// time that they have its blocks.
     pub async fn secure_blocks_of(&self, member: u64) -> Result<Removal, Error> {
         self.host.confirm_directory().await?;
         let safe = Removal { member, attempt: None, blocks_without_copy: Some(0) };
@@ -123,8 +123,8 @@ impl Volumes {
         self.host.confirm_directory().await?;
         let disk = self.host.disk();
         // The loop below covers only the blocks that the disk lists. A disk that has failed, or could not
-        // load all its packs, may hold more. In that case, also require that every block which the owners
-        // list in this member's volumes has a copy elsewhere.
+        // load all its pack files, may hold more. In that case, also check the owners' lists: every listed
+        // block in this member's volumes must have a copy elsewhere.
         let has_unlisted = disk.has_unlisted || disk.failure.is_some();
         if has_unlisted && self.count_without_copy(self.host.member()).await != Some(0) {
             return Err(Error::Unconfirmed);
@@ -157,9 +157,10 @@ impl Volumes {
         Err(Error::Unconfirmed)
     }
 
-    /// Checks whether `member` can be removed below level 6, where it cannot be asked to prepare. Returns
-    /// true if each block that the owners list in its volumes has a copy on another member. Unless `member`
-    /// has no blocks, the other members must also report no missing blocks after a new round of repair.
+    /// Checks whether `member` can be removed while the cluster is below level 6, where a member cannot be
+    /// asked to prepare for its removal. Returns true if each block in its volumes, as listed by the owners,
+    /// has a copy on another member. If `member` has any blocks, the other members must also report no
+    /// missing blocks after a new round of repair.
     async fn are_others_complete(&self, member: u64) -> bool {
         self.repair_all().await;
         let reports = self.reports().await;
@@ -172,8 +173,8 @@ impl Volumes {
             && self.count_without_copy(member).await == Some(0)
     }
 
-    /// Counts the listed blocks in a member's volumes that no other replica confirms. Returns `None` if an
-    /// owner does not answer.
+    /// Counts the blocks in a member's volumes for which no other replica confirms a copy. Only blocks that
+    /// an owner lists are counted. Returns `None` if an owner does not answer.
     async fn count_without_copy(&self, member: u64) -> Option<u64> {
         let directory = self.host.directory();
         let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);
@@ -193,7 +194,8 @@ impl Volumes {
         Some(count)
     }
 
-    /// Returns the blocks, all of one volume, that no replica other than `but` confirms.
+    /// Returns those of `blocks` for which no member other than `but` confirms a copy. All of `blocks` must
+    /// belong to one volume.
     async fn unconfirmed(&self, mut blocks: Vec<BlockId>, but: u64) -> Vec<BlockId> {
         let volume = blocks.first().and_then(|block| self.volume(block.volume)).unwrap_or_default();
         let staying: Vec<u64> = volume.replicas.into_iter().filter(|member| *member != but).collect();

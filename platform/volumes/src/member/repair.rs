@@ -42,14 +42,14 @@ const MAX_NAMED: usize = 10;
 /// The state that repair keeps for an owner.
 #[derive(Default)]
 pub(super) struct Known {
-    /// The owner's count of changes, and its epoch when that count was first seen. `None` if the count is
-    /// unknown, which it always is below cluster level 6.
+    /// The owner's change counter, and the owner's epoch when this value of the counter was first seen.
+    /// `None` if the counter is unknown, as it always is below cluster level 6.
     changes: Option<(u64, u32)>,
     epoch: u32,
     /// True if none of the owner's blocks on this disk is garbage, and none can become garbage until the
     /// owner or the disk changes.
     is_clean: bool,
-    /// This disk has all the owner's blocks that belong here.
+    /// True if this disk has all the owner's blocks that it should have.
     pub is_filled: bool,
     /// The number of missing blocks, as last counted.
     pub missing: u64,
@@ -66,13 +66,13 @@ pub(super) struct Rounds {
     pub fetch_failed: u64,
     unlisted: Unlisted,
     next_survey_ms: u64,
-    /// The message last logged for each step, so that a persistent failure is logged once.
+    /// The failure last logged for each step of a round, so that a persistent failure is logged only once.
     failures: BTreeMap<&'static str, String>,
 }
 
 impl Volumes {
-    /// Schedules a round of repair that compares the disk with the blobs that `owner` lists; with
-    /// `None`, for all owners.
+    /// Schedules a round of repair that compares the disk with the blobs that `owner` lists. If `owner` is
+    /// `None`, the round does so for all owners.
     pub(super) fn compare(&self, owner: Option<u32>) {
         self.state(|state| match owner {
             Some(owner) => _ = state.stale.owners.insert(owner),
@@ -124,8 +124,8 @@ impl Volumes {
         self.note(rounds, "move", handed_over) && is_filled && is_clean
     }
 
-    /// Returns the owners to ask in this round. Consumes `stale`, which lists the comparisons that were
-    /// requested since the last round.
+    /// Returns the owners that this round must ask about their changes. Also takes and clears `state.stale`,
+    /// which lists the owners for which a comparison with the disk was requested since the last round.
     fn owners_to_ask(&self, rounds: &mut Rounds) -> Vec<OwnerHandle> {
         let (volumes, now) = (self.own_volumes(), self.now_ms());
         let (mut stale, written) = self.state(|state| {
@@ -152,8 +152,8 @@ impl Volumes {
             rounds.owners.insert(owner.id, known);
             asked.extend(is_asked.then_some(owner));
         }
-        // A hint can name an owner so new that it was not yet in this member's directory when the loop above
-        // began. Carry such a hint over to the next round.
+        // A hint can name an owner that was not yet in this member's directory when the loop above began.
+        // Carry such a hint over to the next round.
         let last_id = self.host.directory().last_id();
         let is_pending = |id: &u32| !rounds.owners.contains_key(id) && (*id > last_id || self.is_owner(*id));
         stale.owners.into_iter().filter(is_pending).for_each(|id| self.compare(Some(id)));
@@ -190,8 +190,8 @@ impl Volumes {
         silent.map(|(_, name, _)| name.into()).take(MAX_NAMED).collect()
     }
 
-    /// Logs the failure of a step, unless it is the same as in the last round. Returns true if the step has
-    /// succeeded.
+    /// Logs the failure of a step, unless the step failed in the same way in the last round. Returns true if
+    /// the step has succeeded.
     fn note(&self, rounds: &mut Rounds, step: &'static str, result: Result<(), String>) -> bool {
         match &result {
             Err(why) if rounds.failures.insert(step, why.clone()).as_ref() != Some(why) => {
@@ -207,8 +207,9 @@ impl Volumes {
 }
 
 impl Known {
-    /// Returns true if the owner need not be asked: it has no garbage here, and this member's replica of the
-    /// owner shows no change since the last round. Asking would wake a quiescent group.
+    /// Returns true if this round need not ask the owner whether it has changed. That is so if the owner has
+    /// no garbage on this disk, and this member's replica of the owner shows no change since the last round.
+    /// Asking would wake a quiescent group.
     fn is_idle(&self, owner: &OwnerHandle) -> bool {
         let changes = self.changes.map(|(changes, _)| changes);
         self.is_clean && changes.is_some() && owner.local_changes() == changes
@@ -225,7 +226,8 @@ impl Rounds {
     /// examined again.
     ///
     /// An owner becomes clean only `FENCE_EPOCHS` epochs after its last change. Until then, the reservation
-    /// of an unfinished upload can expire. That turns its blob into garbage without counting as a change.
+    /// of an unfinished upload can expire. The upload's blob then becomes garbage, although the owner reports
+    /// no change.
     fn set_clean(&mut self, examined: &[u32]) {
         let has_unlisted: BTreeSet<u32> = self.unlisted.keys().map(|(owner, _)| *owner).collect();
         for id in examined.iter().filter(|id| !has_unlisted.contains(id)) {

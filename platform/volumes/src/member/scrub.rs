@@ -54,8 +54,8 @@ impl Volumes {
         self.state(|state| state.scrub.is_set)
     }
 
-    /// Scrubs a volume from `position` to its last block, which ends the turn. Stops early if a full scrub is
-    /// requested.
+    /// Scrubs a volume from `position` to its last block, and then advances `position` to the next time slot
+    /// (`turn`). Stops early if a full scrub is requested.
     async fn scrub_slowly(&self, volume: u32, position: &mut ScrubPosition) {
         if position.next.volume != volume {
             position.next = BlockId::first_of(volume);
@@ -119,9 +119,9 @@ impl Volumes {
     }
 }
 
-/// Returns the position at which the scrub resumes, given the current `turn`. It catches up on missed turns,
-/// but goes back at most one cycle through all volumes. A saved position beyond the next turn is ignored,
-/// because it comes from a clock that was ahead.
+/// Returns the position at which the scrub resumes. The scrub reads one volume per time slot, and `turn` is
+/// the current slot. The scrub catches up on missed slots, but goes back at most one cycle through all
+/// volumes. A saved position beyond the next slot is ignored, because it comes from a clock that was ahead.
 fn resume(saved: Option<ScrubPosition>, turn: u64, volumes: u64) -> ScrubPosition {
     let beginning = |turn| ScrubPosition { turn, next: BlockId::default() };
     let earliest = (turn + 1).saturating_sub(volumes.max(1));

@@ -1,4 +1,4 @@
-//! Answers the requests of members, this one included.
+//! Answers requests from other members, and from this member itself.
 
 use alloc::vec::Vec;
 
@@ -17,7 +17,8 @@ impl Volumes {
     /// Answers a request from a member.
     ///
     /// # Errors
-    /// [`Error::NotHere`], or an error of the directory or the disk.
+    /// Returns [`Error::NotHere`] if this member lacks the replica or block that the request concerns. Also
+    /// fails if an access to the directory or the disk fails.
     pub async fn serve(&self, request: Request) -> Result<Response, Error> {
         Ok(match request {
             Request::Clock => Response::Clock { wall_ms: self.wall_ms() },
@@ -66,8 +67,9 @@ impl Volumes {
         })
     }
 
-    /// Returns true if this member may confirm blocks of `volume` to others: it is a replica, and is neither
-    /// handing the volume over nor being removed.
+    /// Returns true if this member may confirm to others that it holds blocks of `volume`. For that, the
+    /// member must be a replica of the volume, must not be handing the volume over, and must not be under
+    /// removal.
     fn is_keeping(&self, volume: u32) -> bool {
         self.volume(volume).is_some_and(|volume| volume.replicas.contains(&self.host.member()))
             && self.state(|state| state.handing_over != Some(volume))
@@ -87,8 +89,8 @@ impl Volumes {
         if self.missing_of([block].into())?.is_empty() { Ok(()) } else { Err(Error::NotHere) }
     }
 
-    /// Returns the blocks among `blocks` that this member lacks. All must be of one volume. The caller takes
-    /// the other blocks as confirmed, and may remove its own copies.
+    /// Returns those of `blocks` that this member lacks. All must belong to one volume. The caller concludes
+    /// that this member holds the remaining blocks, and may remove its own copies of them.
     ///
     /// Fails with `NotHere` unless `is_keeping` is true for the volume. So this member confirms no block
     /// while it is itself handing the volume over.

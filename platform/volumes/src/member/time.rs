@@ -1,9 +1,9 @@
-//! Reads the clocks of the voters, for the [cluster's time](crate::clocks), and warns of those that are far
-//! off.
+//! Reads the voters' clocks to determine the [cluster's time](crate::clocks), and warns of clocks that are
+//! far off.
 //!
 //! The clocks are read in the background, so a write waits for a reading only after a start, a pause, or a
-//! jump of this member's clock. Below level 6, members cannot read each other's clocks, and each stamps
-//! writes by its own clock.
+//! jump of this member's clock. Below level 6, members cannot read each other's clocks, and each member takes
+//! the timestamps of writes from its own clock.
 
 use alloc::vec::Vec;
 use core::future::poll_fn;
@@ -25,11 +25,11 @@ const LEVEL: u32 = 6;
 const INTERVAL_MS: u64 = 10_000;
 const SHORT_INTERVAL_MS: u64 = 1_000;
 
-/// The timeout for reading another member's clock. A reading lags behind that clock by as long as the answer
-/// took to arrive, so the timeout also bounds the error of a reading.
+/// The timeout for reading another member's clock. By the time an answer arrives, the time in it is out of
+/// date by the answer's travel time. So the timeout also bounds the error of a reading.
 const TIMEOUT_MS: u64 = 4_000;
 
-/// Which answers a reading of the clocks waits for.
+/// Selects which answers to wait for when reading the members' clocks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wait {
     ForAll,
@@ -48,7 +48,7 @@ impl Volumes {
     /// Returns the timestamp for a write, in milliseconds since the Unix epoch.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if this member has never heard from a majority of the voters.
+    /// Returns [`Error::Unavailable`] if this member has never heard from a majority of the voters.
     pub async fn stamp_ms(&self) -> Result<u64, Error> {
         if self.host.level() < LEVEL {
             return Ok(self.wall_ms());
@@ -64,11 +64,11 @@ impl Volumes {
         known().ok_or(Error::Unavailable)
     }
 
-    /// Returns a Unix time that the clocks of a majority of the voters have reached. Each call asks the
-    /// voters, which needs level 6.
+    /// Returns a Unix time that a majority of the voters have already reached by their own clocks. Each call
+    /// queries the voters, and so needs level 6.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if no majority answers.
+    /// Returns [`Error::Unavailable`] if no majority answers.
     pub async fn reached_ms(&self) -> Result<u64, Error> {
         let (read, voters) = self.read_clocks(Wait::ForAgreement).await;
         let base = clocks::reached(&read, voters).ok_or(Error::Unavailable)?;

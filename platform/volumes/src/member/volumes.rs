@@ -1,4 +1,4 @@
-//! The handle that all tasks of a member share.
+//! `Volumes`, the handle that is shared by all tasks that work on a member's blocks.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -25,7 +25,7 @@ pub struct Options {
     pub block_bytes: u32,
     /// The number of blocks that a download reads at a time; at least 1.
     pub read_blocks: usize,
-    /// The number of volumes. All of them are created when the first owner is. Data is spread over the
+    /// The number of volumes. All of them are created together with the first owner. Data is spread over the
     /// members in whole volumes, so an even spread needs many more volumes than members.
     pub volumes: u32,
     /// The interval at which an owner raises its epoch.
@@ -76,7 +76,7 @@ impl Volumes {
     /// Creates the volumes, unless they exist.
     ///
     /// # Errors
-    /// The directory cannot be changed.
+    /// Fails if the directory cannot be changed.
     pub async fn create_volumes(&self) -> Result<(), Error> {
         if self.has_volumes() {
             return Ok(());
@@ -88,10 +88,11 @@ impl Volumes {
         }
     }
 
-    /// Chooses the replicas of new entries, and adds all of them to the directory in one change.
+    /// Creates a directory entry for each name, and chooses the members for its replicas. All entries are
+    /// added in one change.
     ///
     /// # Errors
-    /// [`Error::NameTaken`], for example.
+    /// Returns [`Error::NameTaken`] if a name is in use. Also fails if the directory cannot be changed.
     pub async fn create_groups(&self, kind: GroupKind, names: Vec<String>) -> Result<(), Error> {
         let replicas = placement::choose_all(&self.host.members(), &self.host.directory(), kind, names.len());
         let write_quorum = self.host.write_quorum();
@@ -103,7 +104,7 @@ impl Volumes {
     /// `count` needs level 6.
     ///
     /// # Errors
-    /// [`Error::NameTaken`], for example.
+    /// Returns [`Error::NameTaken`] if the name is in use. Also fails if the directory cannot be changed.
     pub async fn create_group(&self, kind: GroupKind, name: String, count: u32) -> Result<(), Error> {
         if count == 0 {
             return self.create_groups(kind, [name].into()).await;
@@ -198,8 +199,8 @@ impl Volumes {
         volumes.map(|(_, volume)| (volume.id, volume.generation)).collect()
     }
 
-    /// Like [`Host::call`], but fails at once if the member is down or seems to hang. That suspicion can be
-    /// false, so use this only for work that no client waits for.
+    /// Like [`Host::call`], but fails at once if the member is down or seems to hang. A healthy member can
+    /// seem to hang, so use this only for work that no client waits for.
     pub(super) async fn ask(&self, member: u64, request: Request) -> Result<Response, Error> {
         if self.is_alive(member) { self.host.call(member, request).await } else { Err(Error::Unavailable) }
     }

@@ -54,8 +54,8 @@ pub struct Writer<O> {
     left_out: BTreeSet<u64>,
     /// Members that may lack a block.
     lacking: BTreeSet<u64>,
-    /// When the upload read the owner's epoch, or last reserved its blob. A third of `sweep_ms` later, the
-    /// writer reserves the blob (again), so that the upload does not expire.
+    /// The time at which the upload read the owner's epoch, or last reserved its blob. After a third of
+    /// `sweep_ms`, the writer reserves the blob (again), so that the upload does not expire.
     fenced_since_ms: u64,
 }
 
@@ -98,8 +98,8 @@ impl Volumes {
         }
     }
 
-    /// Tells the replicas that lack blocks of a blob to fetch them. Call it after each attempt to commit the
-    /// blob, and not before: until the owner lists the blob, a replica finds nothing missing.
+    /// Tells the replicas that lack blocks of a blob to fetch them. Call this after each attempt to commit
+    /// the blob, and not before: a replica fetches only the blocks of blobs that the owner lists.
     pub fn send_hints(&self, owner: u32, hints: &Hints) {
         // If the volume has moved since the upload began, its new replicas may lack blocks too. So all
         // replicas get a hint.
@@ -119,7 +119,8 @@ impl<O: Owner> Writer<O> {
     /// may expire.
     ///
     /// # Errors
-    /// The upload cannot go on.
+    /// Fails if the upload cannot continue, for example because it has expired or too few replicas have
+    /// stored a block.
     pub async fn write(&mut self, mut data: &[u8]) -> Result<(), Error> {
         let block_bytes = self.volumes.options.block_bytes as usize;
         while !data.is_empty() {
@@ -150,7 +151,7 @@ impl<O: Owner> Writer<O> {
     /// under that group's id.
     ///
     /// # Errors
-    /// Too few replicas have taken a block.
+    /// Fails if too few replicas have stored a block.
     pub async fn finish(mut self) -> Result<(O, Blob, Hints), Error> {
         if !self.buffer.is_empty() {
             self.send_buffer().await?;
@@ -289,8 +290,8 @@ impl<O: Owner> Writer<O> {
 }
 
 impl Volumes {
-    /// Chooses one of the volumes with the fewest replicas that are down, full or slow. So uploads avoid such
-    /// members where they can. `draw`, a random number, picks among equally good volumes.
+    /// Chooses the volume that has the fewest replicas on members that are down, full or slow. So uploads
+    /// avoid such members where they can. `draw` is a random number that breaks ties.
     fn choose_volume(&self, draw: u64) -> Result<u32, Error> {
         let (directory, members) = (self.host.directory(), self.host.members());
         let is_full = |member: &u64| !self.free_space_of(*member).for_blocks;

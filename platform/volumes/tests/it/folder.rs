@@ -14,7 +14,7 @@ const REPLACE: Consent = Consent { adopt: false, replace_lost: true };
 
 static REMOVED: LazyLock<BTreeSet<u64>> = LazyLock::new(|| [FORMER].into());
 
-/// Returns the facts of an ordinary restart.
+/// Returns the `Facts` that a member finds about its folder of blocks after an ordinary restart.
 fn restart() -> Facts<'static> {
     Facts {
         member: 1,

@@ -1,4 +1,4 @@
-//! A test host that runs one member in virtual time. Its only owner is a plain list of blobs.
+//! A test host that runs one member in virtual time. There is one owner of blobs, modelled as a plain list.
 
 use std::collections::BTreeMap;
 use std::future::{poll_fn, ready};

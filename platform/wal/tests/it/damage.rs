@@ -1,5 +1,5 @@
-//! Tests that damage to acknowledged frames is reported, and that the log still opens if its intact frames
-//! give each group's promise and the last entry that it held.
+//! Tests that damage to acknowledged frames is reported. The log must still open if the intact frames show,
+//! for each group, its promise (its round and vote) and how far its entries reached.
 
 use crate::common::*;
 use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation, Options, Wal, WalError};
@@ -8,8 +8,8 @@ use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation, Options, Wal
 fn a_flipped_bit_neither_yields_wrong_data_nor_stops_the_log() {
     for sealed in [true, false] {
         let (noticed, torn) = flip_every_byte(long_log(), sealed);
-        // Flips are noticed in all bytes that frames use. Only flips in the last frame, which has about 500
-        // bytes, may be mistaken for a torn write.
+        // A flipped bit is noticed in every byte that a frame uses. Only a flip in the last frame, which has
+        // about 500 bytes, may be mistaken for a torn write.
         assert!(noticed > 5000 && torn < 600, "{noticed} {torn}");
     }
 }
@@ -33,9 +33,9 @@ fn promises_and_held_survive_any_run_of_lost_frames() {
                 Completeness::Less => less += 1,
             }
         }
-        // Now damage all frames from `from` to the end, so that no later summary remains. The log is refused,
-        // unless the damage begins after the start frame of the newest segment (number 4). In that case
-        // nothing proves that the lost frames ever existed.
+        // Now damage all frames from `from` to the end, so that no later frame can describe what was lost.
+        // The log is refused, unless the damage begins after the first frame of the newest segment (number
+        // 4). In that case nothing proves that the lost frames ever existed.
         let copy = disk.duplicate();
         frames[from..].iter().for_each(|(file, offset)| assert!(copy.flip(file, offset + 16, 1)));
         match open(&copy) {
@@ -131,7 +131,7 @@ fn a_torn_later_frame_proves_damage() {
     wal.append(1, &[append(1, 4..=4, 1200)]).unwrap();
     wal.write().unwrap();
     drop(wal);
-    // Only the first sector of frame 5 reached the disk, over the seal.
+    // Only the first sector of frame 5 reaches the disk, where it overwrites the seal.
     let mut first = true;
     disk.crash(|n| match n {
         4 => 2,
@@ -210,7 +210,8 @@ fn a_damaged_seal_does_not_affect_the_next_frame() {
     assert_eq!(wal.position().segment, 2);
     drop(wal);
     for byte in [9, 60] {
-        // Damage the seal's header or its summary, and then also the next start frame.
+        // Damage the seal's header or its summary of the groups' state. Then also damage the first frame of
+        // the next segment.
         let copy = disk.duplicate();
         assert!(copy.flip(FIRST, 4 * 512 + byte, 0));
         assert_eq!(around(&copy, &model), (String::new(), Completeness::Whole), "that alone is not damage");
@@ -260,8 +261,8 @@ fn a_torn_or_lost_seal_is_no_damage() {
     assert_eq!(around(&disk, &models[3]), (String::new(), Completeness::Whole));
 }
 
-/// Injects a disk fault into the write of frame 5, then runs `after`. Returns the disk, and the state up to
-/// that frame as it was acknowledged.
+/// Injects a disk fault into the write of frame 5, then runs `after`. Returns the disk, and the state that
+/// the log has acknowledged, up to and including frame 5.
 fn with_lying_write(injection: Injection, after: impl FnOnce(&mut Wal<MemoryDisk>)) -> (MemoryDisk, Model) {
     let (disk, mut models) = small_log(3, true);
     let (mut wal, _) = open(&disk).unwrap();
@@ -321,8 +322,8 @@ fn random_bytes_never_panic() {
 
 #[test]
 fn with_many_groups_one_lost_frame_is_covered_and_two_only_by_a_start_frame() {
-    // Write 80 groups, one in each frame. With more than 64 groups, a frame's summary covers only the group
-    // that the previous frame changed.
+    // Write to 80 groups, one in each frame. Each frame has a summary of the groups' state. With more than 64
+    // groups, that summary covers only the group that the previous frame changed.
     let disk = MemoryDisk::new();
     let (mut wal, _) =
         Wal::open(disk.clone(), Options { segment_bytes: 32 << 10, spares: 1 }, &identity()).unwrap();
@@ -345,8 +346,8 @@ fn with_many_groups_one_lost_frame_is_covered_and_two_only_by_a_start_frame() {
         [(107, 1, true), (106, 2, false), (before + 3, 1, true), (before + 3, 2, true)]
     {
         let copy = disk.duplicate();
-        // `offsets` has the log's end before each commit. That is where the frame went, unless the commit
-        // began a new segment.
+        // `offsets` has the position of the log's end before each commit. The commit's frame was written at
+        // that position, unless the commit began a new segment.
         for (segment, offset) in &offsets[first..first + count] {
             assert!(copy.flip(&format!("wal-{segment:016x}.log"), offset + 16, 2), "{offsets:?}");
         }

@@ -20,9 +20,9 @@ const OPERATIONS: [Operation; 10] = [
     Operation::Sync,
 ];
 
-/// Runs one incarnation of a member: open, write over several segments, purge so that segments are reused and
-/// removed, seal, open again. `durable` is the acknowledged state, and `ahead` is the state that was being
-/// committed when an operation failed.
+/// Runs one incarnation of a member. It opens the log, writes several segments, purges entries so that
+/// segments are reused and removed, seals the log, and opens it again. `durable` is the acknowledged state,
+/// and `ahead` is the state that was being committed when an operation failed.
 fn life(disk: &MemoryDisk, durable: &mut Model, ahead: &mut Model) -> Result<(), WalError> {
     let (mut wal, found) = open(disk)?;
     assert_eq!(found, *durable);

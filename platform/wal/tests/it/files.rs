@@ -76,8 +76,8 @@ fn another_nodes_segment_is_refused() {
     assert!(why.contains("start frame"), "{why}");
 }
 
-/// Returns a log whose segment 2 is in use, after a power failure before that segment's first frame of
-/// operations.
+/// Returns a log that has just switched to segment 2. The power has failed before the first frame with
+/// operations was written to that segment.
 fn just_begun() -> (MemoryDisk, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();
@@ -99,7 +99,8 @@ fn a_lost_start_frame_of_an_empty_last_segment_is_damage() {
     let (disk, model) = just_begun();
     let (once, twice) = (disk.duplicate(), disk.duplicate());
     assert_eq!(around(&disk, &model), (String::new(), Completeness::Whole));
-    // Damage only the start frame. Nothing is lost, because the seal after it has the same summary.
+    // Damage only the segment's start frame. Nothing is lost, because the seal after it repeats that frame's
+    // summary of the groups' state.
     assert!(once.flip(SECOND, 20, 1));
     let (said, outcome) = around(&once, &model);
     assert_eq!(outcome, Completeness::Whole);
@@ -112,9 +113,9 @@ fn a_lost_start_frame_of_an_empty_last_segment_is_damage() {
     assert_eq!((file.as_str(), offset), ("memory/wal-0000000000000002.log", 0), "{why}");
 }
 
-/// Regression (Raft, seed 615327): a segment file was emptied, and the superblock copy that named it was
-/// lost. Recovery took the segment for unused. But a segment file is never created empty, so an empty one
-/// must count as damage.
+/// Regression test (Raft, seed 615327): a segment file was emptied, and the superblock copy that referred to
+/// it was lost. Recovery then treated the segment as unused. But a segment file is never created empty, so an
+/// empty file must count as damage.
 #[test]
 fn an_emptied_segment_is_damage() {
     let (disk, model) = just_begun();
@@ -206,8 +207,8 @@ fn another_releases_log_is_refused() {
     assert!(matches!(error, WalError::Level { found: 2, known: 6, .. }), "{error}");
 }
 
-/// Raising the level writes only one superblock copy, which is enough. The newer copy gives the log's level,
-/// and an earlier release refuses the log if either copy has a level that it does not know.
+/// Raising the level writes only one of the two superblock copies. That is enough: the newer copy determines
+/// the log's level, and an earlier release refuses the log if either copy has an unknown level.
 #[test]
 fn a_log_keeps_its_level() {
     let (disk, _) = small_log(1, true);
@@ -221,8 +222,8 @@ fn a_log_keeps_its_level() {
     assert_eq!(open(&disk).unwrap().0.level(), 4);
 }
 
-/// Only segment 2 remains, and only the newer superblock copy refers to it. Recovery must find that segment
-/// whichever copy is damaged or missing.
+/// Only segment 2 remains, and only the newer of the two superblock copies refers to it. Recovery must find
+/// that segment, no matter which copy is damaged or missing.
 #[test]
 fn any_bit_of_a_superblock_may_flip_when_all_segments_but_the_newest_are_purged() {
     let disk = MemoryDisk::new();

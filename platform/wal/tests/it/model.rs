@@ -9,7 +9,8 @@ use proptest::prelude::*;
 use quorate_protocol::{LogId, WriteOp};
 use quorate_wal::{Injection, MemoryDisk, MemoryFile, Operation, Wal, WalError};
 
-/// A log, the model of its durable state, and the model including buffered operations.
+/// A log under test, with two models of it: `durable` has the synced operations, and `ahead` also has the
+/// buffered ones.
 struct World {
     disk: MemoryDisk,
     wal: Option<Wal<MemoryDisk>>,
@@ -97,7 +98,7 @@ impl World {
                 self.power_cut();
             }
             18 => {
-                // The power fails anywhere within a commit, the change of a segment included.
+                // The power fails at a random point of a commit, possibly during the switch to a new segment.
                 self.append();
                 let after = self.choices.below(12);
                 self.halt_after(after);
@@ -173,8 +174,8 @@ impl World {
         self.judge(found);
     }
 
-    /// Checks that the recovered state is the durable one, either alone or with the whole frame that was in
-    /// flight. From now on, the recovered state counts as durable.
+    /// Checks that the recovered state equals the durable model, either without the frame that was in flight
+    /// or with all of that frame. From now on, the recovered state counts as durable.
     fn judge(&mut self, mut found: Model) {
         for model in [&mut found, &mut self.durable, &mut self.ahead] {
             model.retain(|_, state| *state != Default::default());
@@ -188,10 +189,10 @@ impl World {
     }
 }
 
-/// Returns a copy of the model in which `held` is zero for each group whose `held` is not beyond its
-/// base. Such a value has no effect, and must not be compared, because recovery may report it too high.
-/// That happens after a truncation: to lower `held`, recovery needs the truncated entries, whose
-/// segment may be gone.
+/// Returns a copy of the model for comparisons. If a group's `held` (the greatest entry that it has had) is
+/// not beyond its `base`, the copy sets `held` to zero. Such a value has no effect, and must not be compared,
+/// because recovery may report it too high. That happens after a truncation: to lower `held`, recovery needs
+/// the truncated entries, whose segment may be gone.
 fn known(model: &Model) -> Model {
     let mut known = model.clone();
     for state in known.values_mut() {
@@ -257,7 +258,8 @@ fn the_same_choices_give_the_same_disk() {
     assert_ne!(run(7), run(8));
 }
 
-/// Writes a frame of six sectors, and loses power. `kept` has a bit for each sector that reached the disk.
+/// Writes a frame of six sectors, and simulates a power failure. Bit n of `kept` is set if sector n reaches
+/// the disk.
 fn tear(disk: &MemoryDisk, mut wal: Wal<MemoryDisk>, frame: &WriteOp, kept: u64) {
     wal.append(1, std::slice::from_ref(frame)).unwrap();
     wal.write().unwrap();
@@ -265,7 +267,7 @@ fn tear(disk: &MemoryDisk, mut wal: Wal<MemoryDisk>, frame: &WriteOp, kept: u64)
     let mut sector = 0;
     disk.crash(|n| {
         // `crash` calls this closure to choose among `n` options. The first call (`n == 4`) chooses the kind
-        // of crash. With kind 2, one call follows for each sector, and decides whether it is kept.
+        // of crash. After the answer 2, `crash` calls it once per sector, to ask whether that sector is kept.
         let answer = if n == 4 { 2 } else { (kept >> sector & 1) * (n - 1) };
         sector += u64::from(n != 4);
         answer

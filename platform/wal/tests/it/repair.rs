@@ -2,11 +2,13 @@
 //! entries again. In between there are crashes, purges, resets and replaced entries.
 //!
 //! [`World::mine`] models the replica's log. Until the replica has fetched the lost entries, that log is a
-//! prefix of what it was before the damage. At every start, recovery must return the exact promise and the
-//! exact last entry held. The recovered entries must be a prefix of the replica's, and complete if nothing
-//! was damaged. A log of slots must have only entries that were really put, and its `held` must cover the
-//! slots that are lost or outdated. In such a log, `held` increases only as a result of damage, either at the
-//! start that finds the damage or at a later one.
+//! prefix of what it was before the damage. At every start, recovery must return the exact promise, and the
+//! exact `held`: the id of the last entry that the replica has had. The recovered entries must be a prefix of
+//! the replica's, and complete if nothing was damaged.
+//!
+//! A Paxos log, which is written slot by slot, has other rules. It may contain only entries that were really
+//! written, and its `held` must cover the slots that are lost or outdated. Its `held` increases only as a
+//! result of damage, either at the start that finds the damage or at a later start.
 
 use crate::common::*;
 use proptest::prelude::*;
@@ -90,8 +92,8 @@ impl World {
                 put(round, (0..count).map(|nth| first + nth * step), bytes)
             }
             3 if choices.below(4) == 0 => reset(round, last + choices.below(5)),
-            // Truncate only a log whose ballots ascend, as in a real protocol. In this test, a fetched entry
-            // can have a lower ballot than the entry before it.
+            // Truncate a log only if its ballots ascend, as they do in a real protocol. In this test they may
+            // not: an entry fetched from a peer can have a lower ballot than the entry before it.
             6 if choices.below(3) == 0 && state.entries.is_sorted_by_key(|entry| entry.id.ballot) => {
                 truncate(base + choices.below(last + 2 - base))
             }
@@ -146,7 +148,7 @@ impl World {
         self.mine = self.ahead.clone();
     }
 
-    /// Cuts the power, with or without a seal or a frame in flight.
+    /// Cuts the power. At random, a frame or a seal is still being written at that moment.
     fn crash(&mut self) {
         match self.choices.below(3) {
             0 => self.wal().write().unwrap(),
@@ -176,7 +178,7 @@ impl World {
         let places = 1 + self.choices.below(2);
         for nth in 0..places {
             let (file, size) = &sizes[self.choices.below(sizes.len() as u64) as usize];
-            // Only the first damaged place may lie in the last frame or its seal.
+            // Only the first damage may hit the last frame or its seal, since damage to both is undetectable.
             let size = if nth > 0 && *file == newest { end.offset - 512 } else { *size };
             let place = self.choices.below(size);
             match self.choices.below(4) {
@@ -227,7 +229,7 @@ impl World {
         Some(content.chunks(512).nth(byte as usize / 512)?.to_vec())
     }
 
-    /// Repairs the flipped bits. What earlier recoveries have recorded in the log about the damage remains.
+    /// Repairs the flipped bits. Any records of the damage that earlier recoveries wrote to the log remain.
     fn heal(&mut self) {
         self.commit();
         self.wal().seal().unwrap();
@@ -236,7 +238,8 @@ impl World {
             let unchanged = self.sector(&file, byte).is_some_and(|now| now == sector);
             self.healed += u64::from(unchanged && self.disk.flip(&file, byte, bit));
         }
-        // The repaired frames may reveal newer entries for some slots. `held` must cover all of them.
+        // The repaired frames may reveal newer entries for some slots. `held`, the upper bound of all entries
+        // that the log has had, must cover them.
         let (wal, found) = open(&self.disk.duplicate()).unwrap();
         drop(wal);
         for (group, seen) in found.iter().filter(|(group, _)| is_put(**group)) {
@@ -308,9 +311,9 @@ impl World {
     }
 }
 
-/// Returns true if `held` has a value that is allowed after a restart without new damage. Normally it must be
-/// unchanged. It may grow only in a log of slots that has lost entries before: once an old segment is
-/// retired, recovery must assume that entries were lost in that segment too.
+/// Returns true if `held`, the log's high-water mark, has a valid value after a restart without new damage.
+/// Normally it must be unchanged. It may grow only in a Paxos log that has lost entries before: once an old
+/// segment is retired, recovery must assume that entries were lost in that segment too.
 fn same_held(seen: &Recovered, had: &Recovered) -> bool {
     let (now, before) = (seen.held, had.held);
     let grew = now.ballot >= before.ballot && now.index >= before.index;

@@ -9,7 +9,7 @@ fn round(wal: &mut Wal<MemoryDisk>, step: u64) -> Vec<Damage> {
     (0..calls).flat_map(|_| wal.scrub(step).unwrap()).collect()
 }
 
-/// Returns a log over several segments.
+/// Returns an open log that spans several segments, with its disk and its last index.
 fn running() -> (MemoryDisk, Wal<MemoryDisk>, u64) {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk).unwrap();
@@ -76,9 +76,10 @@ fn scrub_and_recovery_report_the_same_damage() {
                 assert_eq!(round(&mut wal, step), [], "told once");
                 drop(wal);
                 let (mut wal, _) = open(&copy).unwrap();
-                // Compare only the sequence numbers, because other fields may differ. Recovery keeps a frame
-                // whose damaged summary it does not need. And if the oldest start frame is damaged, recovery
-                // cannot count the lost frames, since it does not know the sequence number of the first.
+                // Compare only the sequence numbers, because other fields may differ. If only a frame's
+                // summary is damaged and not needed, recovery keeps the frame. And if the first frame of the
+                // oldest segment is damaged, recovery cannot count the lost frames, since it does not know
+                // where their numbers begin.
                 let sequences = |all: &[Damage]| all.iter().map(|damage| damage.sequence).collect::<Vec<_>>();
                 assert_eq!(
                     sequences(&told),

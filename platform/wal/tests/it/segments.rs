@@ -1,4 +1,4 @@
-//! Segments are prepared in advance, reused and removed; the log stays bounded.
+//! Tests that segments are prepared in advance, reused and removed, so that the log's size stays bounded.
 
 use crate::common::*;
 use quorate_wal::{Disk, MemoryDisk, Options, Wal, WalError};
@@ -65,8 +65,8 @@ fn a_segment_stays_while_any_group_needs_it() {
     assert_eq!(found(&disk).unwrap(), model);
 }
 
-/// Returns a log of group 1 over several segments, purged except for its end, with entries of two idle groups
-/// in the first segment.
+/// Returns a log in which the entries of group 1 span several segments and are all purged except for the
+/// last. The first segment also holds entries of two idle groups.
 fn pinned_by_idle_groups() -> (MemoryDisk, Wal<MemoryDisk>, Model) {
     let disk = MemoryDisk::new();
     let (mut wal, mut model) = open(&disk).unwrap();

@@ -123,7 +123,7 @@ fn held_covers_lost_puts_permanently() {
     assert!(disk.flip(FIRST, 2 * 512 + 200, 0));
     let (mut wal, healed) = open(&disk).unwrap();
     assert_eq!((wal.damage().len(), healed), (0, again));
-    // `held` also stays the same after the segment with the damage is purged.
+    // The recovered `held` also stays the same after a purge has removed the damaged segment.
     commit(&mut wal, PUT, &[purge(39, 20)]);
     commit(&mut wal, PUT, &[purge(40, 60)]);
     assert_eq!(wal.segment_count(), 1);
@@ -177,7 +177,7 @@ fn a_segment_of_slots_is_reused_once_all_are_purged() {
         commit_both(&mut wal, &mut model, PUT, &[put(1, [slot], 300), purge(1, slot - 1)]);
     }
     assert!(wal.segment_count() > 5, "slot 90 is in the first: {}", wal.segment_count());
-    // The first segment stays even after slot 90 is put again in a later frame.
+    // The first segment is still kept after slot 90 is written again in a later frame.
     commit_both(&mut wal, &mut model, PUT, &[put(2, [90], 20)]);
     assert!(wal.segment_count() > 5);
     drop(wal);
@@ -198,8 +198,8 @@ fn possibly_outdated_applied_entries_are_dropped() {
         assert_eq!(names(&open().1[&PUT]).len(), 6, "without damage nothing is dropped");
         assert!(disk.flip(FIRST, 2 * 512 + 200, 0));
         let (wal, found) = open();
-        // The lost frame overwrote slot 2, so the entry that can still be read may not be the chosen one.
-        // Recovery must not return it to a replica that has applied that slot.
+        // The lost frame overwrote slot 2, so the older entry that is still readable there may not be the one
+        // that Paxos chose. Recovery must not return it to a replica that has applied that slot.
         let left: Vec<_> =
             [(1, 1), (1, 2), (1, 3), (3, 4), (3, 7)].into_iter().filter(|name| name.1 > applied).collect();
         assert_eq!((names(&found[&PUT]), found[&PUT].base.index.0), (left, applied), "{applied}");
@@ -280,8 +280,8 @@ fn a_long_log_is_recovered_quickly() {
     assert!(began.elapsed().as_secs() < 20, "{:?}", began.elapsed());
 }
 
-/// After `start_over`, a log is empty, but `held` still reports how far it had reached. This is tested for
-/// logs of slots and for appended logs.
+/// After `start_over`, a log is empty, but `held` still reports how far it had reached. This is tested both
+/// for logs with holes (slots) and for dense logs.
 #[test]
 fn a_log_that_starts_over_accepts_any_entry_and_reports_held() {
     let dense = || vec![append(3, 1..=9, 20), joins(4, 2), purge(3, 6)];

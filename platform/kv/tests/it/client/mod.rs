@@ -26,7 +26,7 @@ pub struct Client {
     watched: BTreeMap<i64, Watched>,
     /// Every change received, by watcher id.
     pub seen: BTreeMap<i64, Vec<Event>>,
-    /// Mirrors the hub's counter for watch ids: the next id that it tries if a request names none.
+    /// A copy of the server's counter for watch ids: the next id to try if a request specifies none.
     chosen: i64,
     /// The fragments of a response that have arrived so far.
     parts: Option<WatchMessage>,
@@ -170,8 +170,9 @@ impl Client {
         }
     }
 
-    /// Checks four of the hub's guarantees at once (*ordered*, *unique*, *reliable* and *atomic*): a response
-    /// with header revision H holds exactly the changes after the watcher's `covered` revision and up to H.
+    /// Checks four guarantees of the watch hub at once (*ordered*, *unique*, *reliable* and *atomic*). A
+    /// response with header revision H must hold exactly the changes after the watcher's `covered` revision,
+    /// up to H.
     fn sees_whole(&mut self, message: &WatchMessage, truth: &Truth<'_>) {
         let watched = self.watched.get_mut(&message.watch_id).expect("checked");
         assert!(message.revision <= truth.published);

@@ -143,7 +143,7 @@ fn urls() -> impl Strategy<Value = Vec<String>> {
     prop::collection::vec((0..6u64).prop_map(|at| format!("http://{at}")), 1..3)
 }
 
-/// Generates an initial member of a cluster. One that has not started yet has no client URLs.
+/// Generates an initial member of a cluster. A member that has not started yet has no client URLs.
 pub fn member() -> impl Strategy<Value = Member> {
     (1..5u64, urls(), urls(), any::<bool>(), any::<bool>()).prop_map(
         |(id, peer_urls, client_urls, started, is_learner)| Member {

@@ -1,5 +1,5 @@
-//! A simple model of the members table: an unordered list and the ids that were removed, with the quorum
-//! checks written as in etcd's source, by counting members.
+//! A simple model of the members table: an unordered list of members, and the ids of removed members. The
+//! quorum checks count members, as etcd's source does.
 
 use quorate_kv::*;
 

@@ -39,7 +39,7 @@ impl Model {
         }
     }
 
-    /// Returns the live records as of a main revision.
+    /// Returns the keys that exist at the revision `at`, with their records.
     pub fn live(&self, at: i64) -> Live {
         let mut live = Live::new();
         for event in self.changes.iter().filter(|event| event.revision.main <= at) {
@@ -297,8 +297,8 @@ impl Model {
     }
 
     /// Returns the changes that compactions have not removed. All changes after the compact revision remain.
-    /// Of a key's other changes, only the newest remains, unless it is a deletion before the compact
-    /// revision.
+    /// Of each key's changes up to that revision, only the newest remains. That one is removed too if it is a
+    /// deletion before the compact revision.
     pub fn kept(&self) -> Vec<Event> {
         let newest: BTreeMap<&Bytes, Revision> = self
             .changes

@@ -26,12 +26,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// How long the receiver may take to make the whole snapshot durable.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long to sleep before checking whether the member stops.
+/// How long to sleep between two checks of whether the member is stopping.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Peers {
-    /// Sends the image that `stage_image` has stored for this group and peer, then `message`, on a thread and
-    /// a connection of their own.
+    /// Sends the snapshot that `stage_image` has stored for this group and peer, and then sends `message`.
+    /// The transfer gets its own thread and connection.
     pub(super) fn send_image(self: &Arc<Self>, group: GroupId, to: NodeId, message: Frame) {
         let mut images = self.images.lock();
         let Some(staged) = images.staged.remove(&(group, to)) else {

@@ -97,8 +97,10 @@ struct Out {
 }
 
 impl Link {
+    /// Creates a link that is not connected yet.
+    ///
     /// # Errors
-    /// The process has too many open files.
+    /// Fails if the process has too many open files.
     pub fn new(addresses: Vec<String>) -> io::Result<Self> {
         Ok(Link {
             addresses: Mutex::new(addresses),
@@ -200,7 +202,8 @@ impl Link {
         }
     }
 
-    /// Returns true if the calling thread is corked. The link is then registered to be written later.
+    /// Returns true if the calling thread is holding back its writes (see `cork`). In that case it also
+    /// registers this link to be written later.
     fn is_corked(self: &Arc<Self>) -> bool {
         CORKED.with_borrow_mut(|links| {
             let Some(links) = links else { return false };
@@ -226,7 +229,7 @@ impl Link {
     /// Writes the backlog as the socket drains. Without a backlog, waits for at most `timeout`.
     ///
     /// # Errors
-    /// The connection has ended, or the peer has read nothing for [`TIMEOUT`].
+    /// Fails if the connection has ended, or if the peer has read nothing for [`TIMEOUT`].
     pub fn write_backlog(&self, socket: &TcpStream, timeout: Duration) -> io::Result<()> {
         let deadline = Instant::now() + timeout;
         loop {

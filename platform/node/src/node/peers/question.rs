@@ -16,10 +16,10 @@ use super::stream::{PeerTls, Stream, split};
 
 const MAX_ANSWER_BYTES: usize = 4 << 20;
 
-/// Asks the member that listens at `address` (see [`split`]).
+/// Sends one request to the member that listens at `address` (see [`split`]), and returns the answer.
 ///
 /// # Errors
-/// No member listens there, or it does not answer in time.
+/// Fails if no member listens there, or if the member does not answer in time.
 pub fn ask(
     tls: &PeerTls,
     protocol: &str,

@@ -2,14 +2,14 @@
 //!
 //! A snapshot sent at full speed would starve the heartbeats and entries that share the network. Each chunk
 //! reserves a time slot in proportion to its size, after all earlier slots, and waits until its slot begins.
-//! Unused time is saved up only to the limit of `BURST`.
+//! Later chunks may use up time in which nothing was sent, but no more than `BURST` of it.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// How much unused time may be saved up. It is enough for a thread that wakes late to catch up, so that no
-/// throughput is lost.
+/// The most idle time that later sends may make up for. It is enough for a thread that wakes late to catch
+/// up, so that no throughput is lost.
 const BURST: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]

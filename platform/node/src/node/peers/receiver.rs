@@ -1,7 +1,10 @@
 //! The peer port: a listener, and a thread for each connection that another process has dialled.
 //!
-//! The other end is one of three things: a member, even if its addition is not applied here yet; a removed
-//! member, which is told of its removal; or a process that is about to join and asks about the cluster.
+//! The process at the other end is one of these:
+//!
+//! * a member, possibly one whose addition has not been applied here yet;
+//! * a removed member, which is told of its removal;
+//! * a process that is about to join, and asks about the cluster.
 
 use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
@@ -66,7 +69,7 @@ pub fn listen(peers: &Arc<Peers>, listener: &TcpListener) {
 fn log_end(peers: &Peers, from: &str, error: &io::Error) {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         // If this member has replaced one that lost its disk, peers dial the old id many times a second,
-        // until all their groups know the new id. So log that only once.
+        // until all their groups know the new id. So log this error only once.
         Some(&HelloError::WrongTarget { meant, .. }) => {
             if peers.mistaken_for.swap(meant, Ordering::Relaxed) != meant {
                 let why = "that is normal if this member has replaced it; otherwise check --initial-cluster";
@@ -126,9 +129,9 @@ fn for_each_packet(
             let packet = Packet::decode(frame).map_err(io::Error::other)?;
             match packet {
                 Packet::Message { .. } => _ = corked.get_or_insert_with(cork),
-                // Dropping the cork sends the messages that this thread has held back. Do that before
-                // handling a request: its handler may block on other members, which may be waiting
-                // for those messages.
+                // While `corked` is set, this thread's outgoing messages are queued. Send them before
+                // handling a request: its handler may block on other members, which may be waiting for those
+                // messages.
                 _ => corked = None,
             }
             if let ControlFlow::Break(purpose) = take(packet, socket)? {
@@ -146,7 +149,8 @@ fn for_each_packet(
     }
 }
 
-/// Exchanges hellos. Returns `None` for a process that is not a member, which may only ask questions.
+/// Exchanges `Hello` packets, and returns the peer's id. Returns `None` if the peer is not a member; such a
+/// process may only ask about the cluster.
 fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>> {
     let local = &peers.local;
     let theirs = read_hello(socket)?;
@@ -180,7 +184,7 @@ fn removed(peers: &Peers, member: NodeId) -> io::Error {
     io::Error::other(format!("member {} has been removed from the cluster", peers.name_of(member)))
 }
 
-/// Answers the questions of a process that is not a member, over the connection they come on.
+/// Answers the requests of a process that is not a member, over the same connection.
 fn serve_unknown_peer(peers: &Peers, socket: &mut Stream) -> io::Result<()> {
     for_each_packet(
         socket,
@@ -221,7 +225,7 @@ impl InboundConnection<'_> {
     fn take(&mut self, packet: Packet, socket: &mut Stream) -> io::Result<()> {
         match packet {
             Packet::Message { group, body } => {
-                // Drop messages for a group of which this member has no replica yet, or has none any more.
+                // Drop the message if this member has no replica of the group, either not yet or no longer.
                 let Some(group) = self.peers.groups.get(group) else { return Ok(()) };
                 match self.staged.take() {
                     None => group.receive(self.from, body),

@@ -1,4 +1,4 @@
-//! The links to all peers, and the questions and snapshots in flight on them.
+//! The links to all peers, and the requests (*questions*) and snapshots in flight on those links.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -44,7 +44,7 @@ pub struct Local {
 /// The addresses at which peers are dialled, as `host:port`.
 pub type PeerAddresses = BTreeMap<NodeId, Vec<String>>;
 
-/// One frame, as segments for a vectored write.
+/// One frame, as buffers for a vectored write.
 pub type Frame = Vec<Bytes>;
 
 /// A consensus core's message, ready to be sent.
@@ -56,8 +56,10 @@ pub struct GroupMessage {
 }
 
 impl GroupMessage {
+    /// Encodes a group's message as a frame.
+    ///
     /// # Errors
-    /// The message is larger than a frame may be.
+    /// Fails if the message exceeds the maximum size of a frame.
     pub fn encode(group: GroupId, message: &impl Encode, carries_snapshot: bool) -> Result<Self, FrameError> {
         Ok(GroupMessage { frame: encode_message(group, message)?, carries_snapshot })
     }
@@ -83,17 +85,17 @@ pub struct Peers {
     pub(super) groups: Arc<Groups>,
     names: MemberNames,
     pub(super) links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
-    /// The addresses that each group wants links to.
+    /// For each group, the addresses of the peers to which it needs links.
     pub(super) wanted: Mutex<BTreeMap<GroupId, PeerAddresses>>,
     /// Former members; their connections are refused.
     removed: Mutex<BTreeSet<NodeId>>,
     /// The former members that are declared lost. No group gets a link to them.
     pub(super) lost: Mutex<BTreeSet<NodeId>>,
-    /// The id that a peer last expected at this member's address, if it was not this member's id; else 0.
-    /// Kept so that the mismatch is logged only once.
+    /// If a peer dials this member's address but expects another member there, this holds the id that the
+    /// peer expected; otherwise 0. It is kept so that the mismatch is logged only once.
     pub(super) mistaken_for: AtomicU64,
     pub(super) threads: Mutex<Vec<JoinHandle<()>>>,
-    /// Questions of this member that are not answered yet, by token.
+    /// This member's requests to peers that are not answered yet, by token (request id).
     questions: Mutex<HashMap<u64, oneshot::Sender<PeerResponse>>>,
     next_token: AtomicU64,
     pub(super) images: Mutex<Images>,
@@ -102,7 +104,7 @@ pub struct Peers {
     stopping: AtomicBool,
     /// All open sockets, each with the id of the peer at its other end. A socket is shut down when the member
     /// stops or that peer is removed. Until the other end has identified itself as a member, this member's
-    /// own id is used.
+    /// own id stands in for the peer's.
     pub(super) sockets: Mutex<HashMap<u64, (NodeId, TcpStream)>>,
     /// The limit on incoming connections.
     pub(super) slots: Arc<Slots>,
@@ -202,7 +204,8 @@ impl Peers {
         }
     }
 
-    /// Stores a snapshot for a peer. It is sent when the core sends the message that refers to it.
+    /// Stages a snapshot for a peer: keeps it until the core sends the message that refers to it. The
+    /// snapshot is sent then.
     pub fn stage_image(&self, group: GroupId, to: NodeId, image: ImageReader) {
         self.images.lock().staged.insert((group, to), image);
     }
@@ -214,7 +217,7 @@ impl Peers {
         drop(dropped);
     }
 
-    /// Drops all staged snapshots of a group.
+    /// Drops all snapshots of a group that are waiting to be sent.
     pub fn drop_staged_images(&self, group: GroupId) {
         let dropped: Vec<_> = self.images.lock().staged.extract_if(.., |(of, _), _| *of == group).collect();
         drop(dropped);
@@ -244,7 +247,7 @@ impl Peers {
         self.links.read().len()
     }
 
-    /// Sends a question to the same group on another member. Returns `None` if the connection is lost or the
+    /// Sends a request to the same group on another member. Returns `None` if the connection is lost or the
     /// answer takes longer than `timeout`.
     pub async fn ask(
         &self,
@@ -262,7 +265,7 @@ impl Peers {
         answer.ok()?.ok()
     }
 
-    /// Sends a request as a notification, which gets no answer.
+    /// Sends a request as a notification: the peer does not answer it.
     pub fn notify(&self, group: GroupId, to: NodeId, ask: &PeerRequest) {
         self.send_question(group, to, UNREQUESTED, ask);
     }
@@ -321,13 +324,16 @@ impl Peers {
         }
     }
 
-    /// Sets the handler for the tunnels that peers open. `None` removes it, when the member stops.
+    /// Sets the handler for tunnels of this purpose that peers open. Pass `None` to remove the handler when
+    /// the member stops.
     pub fn set_tunnels(&self, purpose: Purpose, take: Option<TakeTunnel>) {
         self.tunnels.write()[purpose as usize] = take;
     }
 
+    /// Passes an incoming tunnel to the handler for its purpose.
+    ///
     /// # Errors
-    /// This member has no handler for tunnels of this purpose.
+    /// Fails if this member has no handler for that purpose.
     pub(super) fn take_tunnel(&self, purpose: Purpose, tunnel: Tunnel) -> io::Result<()> {
         match &self.tunnels.read()[purpose as usize] {
             Some(take) => {
@@ -356,8 +362,8 @@ impl Peers {
         self.stopping.load(Ordering::SeqCst)
     }
 
-    /// Closes the oldest connection that has not identified itself as a member's, so that idle connections of
-    /// other processes cannot lock members out. Returns false if there is none.
+    /// Closes the oldest connection whose other end has not identified itself as a member. This keeps idle
+    /// connections of other processes from locking members out. Returns false if there is no such connection.
     pub(super) fn evict_stranger(&self) -> bool {
         let sockets = self.sockets.lock();
         let strangers = sockets.iter().filter(|(_, (with, _))| *with == self.local.node);

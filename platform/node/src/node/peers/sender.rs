@@ -1,4 +1,5 @@
-//! The links' threads: each dials its peer, and writes the link's backlog.
+//! The sender threads, one for each link to a peer. Each thread dials its peer, and writes the messages that
+//! are queued on the link.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -36,9 +37,9 @@ impl Peers {
         answered.is_some_and(|at| at.elapsed() > SILENT_PINGS * PING_INTERVAL)
     }
 
-    /// Sets the peers that this group needs, and opens and closes links so that there is one to each peer
-    /// that any group needs. If groups have different addresses for a peer, those of the group with the
-    /// lowest id are used.
+    /// Sets the peers that this group needs. Then opens and closes links, so that there is a link to each
+    /// peer that any group needs. If groups have different addresses for a peer, the addresses of the group
+    /// with the lowest id are used.
     ///
     /// `choose` gets the current links and returns the group's peers. Calls are serialized, so the last call
     /// sees the latest state.
@@ -59,8 +60,8 @@ impl Peers {
         }
     }
 
-    /// Closes the links to members that are declared lost, and refuses them from now on, even if a group
-    /// still counts them among its voters.
+    /// Closes the links to members that are declared lost, and refuses these members from now on, even if a
+    /// group still counts them among its voters.
     pub fn fence(self: &Arc<Self>, members: impl Iterator<Item = NodeId>) {
         let mut by_group = self.wanted.lock();
         let new: Vec<NodeId> = members.filter(|node| self.lost.lock().insert(*node)).collect();
@@ -221,7 +222,7 @@ fn shake_hands(peers: &Peers, to: NodeId, socket: TcpStream, host: Option<&str>)
     Ok(socket)
 }
 
-/// Writes the backlog as the socket drains, and pings the peer, until the connection ends.
+/// Writes the queued messages as the socket accepts them, and pings the peer, until the connection ends.
 fn serve(
     peers: &Peers,
     to: NodeId,
@@ -236,7 +237,7 @@ fn serve(
         if peers.is_stopping() || link.is_closed() {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the link is closed"));
         }
-        // Count unanswered pings instead of elapsed time, since no ping is sent while there is a backlog.
+        // Count unanswered pings, not elapsed time, since no ping is sent while messages are queued.
         let answer = *link.answered.lock();
         unanswered = if answer.is_some() && answer == last_answer { unanswered + 1 } else { 0 };
         last_answer = answer;

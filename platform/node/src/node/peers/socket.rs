@@ -1,8 +1,8 @@
 //! Reading and writing on a blocking socket.
 //!
-//! A signal may interrupt a system call: on Linux, if the socket has a timeout, even SIGCONT without a
-//! handler does. The functions here retry after such an interruption, so all reads of a peer's socket must go
-//! through them.
+//! A signal may interrupt a system call. On Linux, if the socket has a timeout, even a SIGCONT without a
+//! handler interrupts the call. The functions here retry after such an interruption, so all reads of a peer's
+//! socket must go through them.
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::TcpStream;
@@ -73,7 +73,7 @@ pub fn write_all(socket: &mut impl Write, segments: &[bytes::Bytes]) -> io::Resu
     Ok(())
 }
 
-/// Ends another thread's [`wait_for`] or [`Waker::wait`].
+/// Wakes another thread that is blocked in [`wait_for`] or [`Waker::wait`].
 #[derive(Debug)]
 pub struct Waker {
     sender: UnixStream,
@@ -81,8 +81,10 @@ pub struct Waker {
 }
 
 impl Waker {
+    /// Creates a waker from a pair of connected sockets.
+    ///
     /// # Errors
-    /// The process has too many open files.
+    /// Fails if, for example, the process has too many open files.
     pub fn new() -> io::Result<Self> {
         let (sender, receiver) = UnixStream::pair()?;
         sender.set_nonblocking(true)?;
@@ -120,11 +122,11 @@ const PEER_CLOSED: PollFlags = PollFlags::RDHUP;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 const PEER_CLOSED: PollFlags = PollFlags::empty();
 
-/// Waits until `waker` is woken or, with `to_write`, until the socket is writable. Returns false if `timeout`
-/// passes first.
+/// Waits until `waker` is woken or, if `to_write` is true, until the socket is writable. Returns false if
+/// `timeout` passes first.
 ///
 /// # Errors
-/// The connection has ended.
+/// Fails if the connection has ended.
 pub fn wait_for(socket: &TcpStream, to_write: bool, waker: &Waker, timeout: Duration) -> io::Result<bool> {
     let wanted = if to_write { PollFlags::OUT | PEER_CLOSED } else { PEER_CLOSED };
     let mut polled = [PollFd::new(socket, wanted), PollFd::new(&waker.receiver, PollFlags::IN)];

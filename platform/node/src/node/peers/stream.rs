@@ -33,7 +33,7 @@ pub struct PeerTls {
     pub server: Option<Server>,
     /// The client side, for peers whose URL has `https`.
     pub client: Option<Client>,
-    /// Whether a peer's certificate must be valid for the address that it dials from.
+    /// Whether a peer's certificate must be valid for the address that the peer connects from.
     pub checks_address: bool,
 }
 
@@ -41,7 +41,7 @@ impl PeerTls {
     /// Runs the TLS handshake, if any, on a connection that a peer has dialled, within `timeout`.
     ///
     /// # Errors
-    /// The peer does not speak TLS, or its certificate is refused.
+    /// Fails if the peer does not speak TLS, or if its certificate is refused.
     pub fn accept(&self, socket: TcpStream, timeout: Duration) -> io::Result<Stream> {
         let Some(server) = &self.server else { return Ok(Stream::plain(socket)) };
         let connection = ServerConnection::new(server.config()).map_err(io::Error::other)?;
@@ -59,7 +59,7 @@ impl PeerTls {
     /// `None` for a URL without TLS, which needs no handshake.
     ///
     /// # Errors
-    /// The peer does not speak TLS, or one side refuses the other's certificate.
+    /// Fails if the peer does not speak TLS, or if one side refuses the other's certificate.
     pub fn connect(&self, socket: TcpStream, host: Option<&str>, timeout: Duration) -> io::Result<Stream> {
         let Some(host) = host else { return Ok(Stream::plain(socket)) };
         let client = self.client.as_ref().ok_or_else(|| {
@@ -97,7 +97,7 @@ impl Stream {
         &self.socket
     }
 
-    /// Like [`TcpStream::set_read_timeout`]. Over TLS, the timeout applies to a whole record.
+    /// Like [`TcpStream::set_read_timeout`]. Over TLS, the timeout applies to a whole TLS record.
     pub fn set_read_timeout(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         self.read_timeout = timeout;
         self.socket.set_read_timeout(timeout)
@@ -137,12 +137,13 @@ impl Read for Stream {
         loop {
             match tls.reader().read(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                // Treat a close without `close_notify` as a normal end, as without TLS. Frames have lengths
-                // and checksums, so a truncated one is never accepted.
+                // As on a plain socket, treat a close as a normal end, even without `close_notify`. That is
+                // safe: frames have lengths and checksums, so a truncated frame is never accepted.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 read => return read,
             }
-            // Limit the time for the whole record, so that a peer cannot keep its slot by trickling bytes.
+            // Limit the time for the whole TLS record, so that a peer cannot hold the connection by trickling
+            // bytes.
             if self.read_timeout.is_some_and(|timeout| begun.elapsed() > timeout) {
                 return Err(io::ErrorKind::TimedOut.into());
             }
@@ -178,7 +179,7 @@ impl Seal {
     /// Encrypts a message. Without TLS, returns it unchanged.
     ///
     /// # Errors
-    /// The connection has ended.
+    /// Fails if the connection has ended.
     pub fn seal(&mut self, message: Vec<Bytes>) -> io::Result<Vec<Bytes>> {
         let Some(tls) = &mut self.0 else { return Ok(message) };
         let mut sealed = Vec::new();

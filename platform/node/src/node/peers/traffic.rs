@@ -11,9 +11,9 @@ pub struct Traffic {
     pub received_bytes: AtomicU64,
     /// Messages dropped, because there was no connection or the backlog was full.
     pub dropped: AtomicU64,
-    /// Connections to the peer that ended.
+    /// The number of times that a connection to the peer has ended.
     pub disconnects: AtomicU64,
-    /// Seconds until a ping was answered.
+    /// The round-trip times of pings, in seconds.
     pub round_trip: Histogram,
 }
 

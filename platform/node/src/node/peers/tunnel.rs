@@ -1,12 +1,13 @@
-//! Connections between members for a [`Purpose`] other than consensus.
+//! Tunnels: connections between members for a [`Purpose`] other than consensus.
 //!
 //! A tunnel begins with the same handshake as every peer connection, so only members can open one. Then both
 //! ends serve it in async tasks. Peer TLS uses blocking sockets, so with TLS, two threads at each end encrypt
 //! and decrypt the bytes.
 //!
-//! Clients' calls need a tunnel because they cannot be forwarded to the other member's client port: there,
-//! the forwarding member could not act under the name in the client's certificate. Nor can a client's
-//! connection be proxied as a whole: its calls may be for several keyspaces, chosen by host name or metadata.
+//! Clients' calls cannot be forwarded to the other member's client port, because there the forwarding member
+//! could not act as the user named in the client's certificate. Nor can a client's connection be proxied as a
+//! whole: its calls may be for several keyspaces, chosen by host name or metadata. So these calls go through
+//! a tunnel.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -29,9 +30,10 @@ const PIECE_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Purpose {
-    /// Clients' calls, relayed as HTTP/2 from a member without a replica of their group to a member with one.
+    /// Carries clients' calls as HTTP/2. A member that has no replica of a call's group relays the call to a
+    /// member that has a replica.
     Relay,
-    /// The calls of the volumes and the services: see [`rpc`](crate::rpc).
+    /// Remote calls that the volumes and the services make between members: see [`rpc`](crate::rpc).
     Rpc,
 }
 
@@ -50,7 +52,7 @@ impl Peers {
     /// Opens a tunnel to a peer. Blocks until the peer answers.
     ///
     /// # Errors
-    /// The peer cannot be reached, or does not accept the tunnel.
+    /// Fails if the peer cannot be reached, or does not accept the tunnel.
     pub fn open_tunnel(&self, to: NodeId, purpose: Purpose) -> io::Result<Tunnel> {
         let link = self.link(to).ok_or(io::ErrorKind::NotConnected)?;
         let mut stream = dial(self, to, &link.addresses())?;
@@ -67,8 +69,11 @@ impl Peers {
 }
 
 impl Tunnel {
+    /// Turns an established peer connection into a tunnel. With TLS, starts the threads that encrypt and
+    /// decrypt.
+    ///
     /// # Errors
-    /// There are no file descriptors left, for example.
+    /// Fails if, for example, no file descriptors are left.
     pub fn over(mut stream: Stream) -> io::Result<Tunnel> {
         stream.set_read_timeout(None)?;
         stream.socket().set_write_timeout(None)?;

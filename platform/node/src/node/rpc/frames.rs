@@ -1,4 +1,5 @@
-//! Reads and writes RPC messages on a tunnel. Each is a frame that begins with a token (request id).
+//! Reads and writes RPC messages on a tunnel. Each message is one frame, and begins with a token (the request
+//! id).
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -15,7 +16,7 @@ use crate::node::peers::tunnel::Tunnel;
 /// The minimum buffer space reserved for a read.
 const READ_BYTES: usize = 4 << 10;
 
-/// The maximum number of segments in one write.
+/// The maximum number of buffers in one vectored write.
 const MAX_SEGMENTS: usize = 64;
 
 /// A frame as a list of buffers, so that a block of data can be sent without being copied.

@@ -25,12 +25,12 @@ pub fn id(round: u64, index: u64) -> LogId {
     LogId { ballot: Ballot { round, node: NodeId(1) }, index: Index(index) }
 }
 
-/// Returns the key by which [`Recovered::held`] is ordered.
+/// Returns the sort key that is used to compare values of [`Recovered::held`].
 pub fn rank(id: LogId) -> (u64, Index) {
     (id.ballot.round, id.index)
 }
 
-/// Groups from this number on write their logs slot by slot, with `WriteOp::Put`, as Paxos does.
+/// Groups with this id or a higher one write their logs slot by slot, with `WriteOp::Put`, as Paxos does.
 pub const PUT: GroupId = 1000;
 
 pub fn is_put(group: GroupId) -> bool {
@@ -137,7 +137,7 @@ pub fn apply(model: &mut Model, group: GroupId, op: &WriteOp) {
     match op {
         _ if is_put(group) => {}
         WriteOp::Append(entries) => entries.iter().for_each(|entry| hold(entry.id)),
-        // After a reset to an index before the log's end, the old base still counts as held.
+        // After a reset to an index before the log's end, `held` still covers the log's old base.
         WriteOp::Reset { id } if id.index < end => {
             hold(base);
             if held_some {
@@ -167,7 +167,8 @@ pub fn apply(model: &mut Model, group: GroupId, op: &WriteOp) {
         WriteOp::Truncate(index) => {
             let (all, end) = (state.entries.len(), state.entries.last().map_or(state.base, |entry| entry.id));
             state.entries.retain(|entry| entry.id.index <= *index);
-            // If the disk has lost entries, they still count as held, so a truncation does not lower `held`.
+            // `held` also covers entries that the disk has lost. If there are any, a truncation does not
+            // lower it.
             let lacks = rank(end) < rank(state.held);
             if state.entries.len() < all && !lacks {
                 state.held = state.entries.last().map_or(state.base, |entry| entry.id);
@@ -217,7 +218,7 @@ pub fn contents(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Completeness {
     Whole,
-    /// Only the promises, `held`, and a prefix of the entries were recovered.
+    /// The recovery returned only the promises, the `held` field, and a prefix of the entries.
     Less,
 }
 
@@ -297,8 +298,8 @@ pub fn refused(disk: &MemoryDisk) -> (String, u64, u64, String) {
     }
 }
 
-/// Checks a recovery with [`judge`]. After missing entries are appended again, the next start must find
-/// everything.
+/// Checks a recovery with [`judge`]. Then appends the missing entries again, and checks that the reopened log
+/// has all entries.
 pub fn repair(
     disk: &MemoryDisk,
     (mut wal, found): (Wal<MemoryDisk>, Model),
