@@ -49,23 +49,23 @@ errors! {
     /// A put has `ignore_value` or `ignore_lease` but its key does not exist, or a
     /// transaction contains an empty operation.
     KeyNotFound: InvalidArgument, "etcdserver: key not found";
-    /// `ignore_value` together with a value.
+    /// A put sets `ignore_value`, but also gives a value.
     ValueProvided: InvalidArgument, "etcdserver: value is provided";
-    /// `ignore_lease` together with a lease.
+    /// A put sets `ignore_lease`, but also gives a lease.
     LeaseProvided: InvalidArgument, "etcdserver: lease is provided";
-    /// More operations in a transaction than the member allows.
+    /// A transaction has more operations than the member allows.
     TooManyOps: InvalidArgument, "etcdserver: too many operations in txn request";
     /// A transaction changes a key twice.
     DuplicateKey: InvalidArgument, "etcdserver: duplicate key given in txn request";
     /// The value of the gRPC metadata `client-api-version` is not valid text.
     InvalidClientApiVersion: InvalidArgument, "etcdserver: invalid client api version";
-    /// An unknown sort order or target.
+    /// The request has an unknown sort order or sort target.
     InvalidSortOption: InvalidArgument, "etcdserver: invalid sort option";
     /// The write, encoded, is larger than `--max-request-bytes`.
     RequestTooLarge: InvalidArgument, "etcdserver: request is too large";
     Compacted: OutOfRange, "etcdserver: mvcc: required revision has been compacted";
     FutureRevision: OutOfRange, "etcdserver: mvcc: required revision is a future revision";
-    /// The quota is used up (NOSPACE).
+    /// The quota is used up (etcd's alarm NOSPACE).
     NoSpace: ResourceExhausted, "etcdserver: mvcc: database space exceeded";
     /// The queue of proposals is full: nothing was done, try again later. etcd, too, sends
     /// this error with the code `Unknown`.
@@ -101,7 +101,7 @@ errors! {
     ClusterIdMismatch: FailedPrecondition, "etcdserver: cluster ID mismatch";
     /// Learners do not serve this kind of request.
     NotSupportedForLearner: FailedPrecondition, "etcdserver: rpc not supported for learner";
-    /// The leadership cannot go to that member.
+    /// The leadership cannot be transferred to the requested member.
     BadLeaderTransferee: FailedPrecondition, "etcdserver: bad leader transferee";
     /// Members needed for the change cannot be reached.
     UnhealthyCluster: Unavailable, "etcdserver: unhealthy cluster";
@@ -117,12 +117,12 @@ errors! {
     RoleNameEmpty: InvalidArgument, "etcdserver: role name is empty";
     RoleNotFound: FailedPrecondition, "etcdserver: role name not found";
     RoleNotGranted: FailedPrecondition, "etcdserver: role is not granted to the user";
-    /// A request to grant a permission does not contain one.
+    /// A request to grant a permission does not specify the permission.
     PermissionNotGiven: InvalidArgument, "etcdserver: permission not given";
     PermissionNotGranted: FailedPrecondition, "etcdserver: permission is not granted to the role";
     PermissionDenied: PermissionDenied, "etcdserver: permission denied";
-    /// The change would break authentication, or the permission to be granted has an unknown type or covers
-    /// no key.
+    /// The change would break authentication, for example by deleting the user `root`. Or it would grant a
+    /// permission that has an unknown type or covers no key.
     InvalidAuthManagement: InvalidArgument, "etcdserver: invalid auth management";
     AuthNotEnabled: FailedPrecondition, "etcdserver: authentication is not enabled";
     AuthFailed: InvalidArgument, "etcdserver: authentication failed, invalid user ID or password";
@@ -159,8 +159,8 @@ errors! {
     TooManyKeyspaces: FailedPrecondition, "quorate: too many keyspaces";
     LastReplica: FailedPrecondition, "quorate: the member has the only replica of a keyspace";
     KeyspaceUnreachable: Unavailable, "quorate: no member that has the keyspace can be reached";
-    /// Ends a watch stream because its keyspace now checks callers against different users than when the
-    /// stream's watchers were created: the keyspace was closed, or got users of its own.
+    /// Ends a watch stream because the keyspace now authenticates callers against a different set of users.
+    /// Since the stream's watchers were created, the keyspace has been closed or has got users of its own.
     KeyspaceClosed: Unavailable, "quorate: the keyspace now requires other users: watch again";
     NotEmpty: FailedPrecondition,
         "quorate: a snapshot is loaded into a keyspace that has never been written, and this one has been";
@@ -188,10 +188,11 @@ errors! {
     /// Like [`Timeout`](Self::Timeout), but the member is cut off from the others.
     TimeoutConnectionLost: Unavailable,
         "etcdserver: request timed out, possibly due to connection lost";
-    /// The entry was committed, or a read confirmed, but applying took too long.
+    /// The entry was committed, or the read's index was confirmed, but this member took too long to apply the
+    /// log up to that index.
     TimeoutApply: Unavailable,
         "etcdserver: request timed out, waiting for the applied index took too long";
-    /// The members' data differ (CORRUPT).
+    /// The members' data differ (etcd's alarm CORRUPT).
     Corrupt: DataLoss, "etcdserver: corrupt cluster";
     /// The caller gave up; a write may still be committed.
     Canceled: Cancelled, "context canceled";

@@ -65,8 +65,8 @@ fn too_large(text: &str) -> Option<(u64, u64)> {
     Some((found.parse().ok()?, rest.strip_suffix(" bytes")?.parse().ok()?))
 }
 
-/// Returns the error for an unknown path: Go's library distinguishes malformed paths, unknown services and
-/// unknown methods.
+/// Returns the error for an unknown path. Like Go's gRPC library, it distinguishes malformed paths, unknown
+/// services and unknown methods.
 pub fn unknown_path(path: &str) -> Status {
     let is_known = |service| Schema::get().methods().iter().any(|method| method.service == service);
     let text = match path.strip_prefix('/').unwrap_or(path).rsplit_once('/') {

@@ -12,23 +12,27 @@
 
 use crate::ApiError;
 
-/// `Status.version`, `/version`'s `etcdserver`, and the first line of `--version`.
+/// The etcd version that is reported in the gRPC field `Status.version`, in the field `etcdserver` of
+/// `/version`, and in the first line of `--version`.
 pub const VERSION: &str = "3.7.0";
 
-/// `/version`'s `etcdcluster`: the common version of all members. Its patch number is always 0, as in etcd.
+/// The common version of all members, reported in the field `etcdcluster` of `/version`. Its patch number is
+/// always 0, as in etcd.
 pub const CLUSTER_VERSION: &str = "3.7.0";
 
-/// `Status.storageVersion` and `/version`'s `storage`. It equals the cluster's version, as in etcd, although
-/// Quorate's data files do not have etcd's format.
+/// The storage version, reported in `Status.storageVersion` and in the field `storage` of `/version`. It
+/// equals the cluster's version, as in etcd, although Quorate's data files do not have etcd's format.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
-/// The version in snapshot files: any etcd from this release on reads them.
+/// The etcd version that is written into snapshot files. This version of etcd and all later ones can read the
+/// files.
 pub const SNAPSHOT_VERSION: &str = "3.5.0";
 
-/// Returns the version that a request for a downgrade names, without its patch number.
+/// Returns the target version of a downgrade request, with its patch number set to 0.
 ///
 /// # Errors
-/// The version is not `major.minor` or `major.minor.patch`, or not the minor release before this one.
+/// Fails if `version` does not have the form `major.minor` or `major.minor.patch`, or is not the minor
+/// release just before `CLUSTER_VERSION`.
 pub fn downgrade_target(version: &str) -> Result<String, ApiError> {
     let numbers: Result<Vec<u64>, _> = version.split('.').map(str::parse).collect();
     match numbers.as_deref() {
@@ -45,7 +49,8 @@ pub fn downgrade_target(version: &str) -> Result<String, ApiError> {
 mod tests {
     use super::*;
 
-    /// Patroni requires exactly three dot-separated parts, each an integer.
+    /// Patroni (a PostgreSQL manager that uses etcd) requires exactly three dot-separated parts, each an
+    /// integer.
     #[test]
     fn three_plain_integers() {
         for version in [VERSION, CLUSTER_VERSION, STORAGE_VERSION] {

@@ -66,7 +66,7 @@ const SERVICES: &[Route<Service>] = &[
     (quorate::transactions_server::NAME, quorate::transactions_server::dispatch),
 ];
 
-/// The reflection service under both its names. Older tools use the second for the same messages.
+/// The reflection service under both its names. Older tools use the second name, with the same messages.
 const REFLECTION: [Route<Reflection>; 2] = [
     (reflection_server::NAME, reflection_server::dispatch),
     ("grpc.reflection.v1alpha.ServerReflection", reflection_server::dispatch),

@@ -45,13 +45,16 @@ impl Jwt {
     /// Reads the keys.
     ///
     /// # Errors
-    /// See [`KeyError`].
+    /// Returns a [`KeyError`] if a key is missing, unreadable or unusable, or if the public and private keys
+    /// do not match.
     pub fn load(options: &JwtOptions) -> Result<Self, KeyError> {
         Ok(Jwt { key: SigningKey::load(options)?, algorithm: options.method.name(), ttl: options.ttl })
     }
 
+    /// Returns a signed token for `user` in the keyspace `group`.
+    ///
     /// # Errors
-    /// [`ApiError::TokenVerifyOnly`].
+    /// Returns [`ApiError::TokenVerifyOnly`] if the configured key can only verify tokens.
     pub fn sign(&self, group: GroupId, user: &str, revision: u64, now: u64) -> Result<String, ApiError> {
         let header = json!({ "alg": self.algorithm, "typ": "JWT" });
         let expires = now.saturating_add(self.ttl.as_secs());

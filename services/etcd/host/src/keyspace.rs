@@ -72,7 +72,8 @@ pub struct KeyspaceReplica {
     revision: AtomicI64,
     /// Identifies callers.
     pub authenticator: Authenticator,
-    /// A copy of [`users::is_closing`] that can be read without a lock.
+    /// True if keyspaces without users of their own are closed. It is a copy of [`users::is_closing`] that
+    /// can be read without a lock.
     is_closing: AtomicBool,
     /// Wakes the task that expires leases, which sleeps while there are none.
     leases_due: Notify,

@@ -32,7 +32,7 @@ use crate::keyspace::{KeyspaceReplica, corruption};
 use crate::metrics::Metrics;
 use ports::KeyspacePorts;
 
-/// The kinds of the ports, in the order of their listeners.
+/// The kinds of ports, in the same order as the service's listeners.
 const PORT_KINDS: [PortKind; 3] = [PortKind::Clients, PortKind::Http, PortKind::Metrics];
 
 pub struct EtcdBuilder {
@@ -45,7 +45,7 @@ impl EtcdBuilder {
     /// client ports and users.
     ///
     /// # Errors
-    /// The keys for signed tokens cannot be used.
+    /// Fails if JWTs are configured and their keys cannot be loaded.
     pub fn new(config: &Config, admin: &'static [AdminService]) -> Result<Self, KeyError> {
         let signer = match &config.auth_token {
             AuthToken::Simple => None,

@@ -47,8 +47,8 @@ pub enum Proposal {
 
 #[derive(Debug)]
 pub enum Input {
-    /// Revoke at most this many expired leases. Leases also expire in a quiescent keyspace, so expiry is not
-    /// driven by ticks.
+    /// Revoke at most this many expired leases. Expiry is not driven by ticks, because leases must also
+    /// expire in a quiescent keyspace, which gets no ticks.
     ExpireLeases(usize),
     Txn(TxnMessage),
 }
@@ -97,8 +97,10 @@ impl<S: Storage> Executor<S> {
         self.transactions.commits.driver().in_doubt(&state.site).collect()
     }
 
+    /// Checks the invariants of atomic commit.
+    ///
     /// # Errors
-    /// An invariant of atomic commit is broken.
+    /// Returns a `Violation` if one of them is broken.
     pub fn check(&self, state: &Keyspace<S>) -> Result<(), Violation> {
         self.transactions.commits.driver().check(&state.site)
     }
@@ -119,8 +121,8 @@ impl<S: Storage> Executor<S> {
     }
 
     /// Proposes to revoke expired leases. The revocations are proposed as the leader's own commands, which
-    /// are dropped instead of forwarded if this replica no longer leads. That matters because a leader that
-    /// was suspended may see leases as expired that its successor has since renewed.
+    /// are dropped instead of forwarded if this replica no longer leads. That matters for a leader that was
+    /// suspended: leases may look expired to it although its successor has since renewed them.
     fn expire_leases(&mut self, state: &Keyspace<S>, max: usize, context: &mut Context<Output>) {
         if has_alarm(state.meta(), AlarmKind::Corrupt) {
             return;
@@ -131,7 +133,7 @@ impl<S: Storage> Executor<S> {
         }
         context.outputs.push(Output::LeasesExpired(expired.len()));
         let principal = if state.auth().is_enabled() { Principal::Node } else { Principal::Anonymous };
-        // Origin and request are 0: no member waits for these commands.
+        // The two zeros are the proposing member and its request number: no member waits for these commands.
         let revoke = |id| encode_request_by(Levels::OWN.min, &principal, 0, 0, &Command::LeaseRevoke { id });
         context.proposals.extend(expired.into_iter().flat_map(revoke));
     }

@@ -44,8 +44,8 @@ impl Lessor {
         !self.queue.is_empty()
     }
 
-    /// Takes over the leases when this member becomes leader. Every lease gets its full time, plus `grace_ms`
-    /// for the time without a leader.
+    /// Takes over the leases when this member becomes leader. Every lease gets its full time to live again,
+    /// plus `grace_ms` to make up for the time without a leader.
     pub fn lead(&mut self, leases: impl Iterator<Item = (LeaseId, i64)>, now_ms: u64, grace_ms: u64) {
         self.stop();
         self.leading = true;

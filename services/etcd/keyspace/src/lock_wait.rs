@@ -19,9 +19,9 @@ use quorate_kv::{Range, Storage, Txn};
 use crate::spans::{span, txn_work};
 use crate::state::Keyspace;
 
-/// Tracks one read's wait for locks. Once the read is confirmed, the host checks whether it is blocked, and
-/// checks again whenever entries have been applied. As soon as the read is not blocked, the host must answer
-/// it before the state changes.
+/// Tracks one read's wait for locks. Once the read's commit index is confirmed, the host checks whether the
+/// read is blocked, and checks again whenever entries have been applied. As soon as the read is not blocked,
+/// the host must answer it before the state changes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LockWait {
     /// For a read of one key, the transaction that held the key at the first check.

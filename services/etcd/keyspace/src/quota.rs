@@ -24,7 +24,7 @@ pub enum Refusal {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quota {
     pub limit: Option<u64>,
-    /// The size of the store as applied.
+    /// The size of the store after the last applied entry.
     pub in_use: u64,
     /// True if some member has raised `NOSPACE`.
     is_full: bool,
@@ -51,7 +51,7 @@ impl Quota {
     /// `proposed` is the sum of that number over the commands that are proposed but not yet applied.
     ///
     /// # Errors
-    /// The quota or an alarm forbids the command.
+    /// Fails if the quota or an alarm forbids the command.
     pub fn admit(&mut self, command: &Command, proposed: u64) -> Result<u64, Refusal> {
         if self.is_corrupt && changes_data(command) {
             return Err(Refusal::Corrupt);
@@ -78,8 +78,8 @@ impl Quota {
         !self.is_full && (self.refused > 0 || !self.fits(1))
     }
 
-    /// Returns the alarm change that this member should propose now. Call this periodically while there is an
-    /// alarm, because space can become free without a command.
+    /// Returns the change of an alarm that this member should propose now, if any. Call this periodically
+    /// while there is an alarm, because space can become free without a command.
     pub fn alarm_change(&self, meta: &Meta, own: NodeId, max_request_bytes: u64) -> Option<AlarmChange> {
         if self.needs_alarm() {
             return Some(AlarmChange {

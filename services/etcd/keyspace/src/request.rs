@@ -62,7 +62,7 @@ pub struct Request {
 /// Encodes a request from an anonymous client.
 ///
 /// # Errors
-/// The same as for [`encode_request_by`].
+/// Fails in the same cases as [`encode_request_by`].
 pub fn encode_request(
     level: u32,
     origin: u64,
@@ -75,7 +75,8 @@ pub fn encode_request(
 /// Encodes a request for a cluster at this level.
 ///
 /// # Errors
-/// See [`EncodeError`].
+/// Returns an [`EncodeError`] if the command needs a higher level, or if its transactions are nested too
+/// deeply.
 pub fn encode_request_by(
     level: u32,
     principal: &Principal,
@@ -108,7 +109,7 @@ pub fn encode_request_by(
 /// Decodes a request. Keys and values are slices of `data`.
 ///
 /// # Errors
-/// The bytes are not a valid request.
+/// Fails if the bytes are not a valid request.
 pub fn decode_request(data: Bytes) -> Result<Request, Malformed> {
     let mut input = Reader::new(data);
     let version = input.u8()?;
@@ -128,7 +129,7 @@ pub fn decode_request(data: Bytes) -> Result<Request, Malformed> {
 /// Returns the `(origin, request)` of an encoded request, without decoding its command.
 ///
 /// # Errors
-/// The bytes are too short, or their version byte is not that of a request.
+/// Fails if the bytes are too short, or if their version byte is not that of a request.
 pub fn peek_origin(data: &[u8]) -> Result<(u64, u64), Malformed> {
     let (head, _) = data.split_first_chunk::<17>().ok_or(Malformed("request: end of input"))?;
     check_version(head[0])?;

@@ -30,7 +30,7 @@ pub struct BlockedCommand {
     pub work: Work,
 }
 
-/// Encodes a transaction's work in one keyspace. Returns `None` if it is nested too deeply.
+/// Encodes the part of a transaction that runs in one keyspace. Returns `None` if `txn` is nested too deeply.
 pub fn encode_work(txn: Txn) -> Option<Work> {
     let work = txn_work(&txn);
     Some(Work { payload: encode_request(Levels::OWN.min, 0, 0, &Command::Txn(Box::new(txn))).ok()?, ..work })
@@ -92,8 +92,8 @@ impl<S: Storage> Resource for Data<S> {
     }
 }
 
-/// Encodes the lists of spans instead of the whole `Work`, because the decoder of `Work` limits the number of
-/// operations, and a blocked command may exceed that limit.
+/// Encodes the lists of read and written key ranges instead of the whole `Work`. The decoder of `Work` limits
+/// the number of operations, and a blocked command may exceed that limit.
 impl Encode for BlockedCommand {
     fn encode(&self, out: &mut Writer) {
         out.bytes(&self.entry);

@@ -24,7 +24,7 @@ pub fn work<S: Storage>(command: &Command, state: &State<S>) -> Work {
             let keys = state.lease(*id).map_or_else(Vec::new, |lease| lease.keys);
             Work { writes: keys.into_iter().map(Span::Key).collect(), ..Work::default() }
         }
-        // A load counts as writing every key, so that it waits until no transaction holds a lock.
+        // Loading a snapshot counts as writing every key, so it waits until no transaction holds a lock.
         Command::Load(_) => Work { writes: Vec::from([Span::Range(Bytes::new(), None)]), ..Work::default() },
         _ => Work::default(),
     }

@@ -48,7 +48,7 @@ pub enum TxnMessage {
     Message(SiteId, Message),
     /// A client's transaction, sent to its coordinator.
     Begin(Begin),
-    /// A transaction's outcome, sent to the member that the client has asked.
+    /// A transaction's outcome, sent to the member that received the client's request.
     Outcome(TxnId, TxnResult),
 }
 
@@ -83,11 +83,12 @@ pub enum TxnResult {
 pub enum Outgoing {
     /// A message to the leader of a group.
     Message(GroupId, TxnMessage),
-    /// An outcome for the member that the client has asked.
+    /// An outcome, addressed to the member that received the client's request.
     Outcome(NodeId, TxnId, TxnResult),
 }
 
-/// Runs atomic commit for a keyspace, and tracks the clients that wait for the transactions it coordinates.
+/// Runs atomic commit for a keyspace. It also tracks the clients of the transactions that this keyspace
+/// coordinates.
 pub(crate) struct Transactions {
     pub commits: Commits,
     clients: BTreeMap<TxnId, Client>,

@@ -1,4 +1,4 @@
-//! Tests which transactions a confirmed read waits for.
+//! Tests which transactions a linearizable read must wait for.
 
 use bytes::Bytes;
 use quorate_commit::{Age, Decision, Protocol, Record, SiteId, Timestamp, TxnId};

@@ -280,8 +280,8 @@ proptest! {
         let at = at.index(data.len());
         data[at] = byte;
         if let Ok(read) = decode_request(data.clone().into()) {
-            // The damaged command may need a level that no release has, so encode at the highest possible
-            // level.
+            // The damaged command may require a cluster level that no release has, so encode at the highest
+            // possible level.
             let any = u32::MAX;
             let again = encode_request_by(any, &read.principal, read.origin, read.request, &read.command).unwrap();
             prop_assert_eq!(&again[..], &data[..]);
@@ -312,8 +312,8 @@ fn nesting_is_bounded_when_written() {
     assert_eq!(encode_request(LEVEL, 1, 1, &nested(MAX_DEPTH + 1)), Err(EncodeError::Depth));
 }
 
-/// Decodes a megabyte of input with a hundred thousand nested transactions. It is built by hand, since the
-/// encoder refuses such nesting.
+/// Decodes a megabyte of input with a hundred thousand nested transactions. The input is built by hand, since
+/// the encoder refuses such nesting.
 #[test]
 fn nesting_is_bounded_when_read() {
     let hostile = |levels: usize| {
@@ -342,7 +342,7 @@ fn decoding_shares_the_buffer() {
     assert!(span.contains(&read.value.as_ptr()), "the value is a slice of the input");
 }
 
-/// This layout is stored on disks: these bytes may never change under version 1.
+/// This layout is stored on disks, so the bytes of format version 1 must never change.
 #[test]
 fn the_layout_is_frozen() {
     let put = Put { key: "k".into(), value: "vw".into(), lease: -2, prev_kv: true, ..Put::default() };
@@ -353,7 +353,7 @@ fn the_layout_is_frozen() {
     assert_eq!(&encode_request(LEVEL, 3, 4, &Command::Put(put)).unwrap()[..], &expected[..]);
 }
 
-/// The bytes of a request from an identified client may never change either.
+/// The encoding of a request that names its user is stored on disks, so it must never change.
 #[test]
 fn the_layout_with_a_principal_is_frozen() {
     let user = Principal::User { name: "ab".into(), revision: 7 };
@@ -374,8 +374,8 @@ fn unknown_flags_are_refused() {
     assert_eq!(decode_request(data.into()), Err(Malformed("flags: unknown bit")));
 }
 
-/// A command is refused until the cluster has reached its level. The exception is the command that
-/// raises the level by one.
+/// A command is refused until the cluster has reached the level that the command requires. The exception is
+/// the command that raises the level by one.
 #[test]
 fn a_command_waits_for_its_level() {
     let encode = |level, command: &Command| encode_request(level, 1, 1, command);

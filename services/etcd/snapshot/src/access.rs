@@ -1,4 +1,4 @@
-//! Users and roles in etcd's buckets.
+//! Users and roles in the buckets (tables) of etcd's database file.
 //!
 //! | bucket | content |
 //! |---|---|
@@ -50,7 +50,7 @@ pub fn write_users<W: Write>(auth: &Auth, pages: &mut Pages<W>, bucket: &mut Tre
 /// Reads the users, the roles, and whether authentication is on.
 ///
 /// # Errors
-/// The file cannot be read, or is damaged.
+/// Fails if the file cannot be read, or is damaged.
 pub fn read(database: &mut Database) -> Result<Auth, SnapshotError> {
     let (mut is_enabled, mut revision) = (false, 1);
     database.visit_named("auth", "its auth revision is malformed", &mut |key, value| {

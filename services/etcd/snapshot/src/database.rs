@@ -26,7 +26,7 @@ pub struct Database {
     budget: u64,
 }
 
-/// A tree within the file.
+/// A bbolt bucket: a B+tree of keys and values within the file.
 pub enum Bucket {
     Page(u64),
     /// A bucket that is stored inline: the content of its only page.
@@ -42,7 +42,7 @@ type VisitPair<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> Option<()>;
 /// Opens a snapshot, and verifies its hash unless `skip_hash_check` is set.
 ///
 /// # Errors
-/// The file is not a snapshot, or is damaged.
+/// Fails if the file is not a snapshot, or is damaged.
 pub fn open(path: &Path, skip_hash_check: bool) -> Result<Database, SnapshotError> {
     open_file(File::open(path)?, path, skip_hash_check)
 }
@@ -50,7 +50,7 @@ pub fn open(path: &Path, skip_hash_check: bool) -> Result<Database, SnapshotErro
 /// Like [`open`], for a file that is already open. Errors refer to the file as `path`.
 ///
 /// # Errors
-/// The same as those of `open`.
+/// Fails in the same cases as `open`.
 pub fn open_file(mut file: File, path: &Path, skip_hash_check: bool) -> Result<Database, SnapshotError> {
     file.seek(SeekFrom::Start(0))?;
     let bytes = file.metadata()?.len();
@@ -121,7 +121,7 @@ impl Database {
     /// Returns the bucket with this name.
     ///
     /// # Errors
-    /// The file cannot be read, or is damaged.
+    /// Fails if the file cannot be read, or is damaged.
     pub fn bucket(&mut self, name: &str) -> Result<Option<Bucket>, SnapshotError> {
         let mut found = None;
         self.visit(&Bucket::Page(self.meta.root), &mut |key, value, flags| {
@@ -138,10 +138,10 @@ impl Database {
         }
     }
 
-    /// Visits all keys of a bucket, ascending.
+    /// Visits all keys of a bucket, in ascending order.
     ///
     /// # Errors
-    /// The file cannot be read, or is damaged; or `visit` fails.
+    /// Fails if the file cannot be read or is damaged, or if `visit` fails.
     pub fn visit(&mut self, bucket: &Bucket, visit: Visit<'_>) -> Result<(), SnapshotError> {
         match bucket {
             Bucket::Page(root) => self.visit_page(*root, 0, visit),
@@ -149,11 +149,11 @@ impl Database {
         }
     }
 
-    /// Visits all keys of a named bucket, ascending; a missing bucket counts as empty. `what` describes a
-    /// malformed entry in the error.
+    /// Visits all keys of the named bucket, in ascending order. A missing bucket counts as empty. If an entry
+    /// is malformed, `what` is used as the error's description.
     ///
     /// # Errors
-    /// The file cannot be read, or is damaged.
+    /// Fails if the file cannot be read, or is damaged.
     pub fn visit_named(
         &mut self,
         name: &str,

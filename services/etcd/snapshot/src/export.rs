@@ -43,7 +43,7 @@ const BUCKETS: [&str; 10] = [
 pub const COMPACTION_SCHEDULED: &[u8] = b"scheduledCompactRev";
 pub const COMPACTION_FINISHED: &[u8] = b"finishedCompactRev";
 
-/// `leasepb.Lease`.
+/// A lease as etcd stores it: the protobuf message `leasepb.Lease`.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Lease {
     #[prost(int64, tag = "1")]
@@ -72,18 +72,18 @@ impl FilePlan {
 /// Computes the length of the file. Reads the whole state.
 ///
 /// # Errors
-/// The state cannot be read.
+/// Fails if the state cannot be read.
 pub fn measure(view: &View) -> Result<FilePlan, SnapshotError> {
     let mut pages = Pages::new(io::sink(), FIRST_PAGE);
     let root = write_buckets(view, &mut pages)?;
     Ok(FilePlan { root, pages: pages.next() })
 }
 
-/// Writes the file's content. Returns its SHA-256, which the caller must append to the file. `measured`
-/// must come from the same view.
+/// Writes the file's content. Returns the content's SHA-256, which the caller must append to the file.
+/// `measured` must have been computed from the same `view`.
 ///
 /// # Errors
-/// The state cannot be read, or `out` fails.
+/// Fails if the state cannot be read, or if writing to `out` fails.
 pub fn write(view: &View, measured: &FilePlan, out: impl Write) -> Result<[u8; 32], SnapshotError> {
     let mut out = Hashed { out, hash: Sha256::new() };
     for id in 0..FIRST_PAGE {

@@ -21,7 +21,7 @@ use crate::export::{COMPACTION_FINISHED, COMPACTION_SCHEDULED, Lease};
 /// Imported records are written to the state's file whenever this many bytes are pending.
 const BATCH_BYTES: u64 = 8 << 20;
 
-/// How the revisions of the new state follow from the snapshot's.
+/// Options that adjust the snapshot's revisions for the new state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Revisions {
     /// The amount to add to the snapshot's last revision. Clients may have seen later revisions in the old
@@ -36,7 +36,7 @@ pub struct Revisions {
 /// must set the metadata with [`Storage::set_meta`], and then write a checkpoint.
 ///
 /// # Errors
-/// The snapshot is damaged, or the store cannot be written.
+/// Fails if the snapshot is damaged, or if the store cannot be written.
 pub fn read(
     snapshot: &Path,
     skip_hash_check: bool,
@@ -94,7 +94,7 @@ pub(crate) fn read_records(database: &mut Database, take: Take<'_>) -> Result<i6
     Ok(last.main)
 }
 
-/// Decodes a record of the bucket `key`. Returns `None` if it is malformed.
+/// Decodes a record of the bbolt bucket (table) named `key`. Returns `None` if the record is malformed.
 fn record(key: &[u8], value: &[u8]) -> Option<(Revision, Record)> {
     let revision = revision(key)?;
     let kv = mvccpb::KeyValue::decode(Bytes::copy_from_slice(value)).ok()?;
@@ -125,8 +125,8 @@ pub(crate) fn read_leases(database: &mut Database) -> Result<Vec<(LeaseId, i64)>
     Ok(leases)
 }
 
-/// Reads the alarms. They name members of the old cluster, and are imported as not automatic (`false`), so
-/// only an operator can clear them.
+/// Reads the alarms. They name members of the old cluster. The value `false` marks each as not raised
+/// automatically, so only an operator can clear it.
 fn read_alarms(database: &mut Database) -> Result<Option<Maintenance>, SnapshotError> {
     let mut all = Maintenance::default();
     database.visit_named("alarm", "an alarm is malformed", &mut |key, _| {
@@ -138,7 +138,8 @@ fn read_alarms(database: &mut Database) -> Result<Option<Maintenance>, SnapshotE
     Ok((!all.is_empty()).then_some(all))
 }
 
-/// Returns the revisions of the last compaction and of the last one that has finished; -1 for none.
+/// Returns two revisions: that of the last compaction that was scheduled, and that of the last compaction
+/// that has finished. Each is -1 if there is no such compaction.
 fn compactions(database: &mut Database) -> Result<(i64, i64), SnapshotError> {
     let (mut scheduled, mut finished) = (-1, -1);
     database.visit_named("meta", "a compaction is malformed", &mut |key, value| {

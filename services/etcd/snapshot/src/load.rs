@@ -1,4 +1,5 @@
-//! Reads a snapshot as commands, which load its content into a running store that has never been written to.
+//! Converts a snapshot into commands that load its content into a running store. The store must never have
+//! been written to.
 
 use std::fs::File;
 use std::path::Path;
@@ -40,7 +41,7 @@ fn bytes(record: &Record) -> usize {
 /// out: they name members of another cluster. Errors refer to the file as `name`.
 ///
 /// # Errors
-/// The snapshot is damaged, or `send` fails.
+/// Fails if the snapshot is damaged, or if `send` fails.
 pub fn commands(
     snapshot: File,
     name: &Path,

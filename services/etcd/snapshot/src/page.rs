@@ -12,7 +12,7 @@
 //! *buckets*. A bucket's value is the root page (8) and the sequence (8) of another tree. If that root page
 //! is 0, the tree's only page follows inline.
 
-/// The page size of written files. Files with another page size can be read.
+/// The page size of the files that this crate writes. It can also read files with other page sizes.
 pub const PAGE_BYTES: usize = 4096;
 
 pub const HEADER_BYTES: usize = 16;

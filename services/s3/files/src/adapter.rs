@@ -1,4 +1,4 @@
-//! Splits a [`Host`] into the host of the volumes and the host of the buckets.
+//! Adapts a single [`Host`] to two interfaces: the host of the volumes and the host of the buckets.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;

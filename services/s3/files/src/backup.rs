@@ -1,4 +1,5 @@
-//! What a backup keeps of a bucket, and the steps that restore it. These types are encoded in backup files.
+//! The items that a backup saves of a bucket, and the steps that restore the bucket. These types are encoded
+//! in backup files.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,10 +11,10 @@ use quorate_volumes::{Blob, BlobId};
 use crate::lifecycle::Rule;
 use crate::object::{Object, Summary, Versioning};
 
-/// An item of a bucket. Multipart uploads in progress are not saved.
+/// An item in the backup of a bucket. Multipart uploads in progress are not saved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Saved {
-    /// The first item of every bucket.
+    /// The first item in the backup of every bucket.
     Settings {
         created_ms: u64,
         versioning: Versioning,
@@ -29,11 +30,11 @@ pub enum Saved {
     Version {
         key: String,
         object: Object,
-        /// True for the latest version of a key, unless that is a delete marker.
+        /// True if this is the latest version of its key, and is not a delete marker.
         is_current: bool,
     },
-    /// A version whose bytes the backup lacks. With versioning it becomes a delete marker, so that an older
-    /// version does not pass for the latest.
+    /// A version whose bytes are missing from the backup. With versioning, it is restored as a delete marker,
+    /// so that an older version is not mistaken for the latest.
     Lost {
         key: String,
         summary: Summary,
@@ -48,7 +49,8 @@ pub enum Import {
     Begin,
     /// Records that the newly uploaded `blob` has the bytes of the backup's blob `saved`.
     Blob { saved: BlobId, blob: Blob },
-    /// Adds a page of items, whose blobs must all have been recorded. Pages are numbered from 0.
+    /// Adds a page of items. Each blob that they refer to must have been recorded by an earlier `Blob` step.
+    /// Pages are numbered from 0.
     Page { number: u64, items: Vec<Saved> },
     /// Opens the bucket to clients. Fails unless exactly `pages` pages have been added. Repeat this step
     /// until the restore reports that it is finished.

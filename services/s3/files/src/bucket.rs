@@ -35,7 +35,8 @@ use change::Change;
 pub use export::HOLD_EPOCHS;
 pub use read::query;
 
-/// The number of sweeps for which history is kept. A listing can continue at its revision for that long.
+/// The number of sweeps for which history is kept. During that time, a listing can fetch further pages at the
+/// revision of its first page.
 const KEPT_SWEEPS: usize = 2;
 
 /// The group kind of buckets. It has no volatile state.
@@ -84,7 +85,8 @@ impl<S: Storage> Kind for BucketKind<S> {
 /// Executes the command of a log entry.
 ///
 /// # Errors
-/// The command has failed, and has changed nothing.
+/// Fails if the bucket refuses the command, for example because a condition does not hold. Nothing has
+/// changed in that case.
 pub fn apply<S: Storage>(
     state: &mut State<S>,
     index: u64,

@@ -24,7 +24,8 @@ pub enum Condition {
     Exists,
     /// `If-Match`: the object has one of these ETags.
     Matches(Vec<String>),
-    /// The latest version has this [`sequence`](crate::Summary::sequence), even if that is a delete marker.
+    /// The latest version has this [`sequence`](crate::Summary::sequence) number. The version may be a delete
+    /// marker.
     Sequence(u64),
 }
 
@@ -32,8 +33,8 @@ pub enum Condition {
 pub struct NewObject {
     pub etag: String,
     pub attributes: Attributes,
-    /// The content comes from a [`Writer`](crate::Writer), or from another object of the same bucket: a copy
-    /// shares its blobs.
+    /// The content is either newly written by a [`Writer`](crate::Writer), or copied from another object of
+    /// the same bucket. A copy shares the blobs of its source.
     pub content: Content,
 }
 
@@ -74,8 +75,8 @@ pub enum Operation {
         key: String,
         condition: Condition,
     },
-    /// Checks that the object still has this sequence and these tags. The tags are compared separately
-    /// because they can change without a new version. Needs level 6.
+    /// Checks that the object still has this sequence number, which identifies its version, and these tags.
+    /// The tags are compared separately because they can change without a new version. Needs level 6.
     CheckUnchanged {
         key: String,
         sequence: u64,
@@ -97,21 +98,22 @@ pub enum Operation {
 pub struct Completion {
     pub key: String,
     pub upload: u64,
-    /// The parts' numbers and ETags, in the order of the object. Other parts are dropped.
+    /// The parts' numbers and ETags, in the order in which they form the object. Uploaded parts that are not
+    /// listed are dropped.
     pub parts: Vec<(u32, String)>,
     pub etag: String,
     pub checksum: Option<Checksum>,
     pub condition: Condition,
 }
 
-/// A version that was due for expiry when it was listed.
+/// An object version that was found to be due for expiry when the bucket was listed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub key: String,
     /// The version's [`sequence`](crate::Summary::sequence).
     pub sequence: u64,
-    /// The sequence of the next newer version, or `None` if the candidate is the latest. The candidate counts
-    /// as noncurrent since the time at which that version was written.
+    /// The sequence number of the next newer version, or `None` if the candidate is the latest. The
+    /// candidate's time as a noncurrent version is counted from the write of that newer version.
     pub successor: Option<u64>,
 }
 
@@ -157,8 +159,8 @@ pub enum Command {
     Reserve(BlobId),
     /// Begins the next epoch, and compacts history.
     Sweep,
-    /// Deletes the candidates that are due at `now_ms` by the bucket's current rules and state. A majority of
-    /// the members' clocks must have reached that time. Needs level 6.
+    /// Deletes the candidates that have expired at `now_ms`, according to the bucket's current lifecycle
+    /// rules and state. A majority of the members' clocks must have reached that time. Needs level 6.
     ExpireVersions {
         candidates: Vec<Candidate>,
         now_ms: u64,
@@ -169,10 +171,11 @@ pub enum Command {
         upload: u64,
         now_ms: u64,
     },
-    /// Adds the next batch of records to the index of null versions, and to the count of bytes. Yields
-    /// [`Outcome::Unfinished`] until both are complete. Needs level 6.
+    /// Adds the next batch of records to the index of null versions (those written while versioning was off),
+    /// and to the bucket's byte count. Yields [`Outcome::Unfinished`] until the index and the count are
+    /// complete. Needs level 6.
     BuildIndexes,
-    /// Keeps the current revision readable for a backup, with its blobs. The hold ends after
+    /// Keeps the current revision and its blobs readable for a backup. The hold ends after
     /// [`HOLD_EPOCHS`](crate::bucket::HOLD_EPOCHS) sweeps without a renewal. This and the following commands
     /// need level 6.
     Hold,
@@ -258,7 +261,7 @@ pub enum Outcome {
     Upload(u64),
     /// The command has done a part of its work, and should be repeated.
     Unfinished,
-    /// The revision that is now held.
+    /// The revision that a `Hold` command now keeps readable.
     Held(i64),
     Imported(Imported),
 }

@@ -6,7 +6,8 @@ use quorate_protocol::layout;
 
 use crate::limits::{MAX_COMMAND_BYTES, MAX_OPERATIONS, MAX_RENAMED};
 
-/// The error of a request. Nothing has changed, except perhaps after [`Error::OutcomeUnknown`].
+/// The error of a request. After an error nothing has changed, except perhaps after
+/// [`Error::OutcomeUnknown`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Error {
     NoSuchBucket,
@@ -27,19 +28,19 @@ pub enum Error {
     /// A key would be empty, or longer than 1,024 bytes.
     InvalidKey,
     TooLarge,
-    /// The upload stalled for two sweeps of the bucket, so its blocks may have been removed, or the source of
-    /// a copy is gone. The upload can be retried.
+    /// Either the source of a copy is gone, or the upload stalled for two sweeps of the bucket, so that its
+    /// blocks may have been removed. The upload can be retried.
     UploadExpired,
     Full,
-    /// No replica of a block could deliver it.
+    /// No replica could return the block.
     Unreadable,
     /// Too few members answer.
     Unavailable,
     Overloaded,
-    /// The answer was lost: the change may have been made, or may still be.
+    /// The answer was lost. The change may have been made, or may still be made later.
     OutcomeUnknown,
     NotAllUpgraded,
-    /// Between members only: the member that was asked has no such replica or block.
+    /// The member that was asked has no such replica or block. This error is sent only between members.
     NotHere,
     /// A record cannot be decoded.
     Damaged,
@@ -50,7 +51,7 @@ pub enum Error {
     UnexpectedResponse,
     /// The bucket is being restored from a backup.
     Restoring,
-    /// A backup's hold on a revision has ended.
+    /// A backup's hold has expired. A hold keeps sweeps from removing the blobs of the revision being saved.
     HoldExpired,
 }
 
@@ -128,8 +129,8 @@ impl From<quorate_volumes::Error> for Error {
     }
 }
 
-/// Converts to the error type of the volumes. The volumes never ask about objects, so errors about objects
-/// become `UnexpectedResponse`.
+/// Converts to the error type of `quorate_volumes`. That crate never asks about objects, so errors about
+/// objects become `UnexpectedResponse`.
 impl From<Error> for quorate_volumes::Error {
     fn from(error: Error) -> Self {
         match error {

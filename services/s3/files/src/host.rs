@@ -18,8 +18,8 @@ use crate::query::{Answer, Query};
 /// A request in flight: see [`Host::call`].
 pub type Call = Task<'static, Result<Response, Error>>;
 
-/// A member's replicas of buckets, and its calls to the replicas on other members. Every task
-/// ends in bounded time.
+/// Gives access to a member's replicas of buckets, and lets it call the replicas on other members. Every
+/// returned task ends in bounded time.
 pub trait BucketHost: Send + Sync {
     /// Runs a [`query`](crate::bucket::query) on this member's replica, with the
     /// [consistency](Query::is_linearizable) that it asks for. Fails with [`Error::NotHere`] if there is no
@@ -44,7 +44,7 @@ pub trait BucketHost: Send + Sync {
     fn call(&self, member: u64, request: Request) -> Call;
 }
 
-/// A [`BucketHost`] and a [`quorate_volumes::Host`] in one, for a member whose only owners of blobs are
+/// Combines [`BucketHost`] and [`quorate_volumes::Host`], for a member on which all blobs are owned by
 /// buckets. The methods are described in those two traits.
 pub trait Host: Send + Sync {
     fn member(&self) -> u64;

@@ -12,7 +12,7 @@ use crate::object::Summary;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// The days after which a multipart upload is aborted, unless a rule applies to it.
+/// The number of days after which a multipart upload is aborted, unless a lifecycle rule applies to it.
 const DEFAULT_UPLOAD_DAYS: u32 = 7;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,7 +49,8 @@ fn is_older(days: Option<u32>, since_ms: u64, now_ms: u64) -> bool {
 }
 
 impl Rule {
-    /// Returns true if the version has expired under this rule. The caller must check the rule's tags.
+    /// Returns true if the version has expired under this rule. The caller must check that the version has
+    /// the rule's tags.
     pub(crate) fn is_due(&self, key: &str, version: &Summary, rank: Rank, now_ms: u64) -> bool {
         let applies = self.is_enabled
             && key.starts_with(&self.prefix)
@@ -96,7 +97,7 @@ mod tests {
 
     const LATEST: Rank = Rank::Latest { is_only: false };
 
-    /// Returns the first day on which a version of 10 bytes, written on day 0, is due.
+    /// Returns the first day on which `rule` expires a version of 10 bytes that was written on day 0.
     fn day(rule: Rule, rank: Rank, is_delete_marker: bool) -> Option<u64> {
         let version = Summary {
             sequence: 1,

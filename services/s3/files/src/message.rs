@@ -1,8 +1,8 @@
-//! Requests between members, and their responses. Repeating a request is harmless, except
-//! [`Request::Execute`].
+//! Requests between members, and their responses. Every request except [`Request::Execute`] is safe to
+//! repeat.
 //!
-//! Only `Query`, `Execute` and `Dates` concern buckets. The other requests are those of
-//! [`quorate_volumes::Request`], where they are described, and have the same encoding.
+//! Only `Query`, `Execute` and `Dates` concern buckets. The other requests mirror the variants of
+//! [`quorate_volumes::Request`]: they are documented there, and have the same encoding.
 
 use alloc::vec::Vec;
 
@@ -47,7 +47,8 @@ pub enum Request {
     Repair,
     Scrub,
     Clock,
-    /// Asks when these buckets were created, as far as the member's replicas know. Needs level 6.
+    /// Asks for the creation times of these buckets, as far as the member's replicas know them. Needs cluster
+    /// level 6.
     Dates(Vec<u32>),
     Heartbeat {
         missed: Vec<u32>,

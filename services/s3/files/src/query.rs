@@ -16,13 +16,13 @@ use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct List {
     pub prefix: String,
-    /// Keys that have the delimiter after the prefix are rolled up into folders. An empty
-    /// delimiter disables that.
+    /// Keys that contain the delimiter after the prefix are grouped into folders (S3's common prefixes). An
+    /// empty delimiter disables this grouping.
     pub delimiter: String,
     /// The page begins after this key or folder.
     pub after: String,
-    /// If set, the page begins within the key `after`, following this version (or this upload id, given as a
-    /// number).
+    /// If set, the page begins among the versions of the key `after`, just after this version. In a listing
+    /// of multipart uploads, this field holds an upload's id instead.
     pub after_version: Option<VersionId>,
     /// The maximum number of entries and folders together, capped at [`MAX_PAGE`](crate::MAX_PAGE).
     pub limit: u32,
@@ -36,7 +36,7 @@ pub struct List {
 pub struct Page<T> {
     /// The entries, each with its key.
     pub entries: Vec<(String, T)>,
-    /// The folders, each including its delimiter.
+    /// The folders (S3's common prefixes), each including its final delimiter.
     pub folders: Vec<String>,
     /// The values of [`List::after`] and [`List::after_version`] for the next page, if there is one.
     pub next: Option<(String, Option<VersionId>)>,
@@ -76,7 +76,8 @@ pub enum Query {
         volumes: Vec<u32>,
         after: Option<BlobId>,
     },
-    /// Asks which of these blobs are neither named by a record nor reserved, now or at a held revision.
+    /// Asks which of these blobs are unused: no record refers to them and they are not reserved, either now
+    /// or at a revision that a backup holds.
     Unlisted(Vec<BlobId>),
     /// Asks for a counter that rises with every change except a sweep. Needs level 6.
     Changes,
@@ -88,11 +89,12 @@ pub enum Query {
         revision: i64,
         from: Bytes,
     },
-    /// Asks which of a backup's blobs the restore in progress has not [recorded](crate::Import::Blob). Needs
-    /// level 6.
+    /// Takes a list of blobs from a backup, and asks which of them the restore in progress has not yet
+    /// [recorded](crate::Import::Blob). Needs level 6.
     Unrestored(Vec<BlobId>),
-    /// Reads a page of the versions that have blobs, and is answered like `Export`. With `may_be_stale`, the
-    /// replica answers from what it has applied, even if the bucket has no majority. Needs level 6.
+    /// Reads a page of the object versions that have blobs. The answer has the same form as for `Export`. If
+    /// `may_be_stale` is set, the replica answers from its local state, even if the bucket has no majority.
+    /// Needs level 6.
     WithBlobs {
         from: Bytes,
         may_be_stale: bool,
@@ -131,7 +133,8 @@ pub enum Answer {
         changes: u64,
         epoch: u32,
     },
-    /// `None` until [`Command::BuildIndexes`](crate::Command::BuildIndexes) has counted all records.
+    /// The bucket's size in bytes. It is `None` until [`Command::BuildIndexes`](crate::Command::BuildIndexes)
+    /// has counted all records.
     Bytes(Option<u64>),
     Export {
         items: Vec<Saved>,

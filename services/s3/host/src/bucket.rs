@@ -60,8 +60,8 @@ impl BucketReplica {
             return Err(Error::NotHere);
         }
         self.proposer.check().map_err(unavailable)?;
-        // A command that adds data must wait if checkpoints lag behind; `reserve` waits for them when given
-        // `Some`. The amount is 0 bytes, because a bucket has no quota.
+        // A command that adds data must wait if checkpoints lag behind. Passing `Some` makes `reserve` do
+        // that. The number is the bytes to charge to the quota, and is 0 because a bucket has no quota.
         let growth = command.is_growth().then_some(0);
         let ticket = self.proposer.reserve(growth, self.replica.deadline(None)).await.map_err(unavailable)?;
         let entry = encode(ticket.origin(), time_ms, command);

@@ -13,21 +13,21 @@ use quorate_node::ports::{Accepted, Frontend};
 use quorate_node::{NodeContext, Task};
 use tokio::runtime::Handle;
 
-/// How long a connection may be idle, or take to send the headers of a request. This is longer than the SDKs
-/// keep idle connections, so that they do not send a request on a connection that the member is closing.
+/// How long a connection may be idle, or take to send the headers of a request. S3's SDKs drop idle
+/// connections sooner than this, so they do not send a request on a connection that the member is closing.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The maximum size of the first line and the headers of a request, which any client can make the member
-/// buffer. S3 allows 8 KiB of headers.
+/// The maximum size of a request's first line and headers together. Any client can make the member buffer
+/// this much. S3 allows 8 KiB of headers.
 const MAX_HEAD_BYTES: usize = 32 << 10;
 
-/// The maximum number of unsent bytes that the kernel buffers for a client. By default it buffers megabytes.
-/// While a slow client drains such a buffer, the member can write nothing, and would wrongly conclude that
-/// the client has stalled.
+/// The maximum number of unsent bytes that the kernel buffers for a client. By default the kernel buffers
+/// megabytes. While a slow client drains such a buffer, the member can write nothing, and would wrongly
+/// conclude that the client has stalled.
 const MAX_UNSENT_BYTES: u32 = 512 << 10;
 
-/// The maximum number of connections without a verified signature. Each can make the member hold about
-/// 100 KB.
+/// The maximum number of connections that have not sent a request with a valid signature. Each can make the
+/// member hold about 100 KB.
 const MAX_STRANGERS: usize = 2048;
 
 pub struct S3Frontend {
@@ -67,8 +67,8 @@ impl Frontend for S3Frontend {
     }
 }
 
-/// Serves a connection until it ends. For the connection limits, its client counts as known once a request
-/// has a valid signature.
+/// Serves a connection until it ends. The connection limits treat the client as unauthenticated until it
+/// sends a request with a valid signature.
 async fn serve(s3: quorate_s3::Service, Accepted { socket, mut open, .. }: Accepted) {
     let client = open.client();
     let Ok(socket) = socket.adopt() else { return };

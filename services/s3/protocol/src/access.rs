@@ -97,7 +97,8 @@ impl Gate {
         Ok(Rights { gate: self, bucket, key, policy, versioning: OnceLock::new() })
     }
 
-    /// Checks one action, and returns the bucket. This suffices for an operation that needs a single check.
+    /// Checks that the caller may perform one action, and returns the bucket. This suffices for an operation
+    /// that needs a single check.
     pub async fn open(
         &self,
         caller: Caller<'_>,
@@ -214,9 +215,9 @@ impl Rights<'_> {
     }
 
     /// Checks the permission for a delete that names no version. Unless versioning is enabled, such a delete
-    /// removes the null version permanently. If the policy denies that, the delete is allowed only while
-    /// versioning is enabled. This method then returns the operation by which the command checks that
-    /// versioning is still enabled.
+    /// removes the null version permanently. If the policy denies permanent removal, the delete is allowed
+    /// only while versioning is enabled. This method then returns an operation for the command to include,
+    /// which checks that versioning is still enabled.
     pub async fn check_delete(&self, on: Resource<'_>) -> S3Result<Option<Operation>> {
         self.check(Action::DeleteObject, on)?;
         let Err(denial) = self.check_not_denied(Action::DeleteObjectVersion, on) else { return Ok(None) };
@@ -265,7 +266,7 @@ impl Rights<'_> {
         self.gate.files.bucket(self.bucket).await.or_s3()
     }
 
-    /// Sets or removes one of the bucket's documents.
+    /// Sets or removes one of the bucket's documents: its policy, CORS rules or tags.
     pub async fn set_document(&self, action: Action, name: &str, text: Option<bytes::Bytes>) -> S3Result<()> {
         let mut bucket = self.open(action, Resource::Bucket).await?;
         let result = bucket.execute(Command::SetDocument { name: name.into(), text }).await;
@@ -274,9 +275,9 @@ impl Rights<'_> {
     }
 
     pub async fn create_bucket(&self) -> S3Result<()> {
-        // A caller that has a grant on the bucket but may not create it gets `BucketExists` instead
-        // of a denial. Tools such as rclone try to create their bucket before every upload, and
-        // continue after that error.
+        // A caller that has a grant on the bucket but may not create it gets `BucketExists` instead of a
+        // denial. Tools such as rclone try to create their bucket before every upload, and continue after
+        // that error.
         if self.access().is_some() && !self.can(Action::CreateBucket, Resource::Bucket) {
             match async { self.gate.files.bucket(self.bucket).await?.info().await }.await {
                 Ok(_) => return Err(from_files(Error::BucketExists)),

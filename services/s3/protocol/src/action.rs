@@ -18,7 +18,7 @@ macro_rules! actions {
                 }
             }
 
-            /// Returns the lowest grant that allows the action.
+            /// Returns the lowest level of access that allows the action.
             pub fn access(self) -> Access {
                 match self {
                     $($(Action::$action => Access::$access,)*)*

@@ -28,7 +28,7 @@ use crate::access::{Caller, Gate};
 use crate::keys::Access;
 use crate::request::Kind;
 
-/// A body or an answer of at most this size needs no lease.
+/// A body or an answer of at most this size needs no reservation in the memory budget.
 pub const SMALL_BYTES: usize = 16 << 10;
 
 /// The memory that an upload reserves for one signed `aws-chunked` chunk. SDKs send no larger chunks.
@@ -42,7 +42,8 @@ const DOCUMENT_COPIES: usize = 4;
 /// The estimated memory for a page of 1,000 long keys and its XML.
 const LISTING_BYTES: usize = 2 << 20;
 
-/// The leases of a request. The request counts as in progress until the last clone is dropped.
+/// Holds a request's reservations of memory. The request counts as in progress until the last clone is
+/// dropped.
 #[derive(Clone)]
 pub struct Ticket(Arc<Held>);
 
@@ -56,8 +57,8 @@ struct Held {
 #[derive(Default)]
 struct Leases {
     bodies: Vec<Lease>,
-    /// The bytes that were requested for `bodies`. The leases cover less if the request exceeds
-    /// the whole budget.
+    /// The number of bytes that were requested for the leases in `bodies`. The leases hold fewer bytes if
+    /// that number exceeds the whole budget.
     body_bytes: usize,
     blocks: Vec<Lease>,
 }
@@ -109,8 +110,8 @@ pub async fn admit(
     }
     let body_bytes = if demand.body_bytes > SMALL_BYTES { demand.body_bytes } else { 0 };
     if body_bytes > 0 && !demand.bucket.is_empty() {
-        // This is only a coarse check; the operation makes the exact one. Read access suffices in two cases.
-        // A transaction may consist of reads only. And a signed request may be a `DeleteObjects`, which must
+        // This is only a coarse check; the operation makes the exact one. Read access suffices in two cases:
+        // a transaction may contain only reads, and a signed request may be a `DeleteObjects`, which must
         // report a denial for each key instead of failing as a whole.
         let least =
             if caller.is_some() || demand.kind == Kind::Transaction { Access::Read } else { Access::Write };
@@ -137,8 +138,9 @@ pub async fn admit(
 }
 
 impl Ticket {
-    /// Creates a ticket without leases. The client counts as unauthenticated again until this request is
-    /// admitted, because a proxy may send the requests of many callers on one connection.
+    /// Creates a ticket that has not reserved any memory yet. The client counts as unauthenticated again
+    /// until this request is admitted, because a proxy may send the requests of many callers on one
+    /// connection.
     pub fn new(client: &Client, memory: &Memory) -> Ticket {
         let (_busy, leases) = (client.begin_request(), Mutex::default());
         client.set_standing(Standing::Stranger);
@@ -169,7 +171,8 @@ impl Ticket {
         lease.map(|lease| self.0.leases.lock().blocks.push(lease)).is_some()
     }
 
-    /// Extends the request's leases for bodies to cover `bytes`, without waiting.
+    /// Extends the request's reservation in the memory budget for bodies to `bytes` in total, without
+    /// waiting.
     pub fn cover_body(&self, bytes: usize) -> S3Result {
         if bytes <= SMALL_BYTES {
             return Ok(());
@@ -183,15 +186,16 @@ impl Ticket {
         Ok(())
     }
 
-    /// Reduces the request's leases to the size of a large answer, and holds them until the answer is
-    /// written. If the answer needs more than the leases cover and no memory is available, a read is
-    /// refused. A write is answered anyway: it has already taken effect, and its answer is about as long as
-    /// its admitted request.
+    /// Reduces the request's reserved memory to the size of a large answer, and holds it until the answer is
+    /// written. If the answer needs more than is reserved and no memory is available, a read is refused. A
+    /// write is answered anyway: it has already taken effect, and its answer is about as long as its request,
+    /// which was admitted.
     pub fn cover_answer(&self, response: &mut Response<Body>, is_read: bool) -> S3Result {
         let answer = match response.body().bytes() {
             Some(answer) if answer.len() > SMALL_BYTES => answer,
             Some(_) => return Ok(()),
-            // A streamed answer: the work continues while it is sent, so the body keeps all leases.
+            // The answer is streamed, so the work continues while it is sent. The body keeps all reserved
+            // memory.
             None => {
                 let (body, ticket) = (std::mem::take(response.body_mut()), self.clone());
                 let guard = move |frame: Frame<Bytes>| frame.map_data(|data| guarded(data, ticket.clone()));

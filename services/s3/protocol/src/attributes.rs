@@ -1,4 +1,4 @@
-//! The attributes that a client gives an object: headers, which come back as they were sent, and tags.
+//! The attributes that a client gives an object: headers and tags. Headers are returned as they were sent.
 
 use http::HeaderMap;
 use quorate_files::Attributes;
@@ -9,8 +9,8 @@ use crate::text::{header, parse_query};
 
 pub const METADATA_PREFIX: &str = "x-amz-meta-";
 
-/// The headers that are stored besides the metadata. A read can override one of them in its answer, with the
-/// URL parameter `response-NAME`.
+/// The headers that are stored besides the metadata. A read request can override any of them in the response,
+/// with the URL parameter `response-NAME`.
 pub const STANDARD_HEADERS: [&str; 6] = [
     "cache-control",
     "content-disposition",
@@ -20,7 +20,7 @@ pub const STANDARD_HEADERS: [&str; 6] = [
     "expires",
 ];
 
-/// These limits are S3's. The size of metadata includes the names, without their prefix.
+/// These limits are S3's. The size of the metadata includes the names, without their prefix `x-amz-meta-`.
 const MAX_METADATA_BYTES: usize = 2 << 10;
 const MAX_HEADER_BYTES: usize = 8 << 10;
 pub const MAX_OBJECT_TAGS: usize = 10;

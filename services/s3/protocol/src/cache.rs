@@ -20,7 +20,8 @@ pub struct Cache<T>(Mutex<State<T>>);
 
 struct State<T> {
     entries: HashMap<String, (Instant, T)>,
-    /// Counts the calls of `forget`. A value is not cached if this count changed while it was being read.
+    /// Counts the calls of `forget`. A value is not cached if this count changed while the value was being
+    /// read.
     generation: u64,
 }
 
@@ -55,7 +56,8 @@ impl<T: Clone> Cache<T> {
         state.generation += 1;
     }
 
-    /// Returns the cached value, or the current generation on a miss.
+    /// Returns the cached value. On a miss, returns the current generation, which counts the calls of
+    /// `forget`.
     fn find(&self, name: &str, now: Instant) -> Result<T, u64> {
         let state = self.0.lock();
         let entry = state.entries.get(name).filter(|(read_at, _)| now < *read_at + LIFETIME);

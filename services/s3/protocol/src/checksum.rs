@@ -71,8 +71,8 @@ impl Algorithm {
         }
     }
 
-    /// Returns the checksum type of a multipart upload, [`FULL_OBJECT`] or [`COMPOSITE`]: `wanted` if the
-    /// algorithm supports it, or the algorithm's default for `None`.
+    /// Returns the checksum type of a multipart upload, [`FULL_OBJECT`] or [`COMPOSITE`]. If `wanted` is
+    /// `None`, returns the algorithm's default. Fails if the algorithm does not support the wanted type.
     pub fn kind(self, wanted: Option<&str>) -> S3Result<&'static str> {
         match (wanted, self) {
             (None, Algorithm::Crc64Nvme) => Ok(FULL_OBJECT),
@@ -296,8 +296,8 @@ pub fn fill(fields: Fields, checksum: Option<&Checksum>) {
     }
 }
 
-/// Returns true if a checksum that the client claims in `fields` differs from `checksum`. A claim may omit
-/// the suffix `-N` with the number of parts.
+/// Returns true if `fields` has a checksum from the client that differs from `checksum`. The client may omit
+/// the suffix `-N`, which gives the number of parts.
 pub fn is_contradicted(checksum: Option<&Checksum>, fields: Fields) -> bool {
     fields.into_iter().zip(Algorithm::ALL).any(|(field, algorithm)| {
         let own = checksum.filter(|it| it.algorithm == algorithm.name()).map(|it| it.value.as_str());

@@ -22,7 +22,8 @@ pub fn if_match(etags: &str) -> Condition {
     }
 }
 
-/// Returns the condition of a write or a delete, which the bucket evaluates.
+/// Converts `If-Match` and `If-None-Match` of a write or a delete into a condition for the bucket to
+/// evaluate.
 pub fn of_write(matches: Option<&str>, none_matches: Option<&str>) -> S3Result<Condition> {
     match (matches, none_matches.map(unquoted)) {
         (None, None) => Ok(Condition::Always),
@@ -56,7 +57,7 @@ pub const OF_COPY: Names = [
 /// ignored.
 ///
 /// # Errors
-/// `If-Match` or `If-Unmodified-Since` does not hold.
+/// Fails if `If-Match` or `If-Unmodified-Since` does not hold.
 pub fn is_modified(headers: &HeaderMap, names: Names, version: &Summary) -> S3Result<bool> {
     let [matches, unmodified_since, none_matches, modified_since] = names.map(|name| header(headers, name));
     let is_after = |date: Option<&str>| Some((version.modified_ms / 1000) as i64 > parse_http_date(date?)?);

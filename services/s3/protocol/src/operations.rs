@@ -9,7 +9,7 @@
 //! | `listing` | objects, versions and uploads |
 //! | `multipart` | uploads in parts |
 //! | `rename`, `transaction` | renames and transactions, which S3's ordinary buckets lack |
-//! | `checked` | a delete or a rename with the checks that its permission relies on |
+//! | `checked` | runs a delete or a rename only if the state that permitted it is unchanged |
 //! | `documents`, `answer` | XML in requests, and in answers |
 //! | `source`, `keep_alive` | the source of a copy or a rename; the answer to a long copy |
 //!
@@ -60,7 +60,7 @@ impl Operations {
     }
 }
 
-/// The parts of a request other than the input of its operation.
+/// The parts of a request that all operations have in common: everything but the operation's input.
 pub struct Call<'a> {
     gate: &'a Gate,
     credentials: Option<Credentials>,
@@ -92,7 +92,7 @@ impl S3Route for Operations {
         extensions.get::<(Kind, Target)>().is_some()
     }
 
-    /// Only admits the request. Each operation checks the caller's rights itself.
+    /// Runs only admission control. Each operation checks the caller's rights itself.
     async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
         unguarded(pin!(admit(&self.gate, request.credentials.as_ref(), "", &mut request.extensions))).await
     }
@@ -120,15 +120,15 @@ impl Operations {
             }
             Some((Kind::Rename, target)) => Box::pin(call.rename(&target)).await,
             Some((Kind::Transaction, target)) => Box::pin(call.transaction(&target, body)).await,
-            // A POST form first passes through here without its file, only so that its signature is verified
-            // and the request is admitted. Nothing is stored on that pass.
+            // An upload by HTML form (POST) first passes through here without its file, only so that its
+            // signature is verified and the request is admitted. Nothing is stored on that pass.
             Some((Kind::Form, _)) => Ok(S3Response::new(Body::empty())),
             Some((Kind::Other, _)) | None => Err(s3_error!(InternalError, "the request has no route")),
         }
     }
 }
 
-/// Passes each operation on to the method of [`Call`] with its name.
+/// Implements the trait `S3` by passing each operation to the [`Call`] method of the same name.
 macro_rules! route {
     ($($name:ident($input:ty) -> $output:ty;)*) => {
         #[async_trait::async_trait]

@@ -1,9 +1,9 @@
-//! Catches a panic in `s3s` while it reads a request, so that only that request fails.
+//! Catches a panic in the S3 library `s3s` while it reads a request, so that only that request fails.
 //!
-//! Any other panic ends a member. A panic of `s3s` must not, because anybody can send a request. Continuing
-//! is safe, because the library has no state that could be left half changed. Quorate's operations run inside
-//! the library's future and do change state, so they are wrapped in [`unguarded`], which keeps their panics
-//! fatal.
+//! Any other panic ends a member. A panic in `s3s` must not do so, because anybody can send a request.
+//! Continuing is safe, because the library has no state that could be left half changed. Quorate's operations
+//! run inside the library's future and do change state, so they are wrapped in [`unguarded`], which keeps
+//! their panics fatal.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -15,8 +15,8 @@ thread_local! {
     static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Returns true if a panic of this thread would only fail a request. A panic hook that ends the process must
-/// call this first, and let such a panic unwind.
+/// Returns true if a panic on this thread would only fail a request. A panic hook that ends the process must
+/// call this function first. If it returns true, the hook must let the panic unwind instead.
 pub fn is_reading_request() -> bool {
     IS_GUARDED.get()
 }
@@ -33,8 +33,8 @@ pub async fn guarded<T>(future: impl Future<Output = T>) -> Option<T> {
     .await
 }
 
-/// Runs the future of a callback from `s3s`. A panic in it is fatal, even inside [`guarded`]. The future
-/// is passed pinned, so that a large one is not copied.
+/// Runs the future of a callback from the S3 library `s3s`. A panic in this future is fatal, even inside
+/// [`guarded`]. The caller pins the future, so that a large future is not copied.
 pub fn unguarded<F: Future + Unpin>(mut future: F) -> impl Future<Output = F::Output> {
     poll_fn(move |context| {
         let before = IS_GUARDED.replace(false);

@@ -51,7 +51,7 @@ impl Policy {
     /// accepted a policy that fails these stricter checks, and its bucket must stay in service.
     ///
     /// # Errors
-    /// Says what is wrong with the policy.
+    /// Fails if the policy is invalid. The error says what is wrong with it.
     pub fn validate(bucket: &str, text: &[u8]) -> Result<(), String> {
         let Policy(statements) = Policy::parse(bucket, text)?;
         check_unique_names(text).map_err(|error| format!("in the policy, {error}"))?;
@@ -61,7 +61,7 @@ impl Policy {
     /// Parses a bucket's policy.
     ///
     /// # Errors
-    /// Says what is wrong with the policy.
+    /// Fails if the policy is invalid. The error says what is wrong with it.
     pub fn parse(bucket: &str, text: &[u8]) -> Result<Policy, String> {
         if text.len() > MAX_BYTES {
             return Err(format!("a policy has at most {MAX_BYTES} bytes"));
@@ -76,8 +76,8 @@ impl Policy {
         statements.map(|statement| Statement::parse(bucket, statement)).collect::<Result<_, _>>().map(Policy)
     }
 
-    /// Returns true if some statement allows the principal, on some resource, an action that needs the access
-    /// level `least` or higher.
+    /// Returns true if some statement allows the principal an action that needs at least the access level
+    /// `least`. The statement's resources do not matter.
     pub fn has_allowance(&self, principal: Option<&str>, least: crate::keys::Access) -> bool {
         self.0.iter().any(|statement| {
             statement.effect == Effect::Allow

@@ -5,11 +5,11 @@ use bytes::Bytes;
 use crate::access::POLICY;
 use crate::policy::Policy;
 
-/// Adapts the document `name` of the bucket `old` to the bucket `new`. Only a policy changes: it names its
-/// bucket, so without the change it would allow and deny nothing.
+/// Adapts the configuration document `name` when the bucket `old` is renamed to `new`. Only the bucket policy
+/// changes: it contains the bucket's name, so an unchanged policy would no longer allow or deny anything.
 ///
 /// # Errors
-/// The policy does not apply to `new`, because it names `old` by a pattern, for example.
+/// Fails if the policy does not apply to `new`, for example because it refers to `old` by a pattern.
 pub fn document_for(name: &str, text: Bytes, old: &str, new: &str) -> Result<Bytes, String> {
     if name != POLICY {
         return Ok(text);

@@ -98,7 +98,8 @@ impl Service {
     /// Creates an access key. `given` is the id and secret of a key to import; otherwise both are random.
     ///
     /// # Errors
-    /// [`KeyError::Exists`] or [`KeyError::Invalid`], for example.
+    /// Returns [`KeyError::Exists`] if the id is taken, and [`KeyError::Invalid`] if an argument is not
+    /// valid. Also fails if the key cannot be stored.
     pub async fn create_key(
         &self,
         name: &str,
@@ -111,7 +112,7 @@ impl Service {
     /// Returns all access keys except the root key, sorted by id.
     ///
     /// # Errors
-    /// The keys cannot be read.
+    /// Fails if the keys cannot be read.
     pub async fn keys(&self) -> Result<Vec<AccessKey>, KeyError> {
         self.0.gate.keys.list().await
     }
@@ -119,7 +120,8 @@ impl Service {
     /// Deletes an access key. Other members accept it for at most one more second.
     ///
     /// # Errors
-    /// [`KeyError::NotFound`], for example.
+    /// Returns [`KeyError::NotFound`] if there is no such key. Also fails if the keys cannot be read or
+    /// written.
     pub async fn delete_key(&self, id: &str) -> Result<(), KeyError> {
         self.0.gate.keys.delete(id).await
     }
@@ -182,8 +184,8 @@ impl Inner {
                 let mut form = Vec::new();
                 receive(&mut body, &mut form, MAX_FIELD_BYTES).await?;
                 request.extensions.insert(validate_form(&form)?);
-                // The signature is in the form's fields, so `s3s` first gets the fields alone. The file is
-                // buffered only after the request has been admitted.
+                // The signature is in the form's fields, so the S3 library `s3s` first gets the fields alone.
+                // The file is buffered only after the request has been admitted.
                 let mut fields = request.clone();
                 fields.extensions.insert((kind, target));
                 request.extensions.remove::<Demand>();
@@ -205,7 +207,7 @@ impl Inner {
         {
             *response.body_mut() = escaped.into();
         }
-        // A download has already leased the memory for its answer, so only other answers need a lease here.
+        // A download has already reserved the memory for its answer. All other answers reserve theirs here.
         if kind != Kind::Read {
             ticket.cover_answer(&mut response, is_read)?;
         }

@@ -72,7 +72,7 @@ pub fn parse_version(text: Option<&str>) -> S3Result<Option<VersionId>> {
     text.map(parse).transpose()
 }
 
-/// Returns a continuation token. It contains the revision, so that all pages show one moment.
+/// Returns a listing's continuation token. It contains the revision, so that all pages show the same state.
 pub fn token(revision: i64, after: &str) -> String {
     URL_SAFE_NO_PAD.encode([&revision.to_be_bytes(), after.as_bytes()].concat())
 }

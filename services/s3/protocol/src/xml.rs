@@ -34,15 +34,15 @@ use s3s::{S3Result, s3_error};
 
 use schema::{Content, Element};
 
-/// The size limit of a rewritten document. CDATA grows when it is escaped; the limit leaves room for 1,000
-/// keys that consist of `&` only.
+/// The size limit of a document after it has been rewritten for `s3s`. Rewriting escapes the text of CDATA
+/// sections, which makes it longer. The limit leaves room for 1,000 keys that consist only of `&`.
 const MAX_REWRITTEN_BYTES: usize = 6 << 20;
 
 const MAX_ATTRIBUTES: usize = 8;
 
 const WHITE_SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
 
-/// A type that is read from the XML body of a request. `ROOT` is its schema.
+/// A type that is read from the XML body of a request. `ROOT` is the schema of the document's root element.
 pub trait Document: for<'a> Deserialize<'a> {
     const ROOT: Element;
 }
@@ -61,10 +61,10 @@ pub fn read_optional<T: Document>(body: &[u8]) -> S3Result<Option<T>> {
     (!body.is_empty()).then(|| read(body)).transpose()
 }
 
-/// Checks a document against its schema, and returns it in the form that `s3s` reads safely.
+/// Checks a document against its schema, and returns it in a form that `s3s` can read safely.
 ///
 /// # Errors
-/// Says what is wrong with the document.
+/// Fails if the document is malformed or does not match the schema. The error says what is wrong.
 fn rewrite(body: &[u8], root: &Element) -> Result<String, String> {
     let text = str::from_utf8(body).map_err(|_| "the XML is not UTF-8")?;
     let mut reader = Reader::from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
@@ -200,8 +200,8 @@ impl<'a> Rewriter<'a> {
     }
 }
 
-/// Checks an element's attributes. Returns those that `s3s` reads, as XML text to
-/// append to the element's name.
+/// Checks an element's attributes. Returns the attributes that `s3s` needs, formatted as XML so that they can
+/// be appended to the element's name.
 fn attributes(element: &Element, start: &BytesStart) -> Result<String, String> {
     let mut kept = String::new();
     for (at, attribute) in start.attributes().enumerate() {
@@ -232,7 +232,8 @@ fn resolve(name: &str) -> Result<Cow<'static, str>, String> {
     resolved.ok_or_else(|| format!("the XML refers to {}, which is not a character", quoted(name.as_bytes())))
 }
 
-/// Describes a syntax error, truncated to 200 characters: the reader's error may quote a name of any length.
+/// Describes a syntax error. The parser's message is truncated to 200 characters, because it may quote a name
+/// of any length.
 fn ill_formed(error: impl std::fmt::Display) -> String {
     format!("the XML is not well-formed: {:.200}", error.to_string())
 }

@@ -14,10 +14,11 @@ impl From<&Alarm> for pb::AlarmMember {
     }
 }
 
-/// Returns the alarm kind with this number in a message, or `None` for 0, which stands for all kinds.
+/// Returns the alarm kind that this number stands for in etcd's messages. Returns `None` for 0, which stands
+/// for all kinds.
 ///
 /// # Errors
-/// The number is unknown.
+/// Fails if the number is unknown.
 pub fn alarm_kind(number: i32) -> Result<Option<AlarmKind>, prost::UnknownEnumValue> {
     Ok(match pb::AlarmType::try_from(number)? {
         pb::AlarmType::None => None,

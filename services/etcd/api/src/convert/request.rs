@@ -1,8 +1,8 @@
 //! Converts request messages into the state machine's commands.
 //!
-//! Source: the field comments of etcd's `rpc.proto`, and for transactions the observed behaviour of etcd's
-//! function `applyCompare`: an operand that does not belong to the compared field counts as absent, that is,
-//! zero or empty.
+//! The rules come from the field comments in etcd's `rpc.proto`. Comparisons in transactions follow the
+//! observed behaviour of etcd's function `applyCompare`: an operand that does not belong to the compared
+//! field counts as zero or empty.
 
 use bytes::Bytes;
 use quorate_kv::{
@@ -84,7 +84,8 @@ impl From<pb::DeleteRangeRequest> for DeleteRange {
 impl TryFrom<pb::TxnRequest> for Txn {
     type Error = Error;
 
-    /// The recursion is bounded: a message nested deeper than prost's limit does not decode.
+    /// Converts a transaction, including nested ones. The recursion is bounded, because `prost` refuses to
+    /// decode a message that exceeds its nesting limit.
     fn try_from(request: pb::TxnRequest) -> Result<Txn, Error> {
         let ops = |ops: Vec<pb::RequestOp>| ops.into_iter().map(Op::try_from).collect::<Result<_, _>>();
         Ok(Txn {
@@ -129,8 +130,8 @@ fn compare_result(number: i32) -> CompareResult {
     }
 }
 
-/// Combines a target and an operand. The target determines the field; the operand is used only if it belongs
-/// to that field.
+/// Converts the field that a comparison examines (`target`) and the value to compare it with (`operand`). An
+/// operand that is meant for another field is ignored.
 fn compare_target(target: i32, operand: Option<TargetUnion>) -> CompareTarget {
     match (PbTarget::try_from(target), operand) {
         (Ok(PbTarget::Version), Some(TargetUnion::Version(version))) => CompareTarget::Version(version),

@@ -37,7 +37,7 @@ impl Answering {
         }
     }
 
-    /// Returns the header of the Cluster service, without a revision.
+    /// Returns the header for responses of the Cluster service, which has no revision.
     pub fn cluster_header(&self) -> pb::ResponseHeader {
         self.header(0)
     }

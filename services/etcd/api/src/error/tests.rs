@@ -1,5 +1,5 @@
-//! Compares the table of errors with a second one, typed from etcd's documentation: each error's numeric code
-//! on the wire, and its text.
+//! Checks each error's numeric code and text against an independent table, which was copied by hand from
+//! etcd's documentation.
 
 use std::collections::BTreeMap;
 
@@ -185,7 +185,8 @@ fn refusals_that_etcd_does_not_have() {
     }
 }
 
-/// An error is ambiguous exactly if its text says so: a timeout, or a caller that gave up.
+/// An error is ambiguous (the request may still have taken effect) if and only if its text reports a timeout
+/// or a caller that gave up.
 #[test]
 fn ambiguous_refusals() {
     for &error in ApiError::ALL {

@@ -34,7 +34,7 @@ impl std::error::Error for Malformed {}
 /// Appends a message to `out` as a JSON object.
 ///
 /// # Errors
-/// `data` is not a message of this type, or is too deeply nested.
+/// Fails if `data` is not a message of this type, or is too deeply nested.
 pub fn from_protobuf(message: TypeId, data: &[u8], out: &mut String) -> Result<(), Malformed> {
     object(Schema::get().message(message), data, out, MAX_DEPTH)
 }
@@ -75,7 +75,7 @@ fn object(message: &Message, mut data: &[u8], out: &mut String, depth: usize) ->
     Ok(())
 }
 
-/// Writes one value, or several numbers that are packed into one record.
+/// Writes one value of a field as JSON, or all the numbers of a packed repeated field.
 fn values(
     field: &Field,
     wire_type: WireType,
@@ -141,7 +141,8 @@ fn number(kind: Kind, value: u64, out: &mut String) {
     };
 }
 
-/// Appends a JSON string. Like Go's encoder it escapes what HTML and JavaScript would interpret.
+/// Appends a JSON string. Like Go's encoder, this escapes the characters that are special in HTML and
+/// JavaScript.
 pub fn quote(text: &str, out: &mut String) {
     out.push('"');
     for c in text.chars() {

@@ -24,7 +24,7 @@ const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
 /// message.
 ///
 /// # Errors
-/// The value is not valid JSON, or not a message of this type.
+/// Fails if the value is not valid JSON, or is not a message of this type.
 pub fn to_protobuf(message: TypeId, json: &[u8], out: &mut Vec<u8>) -> Result<(), serde_json::Error> {
     if json.trim_ascii().is_empty() {
         return Ok(());
@@ -72,7 +72,7 @@ impl<'de> Visitor<'de> for Fields<'_> {
     }
 }
 
-/// Finds the field that a name stands for.
+/// Looks up the protobuf field for a key of a JSON object.
 struct Name(&'static Message);
 
 impl<'de> DeserializeSeed<'de> for Name {
@@ -95,7 +95,8 @@ impl Visitor<'_> for Name {
     }
 }
 
-/// Writes the values of a repeated field unpacked, one record each. Decoders accept that even for numbers.
+/// Writes the values of a repeated field unpacked, that is, each with its own field tag. Protobuf decoders
+/// accept that even for numbers, which are normally packed.
 struct List<'a> {
     field: &'static Field,
     out: &'a mut Vec<u8>,

@@ -126,8 +126,8 @@ fn the_write_limit_counts_key_and_framing() {
     let check = |value_bytes| check_write_size(&put_of(value_bytes), DEFAULT_MAX_REQUEST_BYTES);
     assert_eq!(check(1_500_000), Ok(()));
     assert_eq!(check(DEFAULT_MAX_REQUEST_BYTES), Err(ApiError::RequestTooLarge));
-    // The key "k" takes 3 bytes, the value's tag and length 1 + 3, and the log entry's length and
-    // header 3 + 15.
+    // The encoded key "k" takes 3 bytes. The value's tag and length take 1 + 3 bytes, and the log entry's
+    // length and header take 3 + 15.
     let edge = DEFAULT_MAX_REQUEST_BYTES - 3 - 4 - 18;
     assert_eq!(check(edge), Ok(()));
     assert_eq!(check(edge + 1), Err(ApiError::RequestTooLarge));

@@ -2,7 +2,7 @@
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct FileSet {
-    /// The encoded [`File`]s, which reflection sends as they are.
+    /// The encoded [`File`]s. gRPC server reflection sends these bytes unchanged.
     #[prost(bytes = "vec", repeated, tag = "1")]
     pub files: Vec<Vec<u8>>,
 }

@@ -110,15 +110,15 @@ pub struct Batch<R: Reply> {
     group: Arc<KeyspaceReplica>,
     /// The counters of each method.
     rpcs: [Arc<Rpc>; Method::ALL.len()],
-    /// Encoded writes that the next run will propose.
+    /// Encoded writes, to be proposed by the next call of `run`.
     proposals: Vec<Bytes>,
-    /// Reads to be confirmed by the next run.
+    /// Linearizable reads for which the next call of `run` will ask the leader to confirm its commit index.
     unconfirmed: Vec<(Call<R>, Read)>,
-    /// Reads to be answered by the next run.
+    /// Reads to be answered by the next call of `run`.
     ready: Vec<(Call<R>, Read)>,
     /// Writes in progress, by proposal number.
     writing: HashMap<u64, Call<R>>,
-    /// Reads that wait for a confirmation, keyed by the confirmation's number.
+    /// Reads that wait for the leader to confirm its commit index, keyed by the number of that request.
     confirming: HashMap<u64, Vec<(Call<R>, Read)>>,
     /// The total number of reads in the batch.
     reads: usize,
@@ -155,10 +155,11 @@ impl<R: Reply> Batch<R> {
         }
     }
 
-    /// Adds a call to the next run. Returns `reply` unused if the gRPC services must handle the call instead.
-    /// That happens if the message is malformed (so that the gRPC library reports the error), or if the call
-    /// requests a consistency level. It also happens if the call must wait for this member to apply a log
-    /// entry: the entry that issued the call's token, or the entry that closed the keyspaces.
+    /// Adds a call to the batch, for the next `run`. Returns `reply` unused if the gRPC services must handle
+    /// the call instead. That happens if the message is malformed (so that the gRPC library reports the
+    /// error), or if the call requests a consistency level. It also happens if the call must wait for this
+    /// member to apply a log entry: the entry that issued the call's token, or the entry that closed the
+    /// keyspaces.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
         if early_entry(&self.group, context.headers).is_some()
             || closing::is_in_doubt(&self.group, context.headers)
@@ -247,7 +248,7 @@ impl<R: Reply> Batch<R> {
         self.answer_reads();
     }
 
-    /// Requests one confirmation for all new reads.
+    /// Requests one confirmation of the leader's commit index for all new linearizable reads.
     fn confirm(&mut self) {
         let reads = std::mem::take(&mut self.unconfirmed);
         match self.group.replica.reads.register_batched(0, &self.confirmed) {

@@ -1,10 +1,10 @@
 //! A member may not know yet that keyspaces are [closed](crate::keyspace::users). This module keeps such a
 //! member from serving relayed calls as if the keyspaces were still open.
 //!
-//! A member opens its client ports only once it has caught up with the default keyspace, but it accepts calls
-//! that other members relay earlier. So if keyspaces are closed, the relaying member marks the call with a
-//! header, and the receiving member catches up before it serves the call. The mark can only delay a call, so
-//! it does no harm if a client sets it.
+//! A member opens its client ports only once it has caught up with the default keyspace. But even before
+//! then, it accepts relayed calls from other members. So if keyspaces are closed, the relaying member marks
+//! the call with a header, and the receiving member catches up before it serves the call. The mark can only
+//! delay a call, so a client does no harm by setting the header.
 
 use std::sync::Arc;
 

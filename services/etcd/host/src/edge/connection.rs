@@ -52,12 +52,12 @@ const SMALL_FRAMES_BUDGET: usize = 64 << 20;
 /// The maximum size of a request's headers. etcd's clients send tokens and traces of many kilobytes.
 const MAX_HEADERS_BYTES: u32 = 256 << 10;
 
-/// The maximum number of calls that a client may cancel before the server has accepted them. It exceeds the
-/// number of such calls that fit into [`TURN_BYTES`], the most that is read from a socket in one turn: each
-/// call takes at least two frames of 9 bytes.
+/// The maximum number of calls that a client may cancel before the server has accepted them. The server reads
+/// at most [`TURN_BYTES`] from a socket at a time, and a cancelled call takes at least two frames of 9 bytes.
+/// So a single read cannot reach this limit.
 const MAX_CANCELLED: usize = TURN_BYTES / 18 + 1000;
 
-/// Time between two pings, and how long their answer may take.
+/// The time between two pings. `PING_TIMEOUT` is how long the answer to a ping may take.
 const PING_INTERVAL: Duration = Duration::from_secs(7200);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -157,7 +157,8 @@ impl Connection {
         end
     }
 
-    /// Takes a call to a keyspace other than the port's usual one, using that keyspace's worker and batch.
+    /// Handles a call that is addressed to a keyspace other than the port's own. Uses the worker and the
+    /// batch of the addressed keyspace.
     fn take_other(&self, group: &Arc<KeyspaceReplica>, request: Request<RecvStream>, reply: StreamReply) {
         let worker = self.workers.of(group);
         let has_batched = take_call(&worker, &mut worker.batch.lock(), request, reply);
@@ -209,7 +210,8 @@ fn context(request: &Request<RecvStream>) -> CallContext<'_> {
     CallContext { headers: request.headers(), extensions: request.extensions() }
 }
 
-/// Returns the method of a call that can be batched. All other calls go to the gRPC services.
+/// Returns the call's method if the call can be batched. Otherwise returns `None`, and the call goes to the
+/// gRPC services.
 fn batched_method(request: &Request<RecvStream>) -> Option<Method> {
     let method = Method::of(request.uri().path())?;
     let is_plain = request.headers().get("grpc-encoding").is_none_or(|encoding| encoding == "identity");

@@ -60,7 +60,7 @@ impl Drop for Ending {
     }
 }
 
-/// Wraps the reply to a batched call, and updates the call's metrics. The call has one message each way.
+/// Wraps the reply to a unary call that is handled in a batch with others, and updates the call's metrics.
 pub struct CountedReply<R> {
     reply: R,
     ending: Ending,

@@ -1,9 +1,9 @@
 //! Lets a call with a single request be answered as soon as that request has arrived, even if the client
 //! leaves its stream open.
 //!
-//! The gRPC library reads such a request's stream to its end before it calls the service, but a client may
-//! leave the stream open until it has the answer. Each would then wait for the other, so this module ends the
-//! stream after its first message.
+//! The gRPC library reads the request stream to its end before it calls the service, but a client may leave
+//! the stream open until it has the answer. The library and the client would then wait for each other, so
+//! this module ends the stream after its first message.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use http_body::Frame;
 use super::batch::PREFIX_BYTES;
 use crate::keyspace::KeyspaceReplica;
 
-/// If a call's method takes a single request, ends the call's body after the first message. This is a
-/// middleware for the services' routes.
+/// A middleware for the services' routes. If a call's method takes a single request, it ends the call's body
+/// after the first message.
 pub async fn end_after(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
     let rpc = group.shared.metrics.rpcs.get(request.uri().path());
     let has_one_request = rpc.is_some_and(|rpc| !rpc.method.client_streaming);
@@ -31,7 +31,7 @@ pub async fn end_after(State(group): State<Arc<KeyspaceReplica>>, request: Reque
     .await
 }
 
-/// A body that ends with its first message.
+/// A request body that ends after its first gRPC message.
 struct FirstMessage {
     body: Body,
     message: Message,

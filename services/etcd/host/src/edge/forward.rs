@@ -17,8 +17,8 @@ use tower::Service;
 use super::http::App;
 use super::reply::{Outgoing, StreamReply, Unread};
 
-/// Small chunks of a body are joined up to this size. Otherwise each keep-alive of a stream would
-/// be a chunk of its own.
+/// Small chunks of a request body are joined up to this size. Otherwise each message in a stream of lease
+/// keep-alives would be a chunk of its own.
 const JOINED_BYTES: usize = 16 << 10;
 
 /// A request's body.

@@ -31,8 +31,8 @@ pub struct EtcdFrontend {
 }
 
 impl EtcdFrontend {
-    /// Returns the frontend of the client ports, and the job that its edge thread runs. The job ends once
-    /// this frontend and all its copies are dropped.
+    /// Returns the frontend of the client ports, and a job for the *edge* thread, which serves HTTP/2
+    /// connections. The job ends once this frontend and all its copies are dropped.
     pub fn new(router: KeyspaceRouter) -> (Self, Job) {
         let node = Arc::clone(&router.default.node);
         let connections = Connections::new("clients", 0, usize::MAX, Timeouts::default());
@@ -77,8 +77,8 @@ impl Frontend for EtcdFrontend {
     }
 
     fn serve(self: Arc<Self>, Accepted { socket, info, begun, mut open }: Accepted) -> Task<'static, ()> {
-        // A watch may be silent for hours. Count the whole connection as one running request of a known
-        // client, so that it is never closed as idle.
+        // A watch may be silent for hours. So that the connection is never closed as idle, mark its client as
+        // known, and count one request as running for as long as the connection is open.
         let client = open.client();
         client.set_standing(Standing::Known);
         open.hold(client.begin_request());

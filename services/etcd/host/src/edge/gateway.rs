@@ -42,7 +42,7 @@ struct Gateway {
     max_body_bytes: usize,
 }
 
-/// Returns the gateway's routes, in front of these gRPC services.
+/// Returns the gateway's routes, which pass each request on to the gRPC `services`.
 pub fn routes(services: Router, config: &Config) -> Router {
     let gateway = Arc::new(Gateway { services, max_body_bytes: max_body_bytes(config) });
     route(Router::new(), any(serve)).with_state(gateway)
@@ -115,15 +115,15 @@ async fn unary(method: &schema::Method, response: Response) -> Result<Response, 
     let mut answers = Answers::new(method.output, response);
     let answer = poll_fn(|context| answers.poll_json(context)).await;
     let json = answer.unwrap_or_else(|| Err(Status::internal("the call ended without an answer")))?;
-    // An error may follow the message.
+    // The gRPC status follows the message, and may still report an error.
     match poll_fn(|context| answers.poll_json(context)).await {
         Some(Err(status)) => Err(status),
         _ => Ok(json_response(StatusCode::OK, Body::from(json))),
     }
 }
 
-/// Converts a streamed response. The HTTP headers are held back until the first answer, so that an earlier
-/// error can be reported with a matching HTTP status.
+/// Converts a streamed response. The HTTP headers are held back until the first answer. If an error comes
+/// instead, it can then be reported with a matching HTTP status.
 async fn stream(method: &schema::Method, response: Response) -> Result<Response, Status> {
     let mut answers = Answers::new(method.output, response);
     match poll_fn(|context| answers.poll_json(context)).await {

@@ -81,7 +81,8 @@ async fn health(State(group): State<Arc<KeyspaceReplica>>, request: Request) -> 
     }
 }
 
-/// Answers with the number of groups in each state. It names none, because the caller is not authenticated.
+/// Answers with the number of groups in each state. The answer has no group names, because the caller is not
+/// authenticated.
 async fn cluster_health(State(group): State<Arc<KeyspaceReplica>>, request: Request) -> Response {
     if request.method() != Method::GET {
         return only_get();

@@ -125,7 +125,7 @@ async fn serve_metrics(State(group): State<Arc<KeyspaceReplica>>, request: Reque
     let format = metrics::Format::accepted(request.headers());
     if group.default_keyspace().is_none() {
         let survey = || group.cluster.survey(health::SURVEY_AGE);
-        // If a member is slow to report, show the previous survey instead of waiting, unless that is too old.
+        // If a member is slow to report, show the previous survey instead of waiting, unless it is too old.
         let is_late = tokio::time::timeout(SURVEY_TIMEOUT, survey()).await.is_err();
         if is_late && group.cluster.last_survey(MAX_SURVEY_AGE / 2).is_none() {
             survey().await;

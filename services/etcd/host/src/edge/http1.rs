@@ -1,9 +1,9 @@
 //! An HTTP/1 connection, on the main runtime.
 //!
-//! While the HTTP library answers a request, it normally notices if the client disconnects. It does not
-//! notice if it has already buffered the beginning of another request. The answer to a watch never ends, so
-//! such a connection would stay open for ever. To detect the disconnect, this module reads the socket itself,
-//! and the library reads from a buffer.
+//! While the HTTP library answers a request, it normally notices if the client disconnects. But the library
+//! misses the disconnect if it has already buffered the beginning of another request. The answer to a watch
+//! never ends, so such a connection would stay open for ever. To detect the disconnect, this module reads the
+//! socket itself, and the library reads from a buffer.
 
 use std::convert::Infallible;
 use std::io;
@@ -29,7 +29,7 @@ use crate::grpc::connection::mark;
 use quorate_node::ports::ConnectionInfo;
 use quorate_node::ports::drain::DrainGuard;
 
-/// How long a client may take for the headers of a request.
+/// How long a client may take to send the headers of a request.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The maximum size of the first line and the headers of a request. A token can take some kilobytes.
@@ -101,7 +101,7 @@ pub async fn serve(
 /// `LEFT_TIMEOUT` and returns. It also returns when the buffer no longer accepts bytes.
 async fn receive(mut socket: impl AsyncRead + Unpin, mut buffer: impl AsyncWrite + Unpin) {
     let mut received = vec![0; BUFFER_BYTES];
-    // An error also ends the connection.
+    // A read error ends the connection, just as the end of the stream does.
     while let Ok(length @ 1..) = socket.read(&mut received).await {
         let taken = timeout(STALL_TIMEOUT, buffer.write_all(&received[..length])).await;
         if !matches!(taken, Ok(Ok(()))) {

@@ -177,7 +177,7 @@ fn authority(frame: &[u8]) -> Option<(usize, usize)> {
     Some((from + value.start, from + value.end))
 }
 
-/// Appends a HEADERS frame with the stand-in in place of the string between `from` and `to`.
+/// Appends a copy of a HEADERS frame, with `hpack::STAND_IN` in place of the bytes between `from` and `to`.
 fn replace(frame: &[u8], from: usize, to: usize, out: &mut Vec<u8>) {
     let length = frame.len() - FRAME_HEADER - (to - from) + hpack::STAND_IN.len();
     out.extend_from_slice(&[(length >> 16) as u8, (length >> 8) as u8, length as u8]);

@@ -20,7 +20,7 @@ use readings::Readings;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// Version 0.0.4, which every scraper reads.
+    /// Version 0.0.4 of Prometheus's text format, which every scraper reads.
     Text,
     OpenMetrics,
 }
@@ -44,7 +44,7 @@ impl Format {
     }
 }
 
-/// Returns the quality value that a client gives a media type; 0 if it does not name the type.
+/// Returns the weight (`q=`) that an `Accept` header gives a media type; 0 if it does not name the type.
 fn quality(accepted: &str, media_type: &str) -> f32 {
     let qualities = accepted.split(',').filter_map(|range| {
         let mut parts = range.split(';').map(str::trim);
@@ -55,7 +55,7 @@ fn quality(accepted: &str, media_type: &str) -> f32 {
     qualities.fold(0.0, f32::max)
 }
 
-/// Renders all metrics. The store's metrics are taken from `group`.
+/// Renders all metrics. The metrics of the key-value store are taken from the keyspace `group`.
 pub fn text(group: &KeyspaceReplica, format: Format) -> String {
     let mut now = Registry::default();
     now.register_collector(Box::new(Readings::new(group)));
@@ -71,7 +71,8 @@ pub fn text(group: &KeyspaceReplica, format: Format) -> String {
     }
 }
 
-/// Moves the label `le` (a histogram bucket's upper bound) after the other labels, where Go's library has it.
+/// Moves the label `le` (a histogram bucket's upper bound) after the other labels, as Go's Prometheus library
+/// does.
 fn with_bounds_last(metrics: &str) -> String {
     let mut text = String::with_capacity(metrics.len());
     for line in metrics.lines() {

@@ -1,8 +1,8 @@
-//! Passes calls on to members that have a replica of their keyspace, streams included.
+//! Relays calls, including streaming calls, to a member that has a replica of the call's keyspace.
 //!
-//! There is one HTTP/2 connection to each such member, through a [tunnel](quorate_node::peers::tunnel).
-//! Information about the client that the other member cannot see is sent in Quorate's own headers, which are
-//! accepted only from members.
+//! There is one HTTP/2 connection to each such member, through a [tunnel](quorate_node::peers::tunnel). The
+//! other member cannot see the client's connection, so information about the client is sent in Quorate's own
+//! headers. These headers are accepted only from members.
 
 use std::collections::HashMap;
 use std::io;

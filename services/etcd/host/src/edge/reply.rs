@@ -21,8 +21,8 @@ pub trait Reply: Send + 'static {
     fn send(self, answer: Result<Bytes, Status>);
 }
 
-/// Read requests on a connection are delayed while its client has more than this many bytes of
-/// answers unread.
+/// A connection's read requests are delayed while more than this many bytes of answers are waiting for the
+/// client to read them.
 const MAX_UNREAD_BYTES: usize = 64 << 20;
 
 /// Counts the bytes of a connection's answers that have not yet been written to its socket.

@@ -35,7 +35,7 @@ pub struct KeyspaceRouter {
     pub default: Arc<KeyspaceReplica>,
     /// The keyspace that owns the port; `None` if the port serves all keyspaces.
     own: Option<(Arc<str>, GroupId)>,
-    /// True if this router receives calls that other members have relayed here, for lack of a replica.
+    /// True if this router receives the calls that other members relay here because they have no replica.
     is_tunnel: bool,
     apps: Arc<Apps>,
 }
@@ -81,8 +81,9 @@ impl KeyspaceRouter {
     /// Returns the target of a request, or `None` for the default keyspace.
     ///
     /// # Errors
-    /// [`ApiError::KeyspaceNotFound`] if there is no such keyspace. [`ApiError::KeyspaceUnreachable`] if
-    /// another member has relayed the request, but this member has no replica of the keyspace.
+    /// Returns [`ApiError::KeyspaceNotFound`] if there is no such keyspace. Returns
+    /// [`ApiError::KeyspaceUnreachable`] if another member has relayed the request, but this member has no
+    /// replica of the keyspace.
     pub fn choose<B>(&self, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
         if let Some((name, id)) = &self.own {
             // Backup calls bypass the keyspace's users, so they are refused on the keyspace's own port.

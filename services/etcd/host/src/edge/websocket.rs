@@ -90,7 +90,8 @@ pub async fn serve(State(node): State<Arc<NodeContext>>, mut request: Request, n
     (StatusCode::SWITCHING_PROTOCOLS, headers, protocol, ()).into_response()
 }
 
-/// Serves the client's messages as one request, until either side ends.
+/// Serves a WebSocket until either side closes it. The client's messages form the body of one request to the
+/// JSON gateway.
 async fn talk(node: &NodeContext, method: &Method, upgraded: Upgraded, mut request: Request, next: Next) {
     // Messages have the same size limit as the gateway's bodies.
     let max_bytes = gateway::max_body_bytes(&node.config);
@@ -156,7 +157,7 @@ async fn receive(
             _ => continue,
         };
         if let Some(sender) = &requests {
-            // An error means that the gateway takes no more requests. Its answers continue.
+            // Sending fails if the gateway takes no more requests. The gateway may still send answers.
             if sender.send(Ok(json)).await.is_err() || !is_stream {
                 requests = None;
             }

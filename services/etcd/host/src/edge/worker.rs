@@ -39,9 +39,9 @@ pub struct Worker {
     pub max_concurrent_streams: u32,
     pub max_message_bytes: usize,
     app: App,
-    /// The handler for keyspaces that other members serve.
+    /// The handler that relays calls for keyspaces without a replica on this member.
     relay: App,
-    /// The runtime in which the services run.
+    /// The runtime in which the gRPC services run.
     services: Handle,
 }
 
@@ -62,7 +62,7 @@ pub struct Accepted {
 /// Serves connections until all senders of `accepted` are gone.
 ///
 /// # Errors
-/// The thread's runtime cannot be started.
+/// Fails if the thread's runtime cannot be started.
 pub fn run(router: KeyspaceRouter, mut accepted: mpsc::UnboundedReceiver<Accepted>) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async move {
@@ -128,8 +128,8 @@ impl Worker {
         }
     }
 
-    /// See [`KeyspaceReplica::has_caught_up`]. While this is false, calls bypass the batch and go to the gRPC
-    /// services, which delay them.
+    /// See [`Replica::has_caught_up`](quorate_node::replica::Replica::has_caught_up). While this is false,
+    /// calls bypass the batch and go to the gRPC services, which delay them.
     pub fn has_caught_up(&self) -> bool {
         self.group.replica.has_caught_up()
     }
@@ -143,7 +143,7 @@ impl Worker {
         self.services.spawn(forward(self.relay.clone(), request, Bytes::new(), reply));
     }
 
-    /// Forwards a request to the services, in a task of its own.
+    /// Forwards a request to the gRPC services, in a task of its own.
     pub fn spawn_forward(&self, request: Request<RecvStream>, first: Bytes, reply: StreamReply) {
         self.services.spawn(forward(self.app.clone(), request, first, reply));
     }
@@ -156,8 +156,8 @@ impl Drop for Worker {
     }
 }
 
-/// Runs the batch whenever it has work, until the worker is gone. The thread runs its tasks one after the
-/// other, so the connections that are ready add their calls before the batch runs.
+/// Runs the batch whenever it has work, until the worker is dropped. The thread runs its tasks one after the
+/// other, so every connection that is ready adds its calls before the batch runs.
 async fn run_batch(worker: Weak<Worker>, work: Arc<Notify>) {
     let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
     sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,5 +1,5 @@
-//! Helpers for the cluster's access setting, which [closes](crate::keyspace::users) the keyspaces without
-//! users of their own.
+//! Helpers for the cluster-wide access setting. The setting [closes](crate::keyspace::users) every keyspace
+//! that has no users of its own, so that it requires the cluster's users.
 
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
@@ -9,8 +9,8 @@ use tonic::{Request, Response, Status, async_trait};
 use super::admission::{Caller, Service};
 
 impl Caller<'_> {
-    /// Waits until all members have learned the current access setting. Logs and returns the members that
-    /// have not confirmed it in time.
+    /// Waits until all members have learned whether keyspaces are closed. Logs and returns the members that
+    /// have not confirmed this in time.
     pub async fn await_closing(&self) -> Vec<u64> {
         let unconfirmed = self.as_node().await_members().await;
         for member in &unconfirmed {
@@ -20,7 +20,7 @@ impl Caller<'_> {
         unconfirmed
     }
 
-    /// Returns the keyspaces that are open although the cluster's authentication is on.
+    /// Returns the keyspaces that need no credentials although the cluster's authentication is on.
     pub(super) async fn open_keyspaces(&self) -> Vec<String> {
         let default = self.as_node();
         let directory = default.cluster.directory();

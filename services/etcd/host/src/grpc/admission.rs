@@ -35,7 +35,7 @@ use quorate_node::replica::leadership::Leadership;
 /// A duration longer than any client waits.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// All gRPC services; cheap to clone.
+/// The handler of all gRPC services for one keyspace. It is cheap to clone.
 #[derive(Clone)]
 pub struct Service {
     group: Arc<KeyspaceReplica>,
@@ -51,15 +51,15 @@ pub struct Caller<'s> {
 /// The information in an admitted call's headers.
 #[derive(Clone, Debug)]
 pub struct Admission {
-    /// The deadline of one request to the group.
+    /// The deadline for each single proposal or read that the call submits to the group.
     pub deadline: Deadline,
     /// The client's deadline for the whole call, if it has set one. It matters only for calls that may
     /// outlast `deadline`, because they wait for other clients or for lengthy work.
     pub call_ends: Option<Instant>,
     /// True if the client wants an error whenever the leader is missing, even in the middle of a stream.
     pub requires_leader: bool,
-    /// The caller's identity. As in etcd, an invalid token is an error only where the identity matters, and
-    /// only after the request was validated.
+    /// The caller's identity, or the error for an invalid token. As in etcd, that error is reported only if
+    /// the identity is needed, and only after the request was validated.
     pub principal: Result<Principal, ApiError>,
 }
 
@@ -70,8 +70,10 @@ pub trait UnaryRequest: Protected {
         false
     }
 
+    /// Checks the size of the request.
+    ///
     /// # Errors
-    /// The request is a write that is too large for the log.
+    /// Fails if the request is a write that is too large for the log.
     fn check_size(&self, max_request_bytes: usize) -> Result<(), ApiError> {
         let _ = max_request_bytes;
         Ok(())
@@ -163,17 +165,19 @@ impl Service {
     /// Admits a unary call.
     ///
     /// # Errors
-    /// This member is a learner, there is no leader, the request is too large, or the caller may not make it.
+    /// Fails if this member is a learner and the request is not one that learners serve, or if the client
+    /// requires a leader and there is none. Also fails if the request is too large, or if the caller may not
+    /// make it.
     pub fn admit<T: UnaryRequest>(&self, request: Request<T>) -> Result<(Caller<'_>, T), ApiError> {
         let caller =
             self.admit_message(request.metadata().as_ref(), request.extensions(), request.get_ref())?;
         Ok((caller, request.into_inner()))
     }
 
-    /// Like `admit`, for a request that has bypassed the gRPC library, such as a batched one.
+    /// Like `admit`, for a request that has bypassed the gRPC library, such as a batched request.
     ///
     /// # Errors
-    /// See [`admit`](Self::admit).
+    /// Fails in the same cases as [`admit`](Self::admit).
     pub fn admit_message(
         &self,
         headers: &HeaderMap,
@@ -190,7 +194,8 @@ impl Service {
     /// Admits a call with a stream in either direction. Learners serve no such calls.
     ///
     /// # Errors
-    /// This member is a learner, there is no leader, or the caller may not make the call.
+    /// Fails if this member is a learner, if the client requires a leader and there is none, or if the caller
+    /// may not make the call.
     pub fn admit_stream<T: Protected>(&self, request: Request<T>) -> Result<(Caller<'_>, T), ApiError> {
         let admission = self.admit_headers(request.metadata().as_ref(), request.extensions(), false)?;
         let (caller, request) = (Caller { group: &self.group, admission }, request.into_inner());
@@ -201,7 +206,8 @@ impl Service {
     /// Runs the admission checks that do not depend on the request's message.
     ///
     /// # Errors
-    /// This member is a learner, and the call is not for learners; or there is no leader.
+    /// Fails if this member is a learner and `is_for_learners` is false, or if the client requires a leader
+    /// and there is none.
     pub fn admit_headers(
         &self,
         headers: &HeaderMap,
@@ -238,7 +244,7 @@ impl<'s> Caller<'s> {
     /// that no change is left half made. Since nothing cancels the work, it must end in bounded time.
     ///
     /// # Errors
-    /// The client's deadline has passed, or the member stops. The change may have been made.
+    /// Fails if the client's deadline passes, or if the member stops. The change may have been made anyway.
     pub async fn run_in<T: Send + 'static>(
         &self,
         runtime: &Handle,
@@ -304,7 +310,7 @@ impl<'s> Caller<'s> {
     /// Checks that the call may act on the whole cluster.
     ///
     /// # Errors
-    /// The call is addressed to a keyspace other than the default one. The users of such a keyspace
+    /// Fails if the call is addressed to a keyspace other than the default one. The users of such a keyspace
     /// have no rights over the cluster.
     pub fn check_cluster(&self) -> Result<(), ApiError> {
         match self.group.default_keyspace() {
@@ -317,7 +323,8 @@ impl<'s> Caller<'s> {
         self.admission.deadline
     }
 
-    /// Returns the deadline for work that may continue for as long as the client waits.
+    /// Returns the client's own deadline, or one in the far future if it has set none. Use it for work that
+    /// may continue for as long as the client waits.
     pub fn last_deadline(&self) -> Deadline {
         let at = self.admission.call_ends.unwrap_or_else(|| Instant::now() + FOR_EVER);
         Deadline { at, is_clients: true }
@@ -326,7 +333,7 @@ impl<'s> Caller<'s> {
     /// Awaits `work` until the client's own deadline, ignoring the server's request timeout.
     ///
     /// # Errors
-    /// [`ApiError::DeadlineExceeded`].
+    /// Returns [`ApiError::DeadlineExceeded`] if the client's deadline passes first.
     pub async fn patiently<T>(&self, work: impl Future<Output = T>) -> Result<T, ApiError> {
         timeout_at(self.last_deadline().at, work).await.map_err(|_| ApiError::DeadlineExceeded)
     }
@@ -346,8 +353,10 @@ impl<'s> Caller<'s> {
         self.admission.deadline = self.group.replica.deadline(left);
     }
 
+    /// Returns the caller's identity.
+    ///
     /// # Errors
-    /// [`ApiError::InvalidAuthToken`].
+    /// Returns [`ApiError::InvalidAuthToken`] if the caller's token is not valid.
     pub fn principal(&self) -> Result<&Principal, ApiError> {
         self.admission.principal.as_ref().map_err(|error| *error)
     }

@@ -47,7 +47,7 @@ impl Caller<'_> {
         Ok((Arc::clone(state.auth()), Some(self.answering().header(state.revision()))))
     }
 
-    /// Checks that the caller has the role `root`, or asks for information about itself.
+    /// Checks that the caller either has the role `root` or is asking about itself.
     fn check_root_or(&self, auth: &Auth, is_own: impl Fn(&[u8]) -> bool) -> Result<(), ApiError> {
         let caller = self.principal()?;
         self.as_node().check_if_closed(caller, Auth::check_root)?;

@@ -1,8 +1,8 @@
-//! A keyspace's part in the service `Backups`.
+//! The calls of the gRPC service `Backups` that save and restore one keyspace.
 //!
-//! These calls are addressed to a keyspace, so that they are relayed to a member with a replica of it. But
-//! they are admitted by the default keyspace, which every member has: the cluster's `root` saves and restores
-//! every keyspace, and a keyspace's own `root` has no rights here.
+//! These calls are addressed to a keyspace, so that they are relayed to a member with a replica of that
+//! keyspace. But permissions are checked in the default keyspace, which every member has. So the cluster's
+//! user `root` can save and restore every keyspace, while a keyspace's own `root` has no rights here.
 
 use std::fs::File;
 use std::path::Path;
@@ -29,20 +29,20 @@ pub fn is_call(path: &str) -> bool {
     path.trim_start_matches('/').starts_with(pb::backups_server::NAME)
 }
 
-/// Checks that the caller is the cluster's `root`. Admission does not check this for a call with a stream of
-/// requests.
+/// Checks that the caller is the cluster's `root`. The usual admission check does not cover this for a
+/// client-streaming call.
 ///
 /// # Errors
-/// The caller is somebody else.
+/// Fails if the caller is anyone else.
 pub fn check_root(caller: &Caller<'_>) -> Result<(), ApiError> {
     caller.check_cluster()?;
     caller.check(Need::Root)
 }
 
-/// Streams a snapshot that has every write which was acknowledged before the call.
+/// Streams a snapshot that includes every write acknowledged before the call.
 ///
 /// # Errors
-/// The caller is not the cluster's `root`, or the keyspace has no quorum.
+/// Fails if the caller is not the cluster's `root`, or if the keyspace has no quorum.
 pub async fn save(caller: &Caller<'_>, keyspace: &Arc<KeyspaceReplica>) -> Result<SnapshotStream, ApiError> {
     check_root(caller)?;
     keyspace.confirm_read_by(keyspace.replica.deadline(None)).await?;
@@ -53,7 +53,7 @@ pub async fn save(caller: &Caller<'_>, keyspace: &Arc<KeyspaceReplica>) -> Resul
 /// the snapshot's content.
 ///
 /// # Errors
-/// The caller is not the cluster's `root`.
+/// Fails if the caller is not the cluster's `root`.
 pub fn restore(
     caller: &Caller<'_>,
     keyspace: &Arc<KeyspaceReplica>,
@@ -63,8 +63,8 @@ pub fn restore(
     Ok(load::spawn(keyspace, Principal::Node, parts.map_ok(|part| part.blob).boxed(), IfWritten::Compare))
 }
 
-/// Returns the keyspace's revision if the keyspace has the content of `snapshot`, and has not changed since
-/// except that leases have ended.
+/// Checks that the keyspace has the same content as `snapshot`, and returns the keyspace's revision. The only
+/// changes allowed since the snapshot are those caused by the end of a lease.
 pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64, Status> {
     let mut is_any_absent = false;
     let compared = quorate_snapshot::commands(snapshot, Path::new("what was sent"), &mut |load| {

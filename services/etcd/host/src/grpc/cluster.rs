@@ -7,7 +7,7 @@
 //! other groups, and the volumes make sure that they can do without the member's copies of blocks.
 //!
 //! Every keyspace reports the cluster's members as its own. Only a call to the default keyspace can change
-//! them.
+//! the members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,11 +27,13 @@ use quorate_config::Url;
 use crate::keyspace::{KeyspaceReplica, Scope};
 use quorate_node::identity::{member_id, unix_seconds};
 
-/// The interval at which a removal checks whether all groups can do without the member.
+/// While a member is being removed, how often to check whether all groups can do without it.
 const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Parses a list of URLs.
+///
 /// # Errors
-/// The list is empty, or a URL is malformed.
+/// Returns `BadMemberUrls` if the list is empty, or if a URL is malformed.
 fn parse_urls(texts: &[String]) -> Result<Vec<Url>, ApiError> {
     let urls: Result<Vec<Url>, _> = texts.iter().map(|text| text.parse::<Url>()).collect();
     urls.ok().filter(|urls| !urls.is_empty()).ok_or(ApiError::BadMemberUrls)
@@ -46,8 +48,8 @@ fn texts(urls: &[Url]) -> Vec<String> {
 pub struct AskedHost(pub String);
 
 /// Returns the members with the URLs that clients should use. A client of a keyspace may connect to these
-/// URLs, and must not reach the default keyspace through them. So the URLs have the keyspace's own port, or
-/// else the host name by which the client has selected the keyspace.
+/// URLs, and must not reach the default keyspace through them. So the URLs have the keyspace's own port. If
+/// it has none, they have the host name by which the client selected the keyspace.
 pub fn members_for_clients(group: &KeyspaceReplica, asked: Option<&AskedHost>) -> Vec<pb::Member> {
     let mut members = members(&*group.cluster.members());
     let port = own_port(group);
@@ -62,7 +64,7 @@ pub fn members_for_clients(group: &KeyspaceReplica, asked: Option<&AskedHost>) -
     members
 }
 
-/// Returns the keyspace's own port; 0 for none.
+/// Returns the keyspace's own port, or 0 if it has none.
 fn own_port(group: &KeyspaceReplica) -> u16 {
     let Scope::Keyspace { name, .. } = &group.scope else { return 0 };
     group.cluster.directory().get(name).map_or(0, |keyspace| keyspace.settings.port)
@@ -105,8 +107,10 @@ async fn remove(
 }
 
 impl Caller<'_> {
+    /// Checks that this call may change the member `id`.
+    ///
     /// # Errors
-    /// The call is addressed to a keyspace other than the default one.
+    /// Fails if the call is addressed to a keyspace other than the default one.
     fn check_change(&self, id: u64) -> Result<(), ApiError> {
         match self.check_cluster() {
             // As in etcd, the error for an unknown member takes precedence.
@@ -129,14 +133,15 @@ impl Caller<'_> {
         Ok((id, self.as_node().change_members(change).await?))
     }
 
-    /// Waits until no group needs the vote of a removed member, so that the operator may switch it off as
-    /// soon as the removal is answered.
+    /// Waits until no group needs the vote of a removed member, so that the operator may switch that member
+    /// off as soon as the removal is answered.
     ///
     /// # Errors
-    /// The request times out. The member has been removed from the cluster nonetheless.
+    /// Fails if the request times out. The member has been removed from the cluster nonetheless.
     async fn wait_for_groups(&self, removed: u64) -> Result<(), ApiError> {
         let cluster = &self.as_node().cluster;
-        // A member that has removed itself cannot survey the others. It goes on voting for a few seconds.
+        // A member that has removed itself cannot survey the others, so it skips this wait. It goes on voting
+        // for a few seconds.
         while removed != cluster.member()
             && !cluster.directory().is_empty()
             && !cluster.survey(Duration::ZERO).await.survey.awaiting_removal(removed).is_empty()
@@ -198,7 +203,7 @@ impl pb::cluster_server::Cluster for Service {
         caller.as_node().check_remove(id)?;
         let group = Arc::clone(caller.as_node());
         caller.renew_deadline();
-        // Skip the guard if the member has a group's only replica: the directory itself refuses such a
+        // Skip the safety check if the member has a group's only replica: the directory itself refuses such a
         // removal.
         let skips_guard = is_forced || group.cluster.directory().depends_on(id);
         caller.guard(Guard::Removal, skips_guard, |survey| survey.against_removal(id)).await?;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use quorate_node::ports::ConnectionInfo;
 
-/// The header in which a relaying member names the user of the client's certificate. It is trusted only in
-/// calls that members relay.
+/// The header in which a relaying member passes on the user name from the client's certificate. The header is
+/// trusted only in calls that another member has relayed.
 pub const CERTIFICATE_NAME: http::HeaderName = http::HeaderName::from_static("quorate-certificate-name");
 
 /// Adds the connection's information to a request's extensions, but only if the client's certificate names a

@@ -43,17 +43,16 @@ pub enum Consistency {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Served {
     level: &'static str,
-    /// How long ago the state was last known to be current; `None` if the member has never known that its
-    /// state was current.
+    /// How long ago the state was last known to be current, or `None` if it was never known to be current.
     lag: Option<Duration>,
 }
 
 impl Consistency {
-    /// Returns the level that a call requests, or `None` if it names no level. Then etcd's request field
-    /// `serializable` decides.
+    /// Returns the consistency level that a call requests. Returns `None` if the call names no level; in that
+    /// case the request's field `serializable` decides, as in etcd.
     ///
     /// # Errors
-    /// There is no such level.
+    /// Fails if the call names an unknown level.
     pub fn of(headers: &HeaderMap) -> Result<Option<Self>, Status> {
         let Some(value) = headers.get(&CONSISTENCY) else { return Ok(None) };
         let level = value.to_str().ok().and_then(Consistency::parse);
@@ -92,7 +91,7 @@ impl Caller<'_> {
     /// Waits until this member's state is as current as a read demands.
     ///
     /// # Errors
-    /// The wait has timed out, for example because there is no majority.
+    /// Fails if the wait times out, for example because there is no majority.
     pub async fn reach(&self, consistency: Consistency) -> Result<Served, ApiError> {
         let level = match consistency {
             Consistency::Linearizable | Consistency::Lease => {
@@ -122,7 +121,7 @@ impl Read {
     /// Like [`answer`](Self::answer), but first waits until the transactions that block the read are decided.
     ///
     /// # Errors
-    /// The errors of `answer`, or a transaction was not decided in time.
+    /// Fails if `answer` fails, or if a transaction is not decided in time.
     pub async fn answer_unlocked(
         &self,
         principal: &Principal,

@@ -28,8 +28,8 @@ fn without_scheme(token: &HeaderValue) -> &[u8] {
     token.as_bytes().strip_prefix(b"Bearer ").unwrap_or(token.as_bytes())
 }
 
-/// Returns the connection's information, if it may identify the caller. As in etcd, a certificate's name does
-/// not count for calls that came through the JSON gateway.
+/// Returns the information about the connection, if it may be used to identify the caller. As in etcd, the
+/// name in a client certificate is ignored for calls that came through the JSON gateway.
 fn connection<'a>(headers: &HeaderMap, extensions: &'a Extensions) -> Option<&'a Arc<ConnectionInfo>> {
     extensions.get().filter(|_| !headers.contains_key("grpcgateway-accept"))
 }
@@ -57,8 +57,10 @@ impl StreamCredentials {
         StreamCredentials { token: token(headers).cloned(), connection }
     }
 
+    /// Identifies the stream's caller from the saved credentials.
+    ///
     /// # Errors
-    /// [`ApiError::InvalidAuthToken`].
+    /// Returns [`ApiError::InvalidAuthToken`] if the token is not valid, for example because it has expired.
     pub fn identify(&self, group: &KeyspaceReplica) -> Result<Principal, ApiError> {
         let name = self.connection.as_ref().and_then(|connection| connection.certificate_name.as_deref());
         group.identify(|| Credentials {

@@ -1,5 +1,5 @@
-//! Election: leader election among clients, run by the server for clients that have no library for it. See
-//! [`queue`](super::queue): the first candidate in the queue leads.
+//! etcd's Election service, in which the server runs leader elections for clients that have no library for
+//! them. The candidates form a [`queue`](super::queue), and the first candidate is the leader.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -40,7 +40,8 @@ impl Caller<'_> {
         }
     }
 
-    /// Sends the client each successive leader and each value that it proclaims, until the client has gone.
+    /// Sends the client each successive leader and each value that the leader proclaims, until the client has
+    /// gone.
     async fn observe(&mut self, waiters: &KeyRange, answers: &Answers) -> Result<(), ApiError> {
         while !answers.is_closed() {
             self.renew_deadline();
@@ -58,7 +59,7 @@ impl Caller<'_> {
         Ok(())
     }
 
-    /// Waits for the first candidate after `revision`. Returns `None` if the watch has ended.
+    /// Waits for the first put of a candidate's key after `revision`. Returns `None` if the watch has ended.
     async fn first_put(
         &self,
         waiters: &KeyRange,
@@ -89,7 +90,7 @@ impl Caller<'_> {
         Ok(())
     }
 
-    /// Watches a range that this caller has just read at `revision`.
+    /// Watches a range for changes after `revision`, at which the caller has just read it.
     fn watch(&self, range: KeyRange, revision: i64) -> WatchStream {
         let create = WatchCreate { range, start_revision: revision + 1, ..WatchCreate::default() };
         WatchStream::with_watcher(self.as_node(), create)
@@ -98,7 +99,8 @@ impl Caller<'_> {
     /// Sends an answer. Returns false if the client has gone.
     ///
     /// # Errors
-    /// The keyspace has been closed since the call began.
+    /// Fails if the keyspace is closed and the caller is not a known user of the cluster. The keyspace may
+    /// have been closed since the call began.
     async fn answer(&self, answers: &Answers, revision: i64, kv: KeyValue) -> Result<bool, ApiError> {
         self.as_node().check_if_closed(self.principal()?, |auth, principal| auth.check_known(principal))?;
         Ok(answers.send(Ok(response(self.answering().header(revision), kv))).await.is_ok())
@@ -199,7 +201,7 @@ impl pb::election_server::Election for Service {
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
-    /// Succeeds even if the caller no longer leads.
+    /// Gives up the leadership of an election. Succeeds even if the caller is no longer the leader.
     async fn resign(
         &self,
         request: Request<pb::ResignRequest>,

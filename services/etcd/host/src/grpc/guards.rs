@@ -1,7 +1,7 @@
 //! Refuses commands that the [guards](quorate_group::cluster::guards) find unsafe, and says why.
 //!
-//! A client overrides a guard with the metadata `quorate-force: true`. It is metadata and not a request
-//! field, because one of the guarded requests is a message that etcd defines, to which no field can be added.
+//! A client overrides a guard with the gRPC metadata `quorate-force: true`. A request field cannot serve this
+//! purpose: etcd defines one of the guarded requests, so no field can be added to it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,7 +32,7 @@ impl Caller<'_> {
     /// groups for which the command is unsafe.
     ///
     /// # Errors
-    /// The command is unsafe for some group, or the directory cannot be read linearizably.
+    /// Fails if the command is unsafe for some group, or if the directory cannot be read linearizably.
     pub async fn guard(
         &self,
         guard: Guard,
@@ -60,7 +60,8 @@ impl Guard {
         let reason = format!("{reason}; --force overrides this check");
         tracing::warn!("a command is refused: {reason}");
         match self {
-            // etcd's clients compare the text of this error, so the reason travels in the metadata.
+            // etcd's clients recognize this error by its exact text, so the reason goes into the gRPC
+            // metadata.
             Guard::Removal => {
                 let mut status = ApiError::UnhealthyCluster.status();
                 status.metadata_mut().insert_bin(REASON, MetadataValue::from_bytes(reason.as_bytes()));

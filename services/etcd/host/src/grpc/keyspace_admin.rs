@@ -31,8 +31,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long another member may take to report the status of a keyspace.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Converts the settings of a keyspace from their protobuf message.
+///
 /// # Errors
-/// The port number is out of range.
+/// Fails if the port number is out of range.
 fn settings(message: Option<pb::KeyspaceSettings>) -> Result<GroupSettings, Status> {
     let message = message.unwrap_or_default();
     let pb::KeyspaceSettings { port, quota_bytes, replicas, writes_per_second } = message;
@@ -318,7 +320,8 @@ impl pb::keyspaces_server::Keyspaces for Service {
         caller.check_cluster()?;
         let pb::NodeSettings { zone, drained: is_drained } = settings.unwrap_or_default();
         caller.confirm_read().await?;
-        // Skip the guard for the last undrained member: the directory itself refuses to drain that one.
+        // Skip the safety check for the last undrained member: the directory itself refuses to drain that
+        // member.
         let directory = caller.directory();
         let has_other = caller.members().voters().any(|id| id != member && !directory.is_drained(id));
         if is_drained && !directory.is_drained(member) && has_other {

@@ -1,4 +1,4 @@
-//! KV: ranges, writes, transactions, compaction.
+//! etcd's KV service: ranges, writes, transactions and compaction.
 
 use std::pin::Pin;
 
@@ -33,8 +33,8 @@ impl Caller<'_> {
         }
     }
 
-    /// Answers a read. Unless `may_be_old` is set, it first waits for the transactions across
-    /// keyspaces that block it.
+    /// Answers a read. Unless `may_be_old` is set, first waits until no cross-keyspace transaction blocks the
+    /// read.
     async fn answer_read(&self, read: &Read, may_be_old: bool) -> Result<KvResponse, Status> {
         let (principal, group) = (self.principal()?, self.as_node());
         Ok(match may_be_old {
@@ -59,7 +59,8 @@ impl Caller<'_> {
     }
 }
 
-/// An answer, and the consistency with which it was served if the client has requested one.
+/// A response, and the consistency with which it was served. The consistency is `None` unless the client
+/// requested one.
 type Answered = (KvResponse, Option<Served>);
 
 impl Service {

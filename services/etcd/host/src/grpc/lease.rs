@@ -1,4 +1,4 @@
-//! Lease: grants, revocations, keep-alives.
+//! The gRPC service `Lease`: grants, revocations and keep-alives.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use super::credentials::StreamCredentials;
 use crate::keyspace::users::Users;
 use crate::keyspace::{KeyspaceReplica, StateMachine};
 
-/// The maximum number of renewals on one stream that are in progress or unread by the client.
+/// The maximum number of renewals on one stream that are in progress, or whose answers the client has not
+/// read yet.
 const MAX_RENEWALS: usize = 64;
 
 impl Caller<'_> {

@@ -1,9 +1,9 @@
-//! `Keyspaces.KeyspaceLoad`: a snapshot of etcd or Quorate becomes the content of a keyspace that has never
-//! been written.
+//! `Keyspaces.KeyspaceLoad`: loads a snapshot of etcd or Quorate into a keyspace that has never been written
+//! to.
 //!
-//! The parts of a snapshot file refer to each other, so the whole file is received first. Then a
-//! thread reads it and proposes it one piece at a time, because other keyspaces share the log and
-//! must not wait for the load.
+//! The parts of a snapshot file refer to each other, so the whole file is received first. Then a thread reads
+//! the file and proposes it one piece at a time, because other keyspaces share the log and must not wait for
+//! the load.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -66,8 +66,10 @@ fn nothing() -> Load {
     Load::Records { after: Revision::default(), records: Vec::new() }
 }
 
+/// Starts loading a snapshot into the keyspace, and returns the stream of progress messages.
+///
 /// # Errors
-/// The caller lacks permission.
+/// Fails if the caller lacks permission.
 pub fn begin(caller: &Caller<'_>, parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<LoadStream, ApiError> {
     let principal = caller.principal()?.clone();
     caller.as_node().check_permission(&principal, &Command::Load(Box::new(nothing())))?;

@@ -108,8 +108,10 @@ impl Caller<'_> {
         Ok(if raise || was_active { vec![(&alarm).into()] } else { Vec::new() })
     }
 
+    /// Checks that a downgrade to `version` may begin. Returns the target version, as `MAJOR.MINOR.0`.
+    ///
     /// # Errors
-    /// `version` is not the minor release before this one, or a downgrade is already in progress.
+    /// Fails if `version` is not the minor release before this one, or if a downgrade is already in progress.
     async fn check_downgrade(&self, version: &str) -> Result<String, ApiError> {
         let target = downgrade_target(version)?;
         self.confirm_read().await?;

@@ -11,17 +11,22 @@ use tonic::Streaming;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     Nothing,
-    /// Rights to the keys of the request. The state checks them when it executes the request.
+    /// The caller needs rights to the keys of the request. The state machine checks these rights when it
+    /// executes the request.
     Keys,
-    /// Any authenticated user. Keys that the answer shows are checked as for [`Need::Keys`].
+    /// The caller may be any authenticated user. If the answer contains keys, the rights to them are checked
+    /// as for [`Need::Keys`].
     User,
     /// The role `root`.
     Root,
 }
 
 impl Need {
+    /// Checks that the caller meets this need. `Need::Keys` always passes here, since keys are checked later.
+    ///
     /// # Errors
-    /// The caller lacks the right, or its credentials are invalid.
+    /// Fails if the caller lacks the required right, or if a user is required and the credentials are
+    /// invalid.
     pub fn check(self, caller: &Result<Principal, ApiError>, auth: &Auth) -> Result<(), ApiError> {
         match self {
             Need::Nothing | Need::Keys => Ok(()),

@@ -48,8 +48,10 @@ pub enum KvResponse {
 
 /// A request for an [`Operation`].
 pub trait KvRequest: UnaryRequest {
+    /// Validates the request, and converts it to an operation.
+    ///
     /// # Errors
-    /// The request is invalid.
+    /// Fails if the request is invalid.
     fn operation(self, group: &KeyspaceReplica) -> Result<Operation, ApiError>;
 }
 
@@ -91,7 +93,7 @@ fn write(command: Command, group: &KeyspaceReplica) -> Result<Operation, ApiErro
 }
 
 impl Read {
-    /// Returns true if the state of any member will do, however old.
+    /// Returns true if the read may be answered from any member's state, however stale.
     pub fn is_serializable(&self) -> bool {
         let serializable = |op: &Op| matches!(op, Op::Range(Range { serializable: true, .. }));
         match self {
@@ -111,7 +113,7 @@ impl Read {
     /// Reads the state, which must be current unless the read is serializable.
     ///
     /// # Errors
-    /// The principal may not read this, or the revision cannot be read.
+    /// Fails if the principal lacks permission for the read, or if the requested revision cannot be read.
     pub fn answer(
         &self,
         principal: &Principal,
@@ -136,7 +138,7 @@ impl Read {
 /// Returns the answer to a write that was applied.
 ///
 /// # Errors
-/// The state machine has refused the write.
+/// Fails if the state machine has refused the write.
 pub fn written(answering: Answering, applied: Applied) -> Result<KvResponse, Status> {
     let header = answering.header(applied.revision);
     match applied.outcome.map_err(ApiError::from)? {

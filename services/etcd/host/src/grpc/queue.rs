@@ -32,8 +32,8 @@ use crate::keyspace::watch_stream::WatchStream;
 /// The time to live of the lease that is granted if the caller names no lease. That lease is never renewed.
 const LEASE_TTL_SECONDS: i64 = 60;
 
-/// Converts an error of a lock or election call to a status, usually `Unknown`: etcd's services return the
-/// errors of etcd's client library, which have no gRPC code.
+/// Converts an error of a lock or election call to a status, usually with the code `Unknown`. That matches
+/// etcd, whose lock and election services pass on errors of its client library, which have no gRPC code.
 pub fn without_code(error: ApiError) -> Status {
     match error.code() {
         Code::DeadlineExceeded | Code::Cancelled => error.status(),
@@ -181,8 +181,9 @@ impl Caller<'_> {
             revision,
             is_first: found(&outcome, 1).is_none_or(|first| first.create_revision == create_revision),
             found_value: before.map(|kv| kv.value.clone()),
-            // The call deletes a key that it has created, unless it gets the lock or leads. It deletes a key
-            // that existed before only if it goes on to `wait_for_turn`, which sets this flag.
+            // If this call created the key, it deletes the key at its end, unless the caller gets the lock or
+            // leads. A key that existed before is deleted only if the call goes on to `wait_for_turn`, which
+            // sets this flag.
             ends_with_call: outcome.succeeded,
             key,
         })
@@ -251,7 +252,7 @@ impl Caller<'_> {
     /// replaced. Permissions are not checked, so the range must be one that the caller has just read.
     ///
     /// # Errors
-    /// The client's deadline has passed, or this member stops.
+    /// Fails if the client's deadline passes, or if this member stops.
     async fn wait_for_event(&self, watch: WatchCreate) -> Result<(), ApiError> {
         let mut stream = WatchStream::with_watcher(self.as_node(), watch);
         let event = async {

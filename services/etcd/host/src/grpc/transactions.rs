@@ -108,8 +108,8 @@ impl Caller<'_> {
     }
 
     /// Runs a transaction, and retries after each abort until the deadline. Returns whether all comparisons
-    /// held, and each keyspace's result. Conflicts are decided in favour of the older transaction. All
-    /// attempts keep the age of the first, so the transaction eventually wins.
+    /// held, and each keyspace's result. Conflicts are decided in favour of the older transaction. Every
+    /// retry keeps the start time of the first attempt, so the transaction eventually wins.
     async fn commit(
         &self,
         parts: &[Part],
@@ -118,7 +118,7 @@ impl Caller<'_> {
     ) -> Result<(bool, Vec<(SiteId, Bytes)>), Status> {
         let works: Vec<_> = parts.iter().map(|part| (part.site, part.work.clone())).collect();
         let (age, deadline) = (Age(wall_us()), self.deadline().at);
-        // Prefer a keyspace that this member leads as the coordinator, which saves two messages.
+        // As the coordinator, prefer a keyspace that this member leads. That saves two messages.
         let coordinator = parts.iter().find(|part| part.is_led).unwrap_or(&parts[0]).site;
         let mut interval = RETRY_INTERVAL;
         loop {

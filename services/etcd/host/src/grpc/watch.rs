@@ -50,7 +50,7 @@ impl Admitted {
     }
 }
 
-/// The responses of one stream. Its watchers end when this is dropped.
+/// The responses of one watch stream. Dropping this value ends the stream's watchers.
 pub struct Responses {
     /// The first response, if the handler has already awaited it before sending the response headers.
     first: Option<Result<pb::WatchResponse, Status>>,

@@ -35,7 +35,7 @@ pub enum SigningKey {
     Pair {
         algorithm: &'static dyn VerificationAlgorithm,
         public: Vec<u8>,
-        /// `None` if tokens are only verified.
+        /// The private key; `None` if this member only verifies tokens, and does not sign them.
         private: Option<Private>,
     },
 }
@@ -47,8 +47,11 @@ pub enum Private {
 }
 
 impl SigningKey {
+    /// Loads the key from the files that `options` names.
+    ///
     /// # Errors
-    /// See [`KeyError`].
+    /// Fails if a required file is not named, cannot be read, or has no usable key, or if the public and the
+    /// private key do not match: see [`KeyError`].
     pub fn load(options: &JwtOptions) -> Result<Self, KeyError> {
         let method = options.method;
         if let Some(algorithm) = shared(method) {
@@ -127,7 +130,7 @@ fn read(path: &Path) -> Result<Vec<u8>, KeyError> {
     std::fs::read(path).map_err(|error| KeyError::Io { path: path.to_owned(), error })
 }
 
-/// Returns the algorithm of a method with a shared secret.
+/// Returns the HMAC algorithm of a signing method, or `None` if the method does not use a shared secret.
 fn shared(method: SignMethod) -> Option<hmac::Algorithm> {
     match method {
         SignMethod::Hs256 => Some(hmac::HMAC_SHA256),

@@ -1,5 +1,5 @@
-//! Asks the members which keyspaces have users of their own. Also waits for the members to learn that the
-//! keyspaces without such users have been closed.
+//! Asks the members which keyspaces have users of their own. When the other keyspaces are closed, this module
+//! also waits until the members have learned of that.
 //!
 //! One call to each member covers all keyspaces. The member answers by reading only atomic variables of the
 //! replicas, so the call wakes no quiescent group.
@@ -66,7 +66,7 @@ pub struct AccessSurvey {
 }
 
 impl AccessSurvey {
-    /// Returns who may use a keyspace, according to its most advanced replica.
+    /// Returns who may use a keyspace, according to the replica that has applied the most entries.
     pub fn of(&self, keyspace: &DirectoryEntry) -> Access {
         let replicas = keyspace.serving().filter_map(|member| self.members.get(&member)?.get(&keyspace.id));
         match replicas.max_by_key(|replica| replica.applied) {
@@ -77,7 +77,7 @@ impl AccessSurvey {
     }
 }
 
-/// Returns who may use a keyspace without users of its own.
+/// Returns the access mode of a keyspace that has no users of its own.
 pub fn without_users(is_cluster_closed: bool) -> Access {
     if is_cluster_closed { Access::Closed } else { Access::Open }
 }
@@ -123,8 +123,8 @@ impl KeyspaceReplica {
 
     async fn ask_all(self: &Arc<Self>, request: Request) -> BTreeMap<u64, Replicas> {
         let ask = |member: u64| {
-            // A call between members must not be dropped early: only its own timeout closes the tunnel to a
-            // hung member. So it runs in a task that continues after `ASK_TIMEOUT`.
+            // A call between members must not be dropped early, because only the call's own timeout closes
+            // the tunnel to a hung member. So the call runs in a task that continues after `ASK_TIMEOUT`.
             let answer = self.node.runtime.spawn(Arc::clone(self).ask_member(member, request));
             async move { Some((member, timeout(ASK_TIMEOUT, answer).await.ok()?.ok()??)) }
         };

@@ -67,8 +67,11 @@ impl Authenticator {
         Arc::clone(&self.auth.read())
     }
 
+    /// Identifies a caller by its token, or else by its certificate. The caller is anonymous if it has
+    /// neither, or if authentication is off.
+    ///
     /// # Errors
-    /// [`ApiError::InvalidAuthToken`].
+    /// Returns [`ApiError::InvalidAuthToken`] if the token is not valid.
     pub fn identify(&self, credentials: Credentials<'_>, now_ms: u64) -> Result<Principal, ApiError> {
         if !self.is_enabled() {
             return Ok(Principal::Anonymous);

@@ -63,10 +63,11 @@ impl Capacity {
         self.change(|quota| quota.in_use = self.staged.load(Ordering::Relaxed));
     }
 
-    /// See [`Quota::admit`].
+    /// Checks that a command may be proposed. See [`Quota::admit`].
     ///
     /// # Errors
-    /// [`ApiError::NoSpace`] and [`ApiError::Corrupt`].
+    /// Returns [`ApiError::NoSpace`] if the quota forbids the command, and [`ApiError::Corrupt`] if the alarm
+    /// `CORRUPT` forbids it.
     pub fn check(&self, command: &Command, proposed: u64) -> Result<u64, ApiError> {
         self.change(|quota| quota.admit(command, proposed)).map_err(|refusal| match refusal {
             Refusal::NoSpace => ApiError::NoSpace,

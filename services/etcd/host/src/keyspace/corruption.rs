@@ -34,7 +34,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 struct Census {
     /// The number of members, including those that have not answered.
     members: usize,
-    /// Member ids by hash. Members that agree with this one are listed under its hash.
+    /// Member ids by hash. Members whose data agrees with the local member's are listed under the local hash.
     by_hash: BTreeMap<u32, Vec<u64>>,
 }
 
@@ -49,7 +49,8 @@ impl Census {
         self.by_hash.iter().find(|(_, members)| majority(members)).map(|(hash, _)| *hash)
     }
 
-    /// Returns the members for which the alarm must be raised.
+    /// Returns the members for which the corruption alarm must be raised. The id 0 means that the members
+    /// disagree, but it is unknown which are wrong.
     fn suspects(&self) -> Vec<u64> {
         match self.right() {
             _ if self.agree() => Vec::new(),
@@ -142,7 +143,7 @@ impl KeyspaceReplica {
     /// Checks this member's data before it serves clients.
     ///
     /// # Errors
-    /// The data differ from other members', and no majority agrees with this member.
+    /// Fails if the members' data differ and no majority agrees with this member.
     pub async fn check_initially(self: &Arc<Self>) -> Result<(), String> {
         let Some(census) = self.take_census().await.filter(|census| !census.agree()) else { return Ok(()) };
         let is_right = |hash| census.by_hash[&hash].contains(&self.replica.member());

@@ -18,7 +18,7 @@ pub enum WatchInput {
     Cancel(StreamId, i64),
     /// A client asks for a progress notification.
     Progress(StreamId),
-    /// A client has taken a message.
+    /// A client has taken a message from the stream's channel.
     Delivered(StreamId),
     Stop,
 }

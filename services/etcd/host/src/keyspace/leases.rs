@@ -53,7 +53,7 @@ impl KeyspaceReplica {
     /// Renews a lease. Returns its time to live in seconds, or `None` if there is no such lease.
     ///
     /// # Errors
-    /// There was no leader for as long as a request may take.
+    /// Fails if no leader answers within the request timeout.
     pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, ApiError> {
         let (ask, deadline) = (PeerRequest::LeaseRenew { id }, self.replica.deadline(None));
         match self.ask_lessor(id, &ask, |group| group.renew_here(id), deadline).await? {
@@ -65,7 +65,7 @@ impl KeyspaceReplica {
     /// Returns a lease's remaining and granted time to live in seconds, or `None` if there is no such lease.
     ///
     /// # Errors
-    /// There was no leader until the deadline.
+    /// Fails if no leader answers before the deadline.
     pub async fn remaining(&self, id: LeaseId, deadline: Deadline) -> Result<Option<(i64, i64)>, ApiError> {
         let ask = PeerRequest::LeaseRemaining { id };
         match self.ask_lessor(id, &ask, |group| group.remaining_here(id), deadline).await? {

@@ -20,7 +20,8 @@ impl KeyspaceReplica {
     /// Changes the members, and waits until the change is in force. Returns all members.
     ///
     /// # Errors
-    /// The members table refuses the change, the change was not carried out, or its outcome is unknown.
+    /// Fails if the members table refuses the change, if the change was not carried out, or if its outcome is
+    /// unknown.
     pub async fn change_members(&self, change: MemberChange) -> Result<Vec<Member>, ApiError> {
         let added = matches!(change, MemberChange::Add { .. });
         let command = Command::Member(change);
@@ -63,7 +64,7 @@ impl KeyspaceReplica {
     /// that enough voters have started; that check is repeated here so that errors come in etcd's order.
     ///
     /// # Errors
-    /// A voter is not healthy, or too few have started.
+    /// Fails if a voter is not healthy, or if too few voters have started.
     pub fn check_add(&self, is_learner: bool) -> Result<(), ApiError> {
         if !self.node.config.strict_reconfig_check {
             return Ok(());
@@ -86,7 +87,7 @@ impl KeyspaceReplica {
     /// health is not checked if the member to be removed is down.
     ///
     /// # Errors
-    /// The remaining voters are not a healthy quorum.
+    /// Fails if the remaining voters are not a healthy quorum.
     pub fn check_remove(&self, id: u64) -> Result<(), ApiError> {
         let table = self.replica.view.table();
         let learner = table.get(id).is_some_and(|member| member.is_learner);
@@ -109,7 +110,7 @@ impl KeyspaceReplica {
     /// Asks the leader whether a member has caught up.
     ///
     /// # Errors
-    /// The member has not caught up, there is no such member, or no leader answers.
+    /// Fails if the member has not caught up, if there is no such member, or if no leader answers.
     pub async fn check_in_sync(&self, id: u64) -> Result<(), ApiError> {
         let (ask, deadline) = (PeerRequest::InSync { id }, self.replica.deadline(None));
         match self

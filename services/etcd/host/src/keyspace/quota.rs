@@ -1,5 +1,5 @@
 //! Raises and clears the alarm `NOSPACE` through the log, whenever a keyspace's
-//! [`Quota`](quorate_keyspace::Quota) says that this is due.
+//! [`Quota`](quorate_keyspace::Quota) calls for it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use quorate_node::replica::conditions::Deadline;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl KeyspaceReplica {
-    /// Returns the alarms, and whether a downgrade is in progress, as applied here.
+    /// Returns the alarms, and whether a downgrade is in progress, according to this replica's applied state.
     pub fn maintenance(&self) -> Maintenance {
         self.state.read().meta().maintenance.as_deref().cloned().unwrap_or_default()
     }
 
-    /// Raises or clears the alarm if that is due, and waits until the change is applied.
+    /// Raises or clears the `NOSPACE` alarm if the quota calls for it, and waits until the change is applied.
     pub async fn update_alarm(&self, deadline: Deadline) {
         let (own, max_bytes) = (NodeId(self.replica.member()), self.node.config.max_request_bytes as u64);
         let Some(change) = self.capacity.get().alarm_change(self.state.read().meta(), own, max_bytes) else {
@@ -41,9 +41,9 @@ impl KeyspaceReplica {
     }
 }
 
-/// Keeps the alarm up to date for as long as the replica runs. It polls while there is an alarm, because
-/// space can become free without any command: that happens when a compaction's deletions are written to the
-/// state's file.
+/// Keeps the `NOSPACE` alarm up to date for as long as the replica runs. While the alarm is raised, this task
+/// polls, because space can become free without any command. That happens when the deletions of a compaction
+/// are written to the state's file.
 pub async fn run(group: Arc<KeyspaceReplica>) {
     loop {
         let quota = group.capacity.get();

@@ -38,8 +38,8 @@ impl KeyspaceReplica {
     /// Replicates a command and waits until it is applied here.
     ///
     /// # Errors
-    /// The principal lacks permission, the command was not executed, or its outcome is unknown. The command's
-    /// own errors are in [`Applied::outcome`].
+    /// Fails if the principal lacks permission, if the command was not executed, or if its outcome is
+    /// unknown. The command's own errors are in [`Applied::outcome`].
     pub async fn propose_by(
         &self,
         principal: &Principal,
@@ -71,7 +71,7 @@ impl KeyspaceReplica {
     /// it to [`proposal_result`](Self::proposal_result).
     ///
     /// # Errors
-    /// The command is refused, for example for lack of permission or of space.
+    /// Fails if the command is refused, for example for lack of permission or of space.
     pub fn prepare_proposal(
         &self,
         principal: &Principal,
@@ -106,7 +106,7 @@ impl KeyspaceReplica {
     /// Converts the result of waiting for a proposal into the result for the client.
     ///
     /// # Errors
-    /// The command was not carried out, or its outcome is unknown.
+    /// Fails if the command was not carried out, or if its outcome is unknown.
     pub fn proposal_result(&self, waited: Waited<Proposed>, deadline: Deadline) -> Result<Applied, ApiError> {
         self.proposer.result(waited, deadline).map_err(|error| api_error(error.cause()))
     }
@@ -116,7 +116,7 @@ impl KeyspaceReplica {
     /// keyspace, where this is the only check. The function takes no lock while authentication is off.
     ///
     /// # Errors
-    /// The principal may not execute the command.
+    /// Fails if the principal may not execute the command.
     pub fn check_permission(&self, principal: &Principal, command: &Command) -> Result<(), ApiError> {
         match self.users() {
             Users::None => {}
@@ -128,10 +128,10 @@ impl KeyspaceReplica {
         Ok(())
     }
 
-    /// Reads the state as soon as no transaction blocks the read. `read` returns `None` while one does.
+    /// Reads the state as soon as no transaction blocks the read. `read` returns `None` while it is blocked.
     ///
     /// # Errors
-    /// The blocking transaction was not decided in time.
+    /// Fails if the blocking transaction is not decided in time.
     pub async fn read_unlocked<T>(
         &self,
         deadline: Deadline,

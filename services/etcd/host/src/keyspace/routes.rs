@@ -16,7 +16,7 @@ use quorate_node::groups::GroupId;
 pub struct RemoteKeyspace {
     pub id: GroupId,
     pub name: String,
-    /// The members that serve it, in this member's order of preference.
+    /// The members that serve the keyspace, in this member's order of preference.
     pub members: Vec<NodeId>,
 }
 
@@ -39,7 +39,7 @@ impl Route {
 #[derive(Default)]
 pub struct Keyspaces {
     known: RwLock<Routes>,
-    /// Signals every change.
+    /// Signals every change of the routes.
     pub changed: watch::Sender<()>,
 }
 
@@ -69,7 +69,7 @@ impl Keyspaces {
         self.known.read().running.values().cloned().collect()
     }
 
-    /// Returns where a keyspace without a replica here can be reached.
+    /// Returns the route to a keyspace that other members serve.
     pub fn remote(&self, id: GroupId) -> Option<Arc<RemoteKeyspace>> {
         self.known.read().remote.values().find(|remote| remote.id == id).cloned()
     }
@@ -100,8 +100,8 @@ impl Keyspaces {
         self.changed.send_replace(());
     }
 
-    /// Forgets all keyspaces, so that they can be freed: each refers back to this table, which forms a
-    /// reference cycle.
+    /// Forgets all keyspaces, so that they can be freed. Each keyspace refers back to this table, so the two
+    /// form a reference cycle.
     pub fn clear(&self) {
         let removed = std::mem::take(&mut *self.known.write());
         drop(removed);

@@ -27,7 +27,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
 impl KeyspaceReplica {
     /// Sends a transaction to the keyspace that coordinates it, and awaits the outcome. Returns `None` if the
-    /// outcome is still unknown at the deadline. Called on the default keyspace.
+    /// outcome is still unknown at the deadline. `self` must be the replica of the default keyspace.
     pub async fn transact(
         &self,
         coordinator: SiteId,
@@ -79,8 +79,8 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Handles a message about a transaction. With `to_leader`, forwards it to the leader if one is known,
-    /// unless the message is an outcome, which is always for this member.
+    /// Handles a message about a transaction. If `to_leader` is set and a leader is known, forwards the
+    /// message to the leader. An outcome is never forwarded, because it is always meant for this member.
     pub(super) fn receive_txn(&self, message: TxnMessage, to_leader: bool) {
         match (message, self.replica.leadership.leader()) {
             (TxnMessage::Outcome(txn, result), _) => self.transactions.complete([(txn.number, result)]),

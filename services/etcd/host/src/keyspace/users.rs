@@ -24,7 +24,7 @@ use quorate_kv::{Auth, Error, Principal};
 use super::authenticator::Credentials;
 use super::{KeyspaceReplica, StateMachine};
 
-/// The users that a keyspace requires at one moment.
+/// The users against which a keyspace currently checks its callers: none, its own, or the cluster's.
 pub enum Users {
     None,
     Own(Arc<Auth>),
@@ -35,7 +35,7 @@ impl Users {
     /// Runs a check of a principal's rights against these users.
     ///
     /// # Errors
-    /// The check fails.
+    /// Fails if the principal does not pass the check.
     pub fn check(
         &self,
         principal: &Principal,
@@ -49,10 +49,12 @@ impl Users {
     }
 }
 
-/// Converts the principal of a closed keyspace's caller to the same user's principal in the default keyspace.
+/// Converts the principal of a caller in a closed keyspace to the same user's principal in the default
+/// keyspace.
 ///
 /// # Errors
-/// The caller was identified by the keyspace's own users, whose authentication is off now.
+/// Fails if the caller was identified as one of the keyspace's own users. The keyspace's own authentication
+/// has been turned off since then.
 pub fn in_default_keyspace(principal: &Principal) -> Result<Principal, ApiError> {
     match principal.clone() {
         Principal::ClusterUser { name, revision } => Ok(Principal::User { name, revision }),
@@ -68,7 +70,8 @@ pub(super) fn is_closing(state: &StateMachine) -> bool {
 }
 
 impl KeyspaceReplica {
-    /// Returns true if the keyspaces without users of their own are closed, as far as this member knows.
+    /// Returns true if, as far as this member knows, keyspaces without users of their own are closed: they
+    /// require the cluster's users.
     pub fn is_cluster_closed(&self) -> bool {
         self.default_keyspace().map_or(self, |default| default).is_closing.load(Ordering::SeqCst)
     }
@@ -87,10 +90,10 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Like [`Users::check`], but only in a closed keyspace.
+    /// Like [`Users::check`], but only in a closed keyspace. In any other keyspace it always succeeds.
     ///
     /// # Errors
-    /// The check fails.
+    /// Fails if the keyspace is closed and the principal does not pass the check.
     pub fn check_if_closed(
         &self,
         principal: &Principal,
@@ -102,10 +105,10 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Identifies a caller. `credentials` is not called for an open keyspace.
+    /// Identifies a caller. `credentials` is not called if the keyspace requires no authentication.
     ///
     /// # Errors
-    /// [`ApiError::InvalidAuthToken`].
+    /// Returns [`ApiError::InvalidAuthToken`] if the caller's token is not valid.
     pub fn identify<'c>(&self, credentials: impl FnOnce() -> Credentials<'c>) -> Result<Principal, ApiError> {
         match self.closed_by() {
             Some(default) => Ok(match default.authenticator.identify(credentials(), self.node.now_ms())? {

@@ -1,5 +1,5 @@
-//! Wraps the waiting methods of a keyspace's [`Replica`](quorate_node::replica::Replica), and converts their
-//! errors to etcd's. Each wrapper is documented at the replica's method of the same name.
+//! Wraps those methods of a keyspace's [`Replica`](quorate_node::replica::Replica) that wait for a result,
+//! and converts their errors to etcd's. For documentation, see the `Replica` method of the same name.
 
 use std::time::Duration;
 

@@ -34,7 +34,7 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// Creates the thread's state, with a hub at the store's current revision.
+    /// Creates the state of the watch thread. Its `Hub` starts at the store's current revision.
     pub fn new(group: Arc<KeyspaceReplica>, inputs: Receiver<WatchInput>) -> Self {
         let hub = Hub::new(group.state.read().revision(), HubOptions::default());
         let next_progress = Instant::now() + group.node.config.watch_progress_notify_interval;
@@ -73,7 +73,7 @@ impl Watches {
             }
             WatchInput::Jump(revision) => self.hub.jump(revision),
             WatchInput::Open(stream, sender) => {
-                // The hub got no events while no stream was open, so move it to the current revision.
+                // The watch hub got no events while no stream was open, so move it to the current revision.
                 if self.streams.is_empty() {
                     self.hub.jump(self.group.state.read().revision());
                 }
@@ -88,8 +88,8 @@ impl Watches {
             WatchInput::Refuse(stream, why) => self.hub.refuse(stream, CancelReason::Host(why)),
             WatchInput::Cancel(stream, id) => self.hub.cancel(stream, id),
             WatchInput::Progress(stream) => {
-                // The hub ignores a progress request while a watcher lags. Catch up first, so that a brief
-                // lag does not make the client ask again.
+                // The watch hub ignores a progress request while a watcher lags. Catch up first, so that a
+                // brief lag does not make the client ask again.
                 self.catch_up();
                 self.hub.progress(stream);
             }

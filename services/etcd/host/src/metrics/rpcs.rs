@@ -1,4 +1,5 @@
-//! Counters for each RPC, kept as Go's gRPC middleware keeps them: etcd's alerts depend on these numbers.
+//! Counters for each RPC. They count as the Go gRPC middleware in etcd does, because etcd's alerting rules
+//! depend on these numbers.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use tonic::Code;
 /// One more than the highest gRPC status code.
 const CODES: usize = 17;
 
-/// The upper bounds, in seconds, of the histogram buckets for call durations, as in Go's middleware.
+/// The upper bounds, in seconds, of the histogram buckets for call durations. They match those of the Go gRPC
+/// middleware that etcd uses.
 const HANDLING_BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
 /// The counters of each RPC, by the path of a request, such as `/etcdserverpb.KV/Range`.
@@ -26,7 +28,7 @@ pub struct Rpc {
     handled: [AtomicU64; CODES],
     pub received: Messages,
     pub sent: Messages,
-    /// Seconds that calls took, with `--metrics=extensive`.
+    /// The durations of calls, in seconds. Recorded only with `--metrics=extensive`.
     pub handling: Option<Histogram>,
 }
 

@@ -10,7 +10,7 @@ use tokio::task::AbortHandle;
 
 use crate::edge::frontend::EtcdFrontend;
 
-/// The port of a keyspace (0 for none), and its listeners.
+/// The port number of a keyspace (0 if it has no port of its own), and the tasks that listen on that port.
 struct Port {
     id: GroupId,
     number: u16,

@@ -1,4 +1,4 @@
-//! Gives the replica of a keyspace its machine, its watch thread and its workers.
+//! Creates the state machine, the watch thread and the background workers for a keyspace's replica.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::keyspace::{KeyspaceReplica, Scope, compaction, leases, quota};
 /// keyspace itself.
 ///
 /// # Errors
-/// The state is not that of a keyspace.
+/// Fails if the stored state cannot be decoded as a keyspace.
 pub fn start(
     cluster: &Arc<Cluster>,
     shared: &Arc<Shared>,

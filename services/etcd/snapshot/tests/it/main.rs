@@ -74,8 +74,8 @@ fn all(store: &Store) -> (Records, Vec<(i64, i64)>) {
     (records, store.leases())
 }
 
-/// Returns an auth state with `users` users, as many roles, and the user root. Also returns a maintenance
-/// state with alarms of both kinds.
+/// Returns an auth state with `users` users, the same number of roles, and the user `root`. Also returns a
+/// maintenance state with alarms of both kinds.
 fn declared(users: usize, is_enabled: bool) -> (Arc<Auth>, Option<Arc<Maintenance>>) {
     let range = |at: usize| KeyRange { key: format!("{at:04}").into(), end: "\0".into() };
     let kinds = [PermissionKind::Read, PermissionKind::Write, PermissionKind::ReadWrite];

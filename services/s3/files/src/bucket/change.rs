@@ -1,4 +1,4 @@
-//! Reading a bucket's store at a revision, and gathering the writes of a command.
+//! Reads a bucket's key-value store at a given revision, and collects the writes of a command.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -91,7 +91,7 @@ impl<'a> View<'a> {
     /// Returns the bucket's settings.
     ///
     /// # Errors
-    /// [`Error::NoSuchBucket`] if the bucket is closed.
+    /// Returns [`Error::NoSuchBucket`] if the bucket is closed.
     pub fn settings(&self) -> Result<Settings, Error> {
         let settings: Settings = self.get(keys::SETTINGS)?.unwrap_or_default();
         if settings.is_closed { Err(Error::NoSuchBucket) } else { Ok(settings) }
@@ -110,8 +110,9 @@ pub struct Change<'a> {
     writes: BTreeMap<Vec<u8>, Option<Bytes>>,
     /// For each blob, the change in the number of records that refer to it.
     references: BTreeMap<Blob, i64>,
-    /// A cache, by object name: the sequence number of the object's noncurrent null version, or `None` if it
-    /// has none. It covers the objects for which this command has looked up or written that number.
+    /// Caches the sequence number of each object's noncurrent null version (S3's version with the id `null`),
+    /// by object name. `None` means that the object has no such version. An object is cached once this
+    /// command has looked up or written that number.
     pub nulls: BTreeMap<Vec<u8>, Option<u64>>,
     stored_settings: Settings,
     base_revision: u64,

@@ -1,7 +1,7 @@
 //! Deletes the versions and uploads that have expired under the lifecycle rules.
 //!
-//! A command only names candidates, and a time that a majority of the members' clocks has reached. A
-//! candidate is deleted only if it is *due* (has expired) at that time, judged by the rules, tags and
+//! A command only names candidates and a time. The clocks of a majority of the members have reached that
+//! time. A candidate is deleted only if it is *due* (has expired) at that time, judged by the rules, tags and
 //! versions that the bucket has *when the command is applied*. Other candidates are skipped without an error.
 
 use alloc::vec::Vec;
@@ -23,14 +23,15 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Deletes the candidates that are due. Each is judged by the state before the command.
+    /// Deletes the candidate versions that are due to expire. Each is checked against the state before the
+    /// command.
     pub fn expire_versions(&mut self, candidates: Vec<Candidate>, now_ms: u64) -> Result<(), Error> {
         let rules = self.before.rules()?;
         let expire = |change: &mut Self, candidate: Candidate| {
             let name = candidate.key.as_bytes();
             match change.before.due(&rules, &candidate, now_ms)? {
-                // This command has already changed the record: the candidate is named twice, or it is a null
-                // version that a new delete marker has replaced.
+                // This command has already changed the record. Either the command lists the candidate twice,
+                // or the candidate is S3's null version and a new delete marker has replaced it.
                 Some((key, _)) if change.is_written(&key) => {}
                 Some((key, _)) if key == keys::latest(name) => {
                     _ = change.write(name, None, &Condition::Always)?
@@ -51,7 +52,8 @@ impl View<'_> {
         Ok(self.get(keys::LIFECYCLE)?.unwrap_or_default())
     }
 
-    /// If the candidate is due, returns the store key of its record, and the record.
+    /// If the candidate version is due to expire, returns the key of its record in the store, and the record
+    /// itself.
     fn due(
         &self,
         rules: &[Rule],
@@ -79,9 +81,9 @@ impl View<'_> {
         Ok(None)
     }
 
-    /// Returns the rank of the candidate, which is stored at `key`. Returns `None` if its position has
-    /// changed since it was listed: either it was the latest version and no longer is, or its
-    /// successor is gone.
+    /// Returns the rank of the candidate for expiry, that is, its position among the versions of its object.
+    /// The candidate is stored at `key`. Returns `None` if the position has changed since the candidate was
+    /// listed: either it is no longer the latest version, or the next newer version is gone.
     fn rank(&self, candidate: &Candidate, key: &[u8]) -> Result<Option<Rank>, Error> {
         let name = candidate.key.as_bytes();
         let (latest, prefix) = (keys::latest(name), keys::of_name(keys::NONCURRENT, name));

@@ -1,10 +1,10 @@
 //! Reading a whole bucket at one revision, for a backup.
 //!
-//! A backup can take longer than history and deleted blobs are kept. So it first takes a *hold* on the
-//! current revision. While the hold lasts, no sweep compacts that revision, and the bucket reports that
-//! revision's blobs as still in use, so that no member removes their blocks. A hold ends when it is released,
-//! or after [`HOLD_EPOCHS`] sweeps without a renewal. An ended hold cannot be renewed, because its blobs may
-//! be gone.
+//! A bucket keeps its history and its deleted blobs only for a limited time, and a backup can take longer. So
+//! the backup first takes a *hold* on the current revision. While the hold lasts, no sweep compacts that
+//! revision, and the bucket reports that revision's blobs as still in use, so that no member removes their
+//! blocks. A hold ends when it is released, or after [`HOLD_EPOCHS`] sweeps without a renewal. An ended hold
+//! cannot be renewed, because its blobs may be gone.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -19,18 +19,18 @@ use crate::error::Error;
 use crate::limits::MAX_PAGE;
 use crate::query::Answer;
 
-/// The number of sweeps after which a hold ends, unless it is renewed.
+/// A backup's hold on a revision ends after this many sweeps, unless it is renewed.
 pub const HOLD_EPOCHS: u32 = 12;
 
-/// The maximum number of revisions that backups may hold at once. Each adds a lookup for every blob that the
-/// sweep examines.
+/// The maximum number of revisions that backups may hold at once. Each held revision costs the sweep one more
+/// lookup for every blob that it examines.
 const MAX_HOLDS: usize = 64;
 
 /// A page ends before the record that would make it larger than this.
 const PAGE_BYTES: usize = 768 << 10;
 
-/// The tables that are saved besides the settings, in the order of their keys. The others are derived from
-/// these, or describe work in progress.
+/// The bucket's tables that a backup saves, in the order of their keys. The settings are saved separately.
+/// All other tables are derived from these, or describe work in progress.
 const TABLES: [u8; 4] = [keys::DOCUMENT, keys::LIFECYCLE[0], keys::LATEST, keys::NONCURRENT];
 
 impl Change<'_> {
@@ -67,7 +67,7 @@ impl Change<'_> {
 }
 
 impl View<'_> {
-    /// Returns the held revisions, oldest first.
+    /// Returns the revisions that backups are holding, oldest first.
     pub fn held(&self) -> Vec<i64> {
         self.keys(&[keys::HOLD], &[keys::HOLD], MAX_HOLDS)
             .iter()
@@ -79,7 +79,8 @@ impl View<'_> {
         self.get::<u32>(&keys::hold(revision))?.map(drop).ok_or(Error::HoldExpired)
     }
 
-    /// Returns the page of a held revision that begins at the store key `from`.
+    /// Returns one page of the bucket's records at `revision`, which a backup must be holding. The page
+    /// begins at the store key `from`.
     pub fn export(&self, revision: i64, from: &[u8]) -> Result<Answer, Error> {
         self.check_held(revision)?;
         let held = View { revision, ..*self };
@@ -93,7 +94,8 @@ impl View<'_> {
         Ok(Answer::Export { items, next })
     }
 
-    /// Reads the page that begins at the store key `from`, and returns only the versions that have blobs.
+    /// Reads the page of records that begins at the store key `from`, and returns only the object versions
+    /// that have blobs.
     pub fn with_blobs(&self, from: &[u8]) -> Result<Answer, Error> {
         let mut items = Vec::new();
         let next = self.fill_page(&[keys::LATEST, keys::NONCURRENT], from, &mut items)?;

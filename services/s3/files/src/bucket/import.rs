@@ -5,10 +5,10 @@
 //! never mixes with other content. Until it is finished, clients can neither read nor write objects; they can
 //! delete the bucket.
 //!
-//! Blobs get new ids when they are uploaded. Each is committed immediately, to a table that maps the backup's
-//! blob ids to the new blobs, because an object of many parts can take longer than an upload may stay
-//! uncommitted. Through this table, copies of an object still share their blobs after the restore. The table
-//! is removed at the end.
+//! Blobs get new ids when they are uploaded. Each blob is committed immediately, because restoring an object
+//! of many parts can take longer than an upload may stay uncommitted. The commit enters the blob in a table
+//! that maps the backup's blob ids to the new blobs. Through this table, copies of an object still share
+//! their blobs after the restore. The table is removed at the end.
 
 use alloc::vec::Vec;
 
@@ -57,12 +57,13 @@ impl View<'_> {
         self.store.value(keys::RESTORING, self.revision).is_some()
     }
 
-    /// Returns the offset added to a revision to form a sequence number; 0 unless the bucket was restored.
+    /// Returns the offset that is added to a revision to form the sequence number of an object's version. It
+    /// is 0 unless the bucket was restored from a backup.
     pub fn base_revision(&self) -> Result<u64, Error> {
         Ok(self.get(keys::RESTORED)?.unwrap_or(0))
     }
 
-    /// Returns the ids among `blobs` (ids from the backup) that the restore has not uploaded yet.
+    /// Returns those of the backup's `blobs` that the restore has not uploaded yet.
     pub fn unrestored(&self, blobs: &[BlobId]) -> Vec<BlobId> {
         let is_missing = |id: &BlobId| self.store.value(&keys::restored_blob(*id), self.revision).is_none();
         blobs.iter().copied().filter(is_missing).collect()

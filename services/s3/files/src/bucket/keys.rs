@@ -57,7 +57,8 @@ pub struct Settings {
     pub created_ms: u64,
     pub versioning: Versioning,
     pub epoch: u32,
-    /// The store's revisions at the last sweeps, oldest first.
+    /// The store's revision at each of the most recent sweeps, oldest first. A sweep later compacts the
+    /// store's history up to the oldest of these revisions.
     pub swept_at: Vec<i64>,
     pub is_closed: bool,
 }
@@ -68,7 +69,8 @@ pub fn latest(name: &[u8]) -> Vec<u8> {
     [&[LATEST], name].concat()
 }
 
-/// Returns the lower bound of a table's keys for this name and all later names.
+/// Returns the key at which a scan must start to find this name and all later names. `table` is the first
+/// byte of the keys.
 pub fn from_name(table: u8, name: &[u8]) -> Vec<u8> {
     [table].into_iter().chain(name.iter().map(|byte| byte + 1)).collect()
 }
@@ -80,7 +82,7 @@ pub fn of_name(table: u8, name: &[u8]) -> Vec<u8> {
     key
 }
 
-/// Returns the name in a key whose prefix was made by [`of_name`].
+/// Extracts the name from a key. The key must begin with a prefix from [`of_name`].
 pub fn name_in(key: &[u8]) -> Vec<u8> {
     key.iter().skip(1).map_while(|byte| byte.checked_sub(1)).collect()
 }
@@ -125,7 +127,7 @@ pub fn hold(revision: i64) -> Vec<u8> {
     [&[HOLD][..], &revision.to_be_bytes()].concat()
 }
 
-/// Returns the revision in the key of a hold.
+/// Extracts the revision from the key of a *hold*, by which a backup protects that revision from compaction.
 pub fn hold_in(key: &[u8]) -> Option<i64> {
     Some(i64::from_be_bytes(key.get(1..)?.try_into().ok()?))
 }

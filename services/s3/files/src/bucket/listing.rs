@@ -132,7 +132,7 @@ impl View<'_> {
         let mut room = list.limit.min(MAX_PAGE) as usize;
         let after = list.after.as_bytes();
         let mut from = if list.after_version.is_some() { after.to_vec() } else { keys::after(after) };
-        // The marker of the last entry; `None` after a folder.
+        // The version id after which the next page would continue; `None` if the last item was a folder.
         let mut last = None;
         while let Some(name) = next(&from) {
             let name = String::from_utf8(name).map_err(|_| Error::Damaged)?;
@@ -184,7 +184,8 @@ mod tests {
     use crate::command::{Command, Condition, NewObject, Operation};
     use crate::object::{Attributes, Content};
 
-    /// A store that counts the seeks that are not confined to one name's noncurrent versions.
+    /// A store that counts its index seeks, except for seeks within the noncurrent versions of a single
+    /// object.
     struct Counting(State<MemoryStorage>, Cell<usize>);
 
     impl Store for Counting {

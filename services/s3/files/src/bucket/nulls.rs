@@ -16,7 +16,7 @@ use crate::command::Outcome;
 use crate::error::Error;
 use crate::object::{Object, Summary};
 
-/// The number of versions that one command reads to build the index.
+/// The number of versions that one command reads to build the index of null versions.
 const SECTION: usize = 1000;
 
 /// The range of noncurrent versions that the index covers so far.
@@ -29,7 +29,8 @@ enum Indexed {
 layout!(enum Indexed "index of null versions: unknown state" { 1 => Before(key), 2 => All });
 
 impl View<'_> {
-    /// Returns the sequence number of an object's null version, if it is among the noncurrent versions.
+    /// Returns the sequence number of an object's null version (S3's version with the id `null`), if that
+    /// version is among the noncurrent ones.
     pub fn noncurrent_null(&self, name: &[u8]) -> Result<Option<u64>, Error> {
         if let Some(sequence) = self.get(&keys::null(name))? {
             return Ok(Some(sequence));
@@ -43,7 +44,8 @@ impl View<'_> {
         found
     }
 
-    /// Returns the first key that the index does not cover yet, or `None` if the index is complete.
+    /// Returns the first key that the index of null versions does not cover yet, or `None` if the index is
+    /// complete.
     fn first_unindexed(&self) -> Result<Option<Bytes>, Error> {
         Ok(match self.get(keys::INDEXED)? {
             None => Some(Bytes::new()),
@@ -58,7 +60,7 @@ impl View<'_> {
 }
 
 impl Change<'_> {
-    /// Like [`View::noncurrent_null`], but sees the command's own writes. A key is searched at most once.
+    /// Like [`View::noncurrent_null`], but sees the command's own writes. The result is cached for each key.
     pub fn noncurrent_null(&mut self, name: &[u8]) -> Result<Option<u64>, Error> {
         if let Some(known) = self.nulls.get(name) {
             return Ok(*known);

@@ -18,7 +18,7 @@ const PAGE_BLOCKS: u32 = 4096;
 /// Answers a query from a bucket's state.
 ///
 /// # Errors
-/// The requested item does not exist.
+/// Fails if, for example, the requested item does not exist.
 pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Error> {
     let view = View::new(state, 0);
     let settings = view.settings()?;
@@ -46,8 +46,8 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
         Query::Unrestored(blobs) => Answer::Unrestored(view.unrestored(blobs)),
         Query::Bytes => Answer::Bytes(view.bytes()?),
         // Every change adds one revision, and a sweep also adds one epoch. So the revision minus the epoch
-        // counts the changes other than sweeps. Expired holds are added: they expire during a sweep, but can
-        // leave garbage like any other change.
+        // counts the changes other than sweeps. Add the expired holds (a backup's pins on a revision): they
+        // expire during a sweep, but can leave garbage like any other change.
         Query::Changes => Answer::Changes {
             changes: view.revision.unsigned_abs().saturating_sub(settings.epoch.into())
                 + view.get::<u64>(keys::EXPIRED_HOLDS)?.unwrap_or(0),

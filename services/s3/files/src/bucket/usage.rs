@@ -1,12 +1,12 @@
-//! Keeps the count of a bucket's bytes, so that asking for it reads one record.
+//! Keeps a running total of a bucket's bytes, so that a query for it needs to read only one record.
 //!
 //! The count is the total size of all versions and of the parts of uploads in progress, as clients see them.
 //! Copies that share their blocks count separately.
 //!
-//! Like the [index of null versions](super::nulls), the count starts at the bucket's first
-//! [`Command::BuildIndexes`](crate::Command::BuildIndexes), since release 0.3 does not keep it. Each of these
-//! commands adds the next batch (*section*) of records. Every other command adjusts the count for its changes
-//! to the records counted so far. The adjustment is derived from the command's writes, so no command needs
+//! Release 0.3 does not keep this count. So, like the [index of null versions](super::nulls), it starts at
+//! the bucket's first [`Command::BuildIndexes`](crate::Command::BuildIndexes). Each of these commands adds
+//! the next batch (*section*) of records. When any other command changes records that have already been
+//! counted, the count is adjusted. The adjustment is derived from the command's writes, so no command needs
 //! its own code for it.
 
 use alloc::vec::Vec;
@@ -20,7 +20,7 @@ use crate::command::Outcome;
 use crate::error::Error;
 use crate::object::{Part, Summary};
 
-/// The number of records that one command reads to build the count.
+/// The number of records that one command reads while the bucket's count of bytes is first being built.
 const SECTION: usize = 1000;
 
 /// The tables whose records have a size, in the order of their keys.

@@ -28,7 +28,8 @@ impl Condition {
     /// Evaluates the condition for an object, or for a missing object.
     ///
     /// # Errors
-    /// The condition does not hold.
+    /// Returns `NoSuchKey` if the condition needs an object and there is none. Returns `PreconditionFailed`
+    /// if the object does not meet the condition.
     pub fn check(&self, object: Option<&Summary>) -> Result<(), Error> {
         let is_named = |version: &Summary| *self == Condition::Sequence(version.sequence);
         let holds = match (self, object.filter(|version| !version.is_delete_marker || is_named(version))) {

@@ -11,11 +11,11 @@ use crate::error::Error;
 
 impl ObjectStore {
     /// Applies the lifecycle rules, and sweeps every bucket now. A blob is not removed until two epochs after
-    /// its upload began, so it takes two calls to remove all garbage that exists now. Uploads and downloads
-    /// that last across both calls may fail.
+    /// its upload began, and each call advances the epoch by one. So it takes two calls to remove all garbage
+    /// that exists now. Uploads and downloads that last across both calls may fail.
     ///
     /// # Errors
-    /// A bucket does not answer.
+    /// Fails if a bucket does not answer.
     pub async fn sweep_all(&self) -> Result<(), Error> {
         self.host().log(Severity::Info, format_args!("the sweep of all buckets begins"));
         self.host().confirm_directory().await?;
@@ -40,52 +40,61 @@ impl ObjectStore {
         result
     }
 
-    /// See [`Volumes::report`](quorate_volumes::Volumes::report).
+    /// Returns this member's report on its blocks. See [`Volumes::report`](quorate_volumes::Volumes::report).
     pub fn report(&self) -> Report {
         self.volumes.report()
     }
 
-    /// See [`Volumes::health`](quorate_volumes::Volumes::health).
+    /// Returns this member's report, with details about its disk and clock. See
+    /// [`Volumes::health`](quorate_volumes::Volumes::health).
     pub fn health(&self) -> Health {
         self.volumes.health()
     }
 
-    /// See [`Volumes::clock_offset_ms`](quorate_volumes::Volumes::clock_offset_ms).
+    /// Returns how far this member's clock is ahead of the cluster's time. See
+    /// [`Volumes::clock_offset_ms`](quorate_volumes::Volumes::clock_offset_ms).
     pub fn clock_offset_ms(&self) -> Option<i64> {
         self.volumes.clock_offset_ms()
     }
 
-    /// See [`Volumes::reports`](quorate_volumes::Volumes::reports).
+    /// Asks each voter for its report on its blocks. See
+    /// [`Volumes::reports`](quorate_volumes::Volumes::reports).
     pub async fn reports(&self) -> Vec<(u64, Option<Report>)> {
         self.volumes.reports().await
     }
 
-    /// See [`Volumes::reports_within`](quorate_volumes::Volumes::reports_within).
+    /// Like `reports`, but waits at most `ms` milliseconds for a member. See
+    /// [`Volumes::reports_within`](quorate_volumes::Volumes::reports_within).
     pub async fn reports_within(&self, ms: u64) -> Vec<(u64, Option<Report>)> {
         self.volumes.reports_within(ms).await
     }
 
-    /// See [`Volumes::survey_members`](quorate_volumes::Volumes::survey_members).
+    /// Asks the members for their reports and their health. See
+    /// [`Volumes::survey_members`](quorate_volumes::Volumes::survey_members).
     pub async fn survey_members(&self, limit_ms: Option<u64>) -> Vec<(u64, Option<Report>, Option<Health>)> {
         self.volumes.survey_members(limit_ms).await
     }
 
-    /// See [`Volumes::repair_all`](quorate_volumes::Volumes::repair_all).
+    /// Runs a round of repair on every member that answers. See
+    /// [`Volumes::repair_all`](quorate_volumes::Volumes::repair_all).
     pub async fn repair_all(&self) {
         self.volumes.repair_all().await;
     }
 
-    /// See [`Volumes::scrub_all`](quorate_volumes::Volumes::scrub_all).
+    /// Makes every member that answers verify its blocks and repair the damaged ones. See
+    /// [`Volumes::scrub_all`](quorate_volumes::Volumes::scrub_all).
     pub async fn scrub_all(&self) {
         self.volumes.scrub_all().await;
     }
 
-    /// See [`Volumes::secure_blocks_of`](quorate_volumes::Volumes::secure_blocks_of).
+    /// Makes sure that the remaining replicas have the blocks of a member that is to be removed. See
+    /// [`Volumes::secure_blocks_of`](quorate_volumes::Volumes::secure_blocks_of).
     pub async fn secure_blocks_of(&self, member: u64) -> Result<Removal, Error> {
         Ok(self.volumes.secure_blocks_of(member).await?)
     }
 
-    /// See [`Volumes::cancel_removal`](quorate_volumes::Volumes::cancel_removal).
+    /// Cancels the removal of a member, which then accepts blocks again. See
+    /// [`Volumes::cancel_removal`](quorate_volumes::Volumes::cancel_removal).
     pub fn cancel_removal(&self, removal: Removal) {
         self.volumes.cancel_removal(removal);
     }

@@ -34,8 +34,8 @@ impl ObjectStore {
     where
         F: Future<Output = Result<(), Error>>,
     {
-        // When each bucket's current interval began. A new leader waits a whole interval: its predecessor may
-        // just have done the work.
+        // The start time of each bucket's current interval. A new leader waits a whole interval, because its
+        // predecessor may just have done the work.
         let mut since: BTreeMap<u32, u64> = BTreeMap::new();
         loop {
             self.host().sleep(interval_ms / CHECKS_PER_INTERVAL).await;

@@ -1,4 +1,4 @@
-//! The requests with which a bucket is saved and restored. They all need level 6.
+//! The requests that back up and restore a bucket. They all need cluster level 6.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,7 @@ use crate::command::{Command, Outcome};
 use crate::error::Error;
 use crate::query::{Answer, Query};
 
-/// Each of these methods is documented at the corresponding [`Query`] or [`Command`].
+/// Each method sends one [`Query`] or [`Command`], and is documented at that variant.
 impl Bucket {
     pub async fn hold(&mut self) -> Result<i64, Error> {
         match self.execute(Command::Hold).await? {

@@ -1,9 +1,9 @@
 //! Finds buckets by name, and routes requests to their replicas.
 //!
-//! A bucket exists from the moment the directory lists it until a command closes it. It is then removed from
-//! the directory by any member that finds it closed. So a request normally needs no linearizable read of the
-//! directory. A stale copy on this member shows itself by a name that is missing or that leads to a closed
-//! bucket, and only then is the copy refreshed.
+//! A bucket exists from the moment the directory lists it until a command closes it. Any member that finds
+//! the bucket closed then removes it from the directory. So a request normally needs no linearizable read of
+//! the directory. If this member's copy of the directory is stale, the bucket's name is either missing from
+//! it or leads to a closed bucket. Only then is the copy refreshed.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,12 +20,13 @@ use crate::message::{Request, Response};
 use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
 use crate::query::{Answer, Entry, List, Page, Query};
 
-/// How long a request keeps trying replicas, and (`RETRY_MS`) how long it pauses after trying all of them.
+/// `TIMEOUT_MS` is how long a request keeps trying replicas. `RETRY_MS` is how long it pauses after it has
+/// tried all of them.
 const TIMEOUT_MS: u64 = 5_000;
 const RETRY_MS: u64 = 20;
 
 /// A handle to a bucket for the duration of a request. Once the bucket has answered, the handle stays bound
-/// to it, even if its name is reused.
+/// to that bucket, even if another bucket later takes the name.
 #[derive(Clone)]
 pub struct Bucket {
     pub(super) store: ObjectStore,
@@ -33,8 +34,8 @@ pub struct Bucket {
     pub(super) name: String,
     pub(super) id: u32,
     has_answered: bool,
-    /// The hints to send to other members once the next command has committed an upload. For example, they
-    /// tell members that they lack blocks of the upload.
+    /// The hints to send to other members once the next command has committed an upload. For example, a hint
+    /// tells a member that it lacks blocks of the upload.
     pub(super) hints: Hints,
 }
 
@@ -43,8 +44,8 @@ impl ObjectStore {
     /// [listed](Self::buckets): they are for the store's own use.
     ///
     /// # Errors
-    /// [`Error::NoSuchBucket`]. If this member's directory is stale, the handle's first request may return
-    /// that error instead.
+    /// Returns [`Error::NoSuchBucket`] if no bucket has this name. If this member's directory is stale, this
+    /// call may succeed, and the handle's first request returns that error instead.
     pub async fn bucket(&self, name: &str) -> Result<Bucket, Error> {
         let name = GroupKind::Bucket.name(name);
         if self.host().directory().get(&name).is_none() {
@@ -70,7 +71,7 @@ impl ObjectStore {
     /// Creates a bucket. The volumes are created with the first bucket.
     ///
     /// # Errors
-    /// [`Error::BucketExists`], for example.
+    /// Returns [`Error::BucketExists`] if the name is taken. Other errors are possible, too.
     pub async fn create_bucket(&self, name: &str) -> Result<(), Error> {
         self.create_bucket_with(name, 0).await
     }
@@ -79,7 +80,7 @@ impl ObjectStore {
     /// number needs level 6.
     ///
     /// # Errors
-    /// [`Error::BucketExists`], for example.
+    /// Returns [`Error::BucketExists`] if the name is taken. Other errors are possible, too.
     pub async fn create_bucket_with(&self, name: &str, replicas: u32) -> Result<(), Error> {
         match async { self.bucket(name).await?.info().await }.await {
             Ok(_) => return Err(Error::BucketExists),
@@ -107,7 +108,7 @@ impl ObjectStore {
     /// Deletes a bucket, and ends its uploads in progress.
     ///
     /// # Errors
-    /// [`Error::BucketNotEmpty`], for example.
+    /// Returns [`Error::BucketNotEmpty`] if the bucket is not empty. Other errors are possible, too.
     pub async fn delete_bucket(&self, name: &str) -> Result<(), Error> {
         let mut bucket = self.bucket(name).await?;
         if let Err(error) = bucket.execute(Command::Close).await {
@@ -141,8 +142,8 @@ impl Bucket {
         ask!(self, Query::Info, Answer::Info(info) => info)
     }
 
-    /// Returns the bucket's size in bytes, or `None` if the level is below 6 or the count is still being
-    /// built.
+    /// Returns the bucket's size in bytes. Returns `None` if the cluster's level is below 6, or if the bucket
+    /// is still counting its bytes.
     pub async fn bytes(&mut self) -> Result<Option<u64>, Error> {
         if self.store.host().level() < 6 {
             return Ok(None);
@@ -150,8 +151,8 @@ impl Bucket {
         if let Answer::Bytes(Some(bytes)) = self.query(Query::Bytes).await? {
             return Ok(Some(bytes));
         }
-        // The leader builds the count in the background, but with a delay. Run one step now, which is enough
-        // to complete the count of a new bucket.
+        // The leader counts the bucket's bytes in the background, but with a delay. Run one step of that work
+        // now, which is enough to complete the count of a new bucket.
         self.execute(Command::BuildIndexes).await?;
         ask!(self, Query::Bytes, Answer::Bytes(bytes) => bytes)
     }
@@ -172,7 +173,7 @@ impl Bucket {
         ask!(self, Query::Uploads(list), Answer::Uploads(page) => page)
     }
 
-    /// Returns an upload, a page of its parts, and true if there are more.
+    /// Returns a multipart upload, a page of its parts, and whether more parts follow.
     pub async fn parts(
         &mut self,
         key: &str,
@@ -200,8 +201,8 @@ impl Bucket {
         }
     }
 
-    /// Returns an operation that makes its command fail unless the object is still as it was read. Below
-    /// level 6 a change of its tags is not detected.
+    /// Returns a guard operation: a command that contains it fails if the object has changed since it was
+    /// read. Below level 6, a change of the object's tags is not detected.
     pub fn check_unchanged(&self, key: &str, object: &Object) -> Operation {
         let (key, sequence) = (key.into(), object.summary.sequence);
         match self.store.host().level() {
@@ -210,14 +211,14 @@ impl Bucket {
         }
     }
 
-    /// Returns the operation that makes a command fail unless versioning is enabled. Returns `None` below
-    /// level 6, where that operation does not exist.
+    /// Returns a guard operation: a command that contains it fails unless versioning is enabled. Returns
+    /// `None` below level 6, where that operation does not exist.
     pub fn check_versioning(&self) -> Option<Operation> {
         (self.store.host().level() >= 6).then_some(Operation::CheckVersioning)
     }
 
-    /// Replaces the tags of a version if its key meets a condition. Below level 6 the condition is not
-    /// checked.
+    /// Replaces the tags of an object's version, if `condition` holds for the object's key. Below level 6 the
+    /// condition is not checked.
     pub async fn set_tags(
         &mut self,
         (key, version): (String, Option<VersionId>),
@@ -285,7 +286,8 @@ impl Bucket {
                     self.id = successor.filter(|_| !self.has_answered).ok_or(Error::NoSuchBucket)?;
                 }
                 Err(Error::Unavailable) if self.is_lost() => {
-                    // No replica is left, so retrying is useless unless another bucket now has this name.
+                    // All members that had a replica of the bucket have been removed. Retrying is useless
+                    // unless a refresh of the directory shows that another bucket now has this name.
                     self.store.host().confirm_directory().await?;
                     if self.is_lost() {
                         return Err(Error::Unavailable);
@@ -312,7 +314,8 @@ impl Bucket {
     ) -> Result<Response, Error> {
         let (store, own) = (&self.store, self.store.host().member());
         let mut replicas: Vec<u64> = self.entry().ok_or(Error::NoSuchBucket)?.serving().collect();
-        // Try this member first, and suspected members last. Order the rest differently on each member.
+        // Try this member first, and members that are suspected to be down last. Each member tries the rest
+        // in a different order.
         replicas.sort_by_cached_key(|member| {
             (*member != own && store.volumes.is_suspected(*member), member ^ own)
         });

@@ -33,7 +33,7 @@ impl ObjectStore {
     /// more. Each bucket comes with its creation time, or 0 if no replica answers.
     ///
     /// # Errors
-    /// The directory cannot be read.
+    /// Fails if the directory cannot be read.
     pub async fn list_buckets(
         &self,
         is_wanted: impl Fn(&str) -> bool,
@@ -61,10 +61,10 @@ impl ObjectStore {
     }
 
     /// Returns all buckets, sorted by name. A bucket that does not answer soon has no [`Info`]. Unlike
-    /// [`list_buckets`](Self::list_buckets), this wakes every group.
+    /// [`list_buckets`](Self::list_buckets), this wakes the group of every bucket, even if it is quiescent.
     ///
     /// # Errors
-    /// The directory cannot be read.
+    /// Fails if the directory cannot be read.
     pub async fn buckets(&self) -> Result<Vec<(String, Option<Info>)>, Error> {
         let answers = self.ask_buckets(self.named_buckets().await?).await;
         let existing = answers.into_iter().filter(|(_, info)| *info != Err(Error::NoSuchBucket));

@@ -54,16 +54,17 @@ impl Writer {
     /// may expire.
     ///
     /// # Errors
-    /// The upload cannot go on.
+    /// Fails if the upload cannot continue, for example because it has expired or too few replicas have
+    /// stored a block.
     pub async fn write(&mut self, data: &[u8]) -> Result<(), Error> {
         Ok(self.blob.write(data).await?)
     }
 
-    /// Finishes the upload, and returns the object's content. Commit it through the returned handle: the blob
-    /// belongs to that bucket, not to a later one of the same name.
+    /// Finishes the upload, and returns a bucket handle and the object's content. Commit the content through
+    /// that handle: the blob belongs to that bucket, not to a later bucket of the same name.
     ///
     /// # Errors
-    /// A block could not be stored on enough replicas.
+    /// Fails if a block could not be stored on enough replicas.
     pub async fn finish(self) -> Result<(Bucket, Content), Error> {
         if self.blob.is_buffered_within(self.inline_bytes) {
             let (bucket, bytes) = self.blob.into_buffer();
@@ -90,7 +91,8 @@ impl Download {
     /// Returns the next bytes, which are never empty, or `None` at the end.
     ///
     /// # Errors
-    /// [`Error::Unreadable`]. The method must not be called again after that.
+    /// Returns [`Error::Unreadable`] if no replica can deliver a block. The method must not be called again
+    /// after that error.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         Ok(self.blobs.next().await?.or_else(|| self.inline.take()))
     }

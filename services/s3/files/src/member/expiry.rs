@@ -27,9 +27,9 @@ fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
     List { after, after_version, limit: MAX_PAGE, ..List::default() }
 }
 
-/// The next newer version of the version being examined. (A listing has each key's versions from newest to
-/// oldest.) The examined version counts as noncurrent since the successor's `modified_ms`. Noncurrent
-/// versions that are about to expire are passed over, and never become a successor.
+/// The version that replaced the one being examined. It is seen first, because a listing has each key's
+/// versions from newest to oldest. The examined version has been noncurrent since the successor's
+/// `modified_ms`. A noncurrent version that is about to expire is skipped, and never becomes a successor.
 struct Successor {
     key: String,
     sequence: u64,
@@ -83,8 +83,9 @@ impl Bucket {
         let (mut next, mut successor) = (Some(Default::default()), None::<Successor>);
         while let Some(place) = next {
             let page = self.versions(page_after(place)).await?;
-            // The next page continues after a sequence number, even if the last entry is a null version. The
-            // id `null` would no longer mark a position once the null version has expired.
+            // Continue the next page from the last entry's sequence number, even if that entry is a null
+            // version (S3's version with the id `null`). That id would no longer mark a position once the
+            // version has expired.
             let last = page.entries.last().filter(|_| page.next.is_some());
             next = last.map(|(key, entry)| (key.clone(), Some(VersionId::Number(entry.summary.sequence))));
             let mut candidates = Vec::new();
@@ -94,8 +95,8 @@ impl Bucket {
                     Some(newer) => {
                         Rank::Noncurrent { since_ms: newer.modified_ms, newer_noncurrent: newer.noncurrent }
                     }
-                    // At the end of a page it is unknown whether older versions follow, so assume that none
-                    // does. The bucket checks that when it applies the command.
+                    // At the end of a page it is unknown whether older versions follow, so assume that there
+                    // are none. The bucket checks this assumption when it applies the command.
                     None => Rank::Latest { is_only: page.entries.get(at + 1).is_none_or(|it| it.0 != *key) },
                 };
                 let is_due = self.is_due(rules, key, summary, rank, now_ms).await?;

@@ -1,5 +1,5 @@
-//! Makes the buckets that this member leads build their index of null versions and their count of bytes, as
-//! soon as the level allows it.
+//! Asks each bucket that this member leads to index its null versions (S3's versions with the id `null`) and
+//! to count its bytes. This begins as soon as the cluster's level allows it.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;

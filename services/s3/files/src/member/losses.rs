@@ -1,4 +1,5 @@
-//! Lists the objects that cannot be read because no running member has their bytes. This needs level 6.
+//! Lists the objects that cannot be read because no running member has their bytes. This needs cluster level
+//! 6.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -22,12 +23,12 @@ pub struct Losses {
 }
 
 impl Bucket {
-    /// Examines the page of records that begins at `from`, which is empty for the first page. If `replica`
-    /// names a member, the records are read from that member's replica, which may be stale, so the bucket
-    /// needs no majority.
+    /// Finds the unreadable versions in the page of records that begins at `from`, which is empty for the
+    /// first page. If `replica` names a member, the records are read from that member's replica. They may
+    /// then be stale, but the bucket needs no majority.
     ///
     /// # Errors
-    /// The records cannot be read.
+    /// Fails if the records cannot be read.
     pub async fn losses(&mut self, from: Bytes, replica: Option<u64>) -> Result<Losses, Error> {
         let query = Query::WithBlobs { from, may_be_stale: replica.is_some() };
         let request = |query| Request::Query { bucket: self.id, query };

@@ -1,5 +1,5 @@
-//! Implements [`Owner`] for a bucket. Each request that the volumes make to the owner of their blobs
-//! becomes one query or command.
+//! Implements [`Owner`] for a bucket. The volumes send requests to the owner of their blobs, and each such
+//! request becomes one query or command of the bucket.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

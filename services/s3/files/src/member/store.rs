@@ -1,4 +1,5 @@
-//! The handle that all tasks of a member share, and its answers to other members.
+//! `ObjectStore`, the handle that all S3 tasks of a member share. It also answers requests from other
+//! members.
 
 use alloc::sync::Arc;
 
@@ -18,8 +19,8 @@ pub struct Options {
     pub block_bytes: u32,
     /// The number of blocks that a download reads at a time; at least 1.
     pub read_blocks: usize,
-    /// The number of volumes, which are created with the first bucket. Members get whole volumes, so there
-    /// should be many more than members.
+    /// The number of volumes, which are created with the first bucket. Data is spread over the members in
+    /// whole volumes, so there should be many more volumes than members.
     pub volumes: u32,
     /// The interval between two sweeps of a bucket.
     pub sweep_ms: u64,
@@ -55,8 +56,8 @@ impl From<Options> for quorate_volumes::Options {
     }
 }
 
-/// The object store, as one member serves it. Its host runs the [`workers`](Self::workers) beside the
-/// requests.
+/// The object store, as one member serves it. The host must run the [`workers`](Self::workers) in the
+/// background.
 #[derive(Clone)]
 pub struct ObjectStore {
     pub(super) volumes: Volumes,
@@ -87,7 +88,8 @@ impl ObjectStore {
     /// Answers a request from a member. Requests that do not concern buckets are passed on to the volumes.
     ///
     /// # Errors
-    /// [`Error::NotHere`], or an error of the bucket or the disk.
+    /// Returns [`Error::NotHere`] if this member does not have the requested bucket or block. Also passes on
+    /// the errors of the bucket and the disk.
     pub async fn serve(&self, request: Request) -> Result<Response, Error> {
         Ok(match request {
             Request::Query { bucket, query } => Response::Answer(self.replicas.query(bucket, query).await?),

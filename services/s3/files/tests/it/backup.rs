@@ -1,4 +1,4 @@
-//! Tests of a backup's hold on a revision, and of exporting and importing a bucket.
+//! Tests how a backup keeps a revision from being compacted, and how a bucket is exported and imported.
 
 use core::fmt::Debug;
 
@@ -111,7 +111,8 @@ fn an_import_can_be_repeated_at_every_step_and_leaves_exact_references() {
     assert_eq!(target.change(put("k", blob(1, 0), Condition::Always)), Err(Error::Restoring));
     let page = |number: usize| Import::Page { number: number as u64, items: saved[number].clone() };
     assert_eq!(import(&mut target, "o", page(0)), Err(Error::InvalidPart));
-    // The blob 1050 belongs to no version, and the second upload of each blob is not used.
+    // Import each blob twice. The second copies stay unused, and so does blob 1050, which belongs to no
+    // object version.
     for (nonce, offset) in (0..=1050).flat_map(|nonce| [(nonce, 10_000), (nonce, 20_000)]) {
         let step = Import::Blob { saved: blob(nonce, 0).id, blob: blob(nonce + offset, 0) };
         import(&mut target, "o", step).expect("a blob");

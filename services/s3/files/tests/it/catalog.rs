@@ -1,4 +1,5 @@
-//! Listing buckets queries as few of them as possible, and does not wait long for any.
+//! Tests that a listing of buckets queries as few buckets as possible, and does not wait long for any of
+//! them.
 
 use quorate_files::{Command, Error};
 

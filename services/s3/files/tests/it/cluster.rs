@@ -159,8 +159,8 @@ impl Host for Process {
         let mut world = self.cluster.world();
         world.queries += 1;
         let replicas = world.replicas(bucket);
-        // A bucket with replicas on all members answers even if most members are down. This lets a test read
-        // the bucket while too few members are up to confirm the time.
+        // In this mock, a bucket with replicas on all members answers even if most members are down. So a
+        // test can read the bucket while too few members are up to cross-check their clocks.
         let is_stuck = replicas.len() < world.ahead_ms.len()
             && 2 * replicas.iter().filter(|member| world.down.contains(member)).count() > replicas.len();
         if is_stuck { Box::pin(pending()) } else { at_once(world.buckets[&bucket].query(query)) }

@@ -51,7 +51,7 @@ impl Bucket {
     }
 }
 
-/// Returns a blob with so many blocks that a few such blobs fill a page of `Query::Blobs`.
+/// Returns a blob with many blocks: a few such blobs fill a page of `Query::Blobs`.
 pub fn blob(nonce: u64, epoch: u32) -> Blob {
     Blob { id: BlobId { volume: 2 + (nonce % 3) as u32, epoch, nonce }, size: 1500, block_bytes: 1 }
 }

@@ -65,9 +65,9 @@ fn delete(key: &str, version: Option<VersionId>) -> Delete {
     Delete { key: key.into(), version, condition: Condition::Always }
 }
 
-/// Returns a history that uses only commands of release 0.3. It writes `versions` numbered versions of
-/// each of two keys, named `null` and `none`. The key `null` also has a null version, which is its
-/// oldest; the key `none` has none.
+/// Returns a history that uses only commands of release 0.3. It writes `versions` numbered versions of each
+/// of two keys, named `null` and `none`. The oldest version of the key `null` is an additional one with S3's
+/// version id `null`. The key `none` has no such version.
 fn history(versions: usize) -> Vec<Command> {
     let rule =
         Rule { is_enabled: true, noncurrent_days: Some(1), keeps_noncurrent: 1 << 20, ..Rule::default() };
@@ -150,8 +150,8 @@ fn null_versions_that_come_and_go_while_the_index_is_built_are_found() {
     };
     for step in 0.. {
         let outcome = apply(&mut state, Command::BuildIndexes);
-        // Alternately add and remove a null version (a delete marker) of two keys. The index is built in key
-        // order, so it already covers the key `a`, and reaches `z` last.
+        // Alternately add and remove a delete marker with the version id `null` under two keys. The index is
+        // built in key order, so it already covers the key `a`, and reaches `z` last.
         for key in ["a", "z"] {
             let version = (step % 2 == 1).then_some(VersionId::Null);
             apply(&mut state, Command::DeleteEach(vec![delete(key, version)]));

@@ -169,7 +169,7 @@ fn the_key_of_a_block_has_the_order_of_its_id() {
     assert_eq!(BlockId::from_key(block.to_key()), block);
 }
 
-/// A response whose `Debug` output has the field names that it had when its encoding was recorded.
+/// Wraps a response so that `Debug` prints its old field names, which the recorded encodings use.
 struct AsRecorded(Response);
 
 quorate_protocol::layout!(struct AsRecorded { 0 });
@@ -224,8 +224,8 @@ fn heartbeats_removals_and_the_scrub() {
     check("positions", [ScrubPosition { turn: 1, next: BlockId::first_of(2) }]);
 }
 
-/// Returns the tags of those messages in `encodings` that decode as the volumes' type `Theirs`. Checks that
-/// each decodes to the same value as this crate's type `Ours`.
+/// Decodes each of `encodings` as `Theirs`, a message type of the volumes crate, and returns the tags of
+/// those that decode. Checks that decoding them as this crate's type `Ours` gives the same values.
 fn tags_of_volumes<Theirs, Ours>(encodings: impl Iterator<Item = Bytes>) -> BTreeSet<u8>
 where
     Theirs: Encode + Decode,

@@ -154,7 +154,7 @@ fn one_pass_expires_versions_on_all_pages() {
     let cluster = Cluster::with_rule(&[0], Rule { keeps_noncurrent: 3, ..noncurrent() });
     for versioning in [Versioning::Enabled, Versioning::Suspended, Versioning::Enabled] {
         cluster.execute(1, Command::SetVersioning(versioning)).unwrap();
-        // The number of writes makes the null version the last entry of the listing's first page.
+        // With this many writes, the null version is the last entry on the first page of the listing.
         (1..MAX_PAGE).for_each(|_| drop(cluster.execute(1, write()).unwrap()));
     }
     let before = cluster.versions();

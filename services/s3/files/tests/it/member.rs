@@ -1,4 +1,4 @@
-//! Tests one member against a scripted host, to check rules that the simulator's seeds do not reach.
+//! Tests one member against a scripted host, to check rules that the simulator's random runs do not exercise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, ready};
@@ -17,7 +17,7 @@ const OWN: u64 = 1;
 const OTHER: u64 = 2;
 const VOLUME: u32 = 2;
 
-/// A block of a bucket that the member's directory does not know yet. Such a block never counts as garbage.
+/// A block of a bucket that is not yet in the member's directory. Such a block never counts as garbage.
 const BLOCK: BlockId = BlockId { volume: VOLUME, bucket: 9, epoch: 0, nonce: 0, index: 0 };
 
 /// A scripted host. Its peer has every block, its clock stands still, and its disk never completes a removal.

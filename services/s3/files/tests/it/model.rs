@@ -199,7 +199,8 @@ fn write(random: &mut Random, bucket: &mut Bucket, model: &mut Model) {
         model.versioning = if random.percent(50) { Versioning::Enabled } else { Versioning::Suspended };
         assert_eq!(bucket.apply(Command::SetVersioning(model.versioning)), Ok(Outcome::Done));
     }
-    // This is random, so that some seeds have the index from the start, some get it late, and some never.
+    // Build the indexes at a random time, so that some seeds have them from the start, some get them late,
+    // and some never.
     if random.percent(3) {
         assert_eq!(bucket.apply(Command::BuildIndexes), Ok(Outcome::Done));
     }

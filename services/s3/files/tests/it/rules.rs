@@ -125,8 +125,8 @@ fn what_is_past_a_limit_changes_nothing() {
     assert_eq!(bucket.change(rename("b/")), Ok(()));
 }
 
-/// A copy of an object onto itself writes back the tags that it has read, so it must fail if they
-/// have changed.
+/// Copying an object onto itself reads the object's tags and writes them back. So the copy must fail if the
+/// tags have changed in between.
 #[test]
 fn a_change_of_tags_fails_the_command_that_relies_on_them() {
     let mut bucket = Bucket::new();
@@ -140,8 +140,8 @@ fn a_change_of_tags_fails_the_command_that_relies_on_them() {
     assert_eq!(bucket.apply(copy), Err(Error::PreconditionFailed));
 }
 
-/// A caller may have permission to delete an object only while versioning keeps the deleted version. Its
-/// command must then fail if versioning is no longer enabled.
+/// Some callers may delete an object only if versioning keeps the deleted version. The command of such a
+/// caller must fail if versioning is no longer enabled when the command is applied.
 #[test]
 fn suspended_versioning_fails_the_command_that_relies_on_it() {
     let mut bucket = Bucket::new();
@@ -152,7 +152,8 @@ fn suspended_versioning_fails_the_command_that_relies_on_it() {
     assert_eq!(bucket.change(Operation::CheckVersioning), Err(Error::PreconditionFailed));
 }
 
-/// A permission to tag only noncurrent versions must not apply to a version that has become current again.
+/// A caller may be allowed to tag only noncurrent versions of an object. That permission must not apply to a
+/// version that has become current again.
 #[test]
 fn tags_are_set_only_if_their_condition_holds() {
     let cluster = Cluster::start(1, OPTIONS);

@@ -1,8 +1,8 @@
 //! A test cluster that runs its members' background tasks in one thread and in virtual time. Instead of
 //! running consensus, the members share one copy of each group's state. Their disks are in-memory maps.
 //!
-//! The simulator checks that nothing is lost under random faults. These scripted tests check what one given
-//! fault costs, and how it is reported.
+//! The simulator checks that nothing is lost under random faults. The scripted tests on this cluster instead
+//! check the cost of one specific fault, and how that fault is reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, poll_fn, ready};
@@ -17,7 +17,7 @@ use quorate_kv::{self as kv, Directory, DirectoryChange, Member, Members, Memory
 /// Every task is polled this often.
 const STEP_MS: u64 = 5;
 
-/// The time after which a call fails without an answer.
+/// The time after which an unanswered call fails.
 const CALL_TIMEOUT_MS: u64 = 12_000;
 
 /// Tasks, each with the id of the member that runs it.
@@ -258,7 +258,7 @@ impl Host for Process {
     fn write_quorum(&self) -> u32 {
         0
     }
-    /// No member leads a bucket, so buckets are swept only when a test does it.
+    /// No member leads a bucket, so a bucket is swept only when a test starts the sweep.
     fn leads(&self, group: u32) -> bool {
         group == FIRST_GROUP && self.id == 1
     }

@@ -1,4 +1,4 @@
-//! The count of a bucket's bytes.
+//! Tests the count of a bucket's bytes.
 
 use quorate_files::{
     Answer, Attributes, Command, Completion, Condition, Delete, Operation, Outcome, Part, Query, Versioning,
@@ -45,8 +45,8 @@ fn parts_count_until_their_upload_ends() {
     assert_eq!(bytes(&bucket), Some(2 * SIZE));
 }
 
-/// Between the `BuildIndexes` commands, versions move from the records that are already counted to those that
-/// are not, and versions are added and deleted in both ranges.
+/// The `BuildIndexes` commands count a bucket's bytes step by step. Between the steps, this test moves object
+/// versions from the counted range of records to the uncounted range, and adds and deletes versions in both.
 #[test]
 fn a_count_that_is_built_while_objects_change_is_exact() {
     let mut bucket = Bucket::new();

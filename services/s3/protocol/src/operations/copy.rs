@@ -1,12 +1,13 @@
 //! CopyObject and UploadPartCopy.
 //!
-//! A copy within a bucket shares the blobs of its source, and is one command whatever its size. Blobs belong
-//! to their bucket, so a copy to another bucket reads the bytes and stores them again. The same holds for a
-//! copy that must hash the bytes: one into a part, or one with another checksum algorithm.
+//! A copy within a bucket shares the blobs of its source, and takes one command whatever its size. Blobs
+//! belong to their bucket, so a copy to another bucket reads the bytes and stores them again. So does a copy
+//! that must hash the bytes, because it creates a part of a multipart upload or changes the checksum
+//! algorithm.
 //!
-//! A copy replaces its destination only after all bytes of the source have been stored. If an
-//! object is copied to itself, the command also checks that the object is still the one that was
-//! read, with the same tags.
+//! A copy replaces its destination only after all bytes of the source have been stored. If an object is
+//! copied to itself, the command also checks that neither the object nor its tags have changed since they
+//! were read.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -35,7 +36,7 @@ use crate::text::{header, parse_version, timestamp, version_text};
 
 /// How long a copy may run before the server sends the status 200 to keep the connection alive. The result's
 /// headers can no longer be sent after that. So the delay is longer with versioning, where a header carries
-/// the new version's id. Most SDKs wait for 30 s or more.
+/// the new version's id. Both delays are below the timeout of most SDKs, which is 30 s or more.
 const SILENCE: Duration = Duration::from_secs(2);
 const SILENCE_WITH_VERSIONING: Duration = Duration::from_secs(20);
 
@@ -70,9 +71,8 @@ struct Plan {
     key: String,
     attributes: Attributes,
     condition: Condition,
-    /// The check that the tags are unchanged. It is set only for a copy of an object onto itself. Such a copy
-    /// depends on the tags that it has read: they determine both the tags that it writes and the rights that
-    /// it needs.
+    /// The check that the tags are unchanged. It is set only when an object is copied onto itself. The tags
+    /// read at the start of such a copy determine both the tags to write and the rights required.
     tags_check: Option<Operation>,
     /// Hashes the bytes while they are copied. It is `None` if the copy shares the content of its source, so
     /// that no bytes are transferred.
@@ -129,8 +129,9 @@ async fn silence(mut bucket: Bucket) {
 }
 
 /// Returns true if a copy to the same key rewrites the current object, and false if it restores a version. A
-/// source without a version id is the current object. The null version also counts as the current object
-/// while it is the latest, because a write can replace it. A write never replaces a numbered version.
+/// source without a version id is the current object. S3's null version (written while versioning is off)
+/// also counts as the current object while it is the latest, because a write can replace it. A write never
+/// replaces a numbered version.
 async fn is_in_place(source: &mut Found, at: &Location) -> S3Result<bool> {
     match parse_version(at.version_id.as_deref())? {
         None => Ok(true),

@@ -18,8 +18,9 @@ use crate::conditions::{if_match, of_write_headers};
 use crate::error::{OrS3, from_files};
 use crate::text::{parse_version, version_text};
 
-/// A *guarded* delete needs a command of its own, which checks the state that its permission depends on. A
-/// request runs at most this many such commands at once. Concurrent commands share their writes to the log.
+/// The maximum number of *guarded* deletes that a request runs at once. A delete is guarded if its permission
+/// depends on the bucket's state. It then needs a command of its own, which checks that state. Concurrent
+/// commands share their writes to the log.
 const GUARDED_WINDOW: usize = 64;
 
 fn action(delete: &Delete) -> Action {

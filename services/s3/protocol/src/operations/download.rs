@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use crate::admission::{SMALL_BYTES, Ticket, guarded};
 use crate::error::OrS3;
 
-/// The size of a piece while memory is short.
+/// The number of bytes that a download reads at a time while memory is short.
 const PIECE_BYTES: u32 = 128 << 10;
 
 /// The allowance for the bytes that TLS buffers while a piece is being written to the connection.

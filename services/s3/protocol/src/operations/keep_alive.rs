@@ -22,8 +22,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 type Answer = S3Result<S3Response<Body>>;
 
-/// Returns the answer of `work` unchanged if it ends before `delay`, and a keep-alive answer otherwise.
-/// `held` has the request's extensions, which keep its memory leased for as long as they exist.
+/// Returns the answer of `work` unchanged if it ends before `delay`. Otherwise returns a response whose body
+/// sends spaces until `work` ends. `held` has the request's extensions, which hold the request's share of the
+/// memory budget. They are kept until `work` ends.
 pub async fn keep_alive(
     work: impl Future<Output = Answer> + Send + 'static,
     held: Extensions,

@@ -1,7 +1,7 @@
 //! Uploads in parts.
 //!
-//! While an upload is in progress, `attributes.checksum` holds the algorithm that the upload was begun with.
-//! Its field `value` holds the checksum type instead of a checksum.
+//! While an upload is in progress, `attributes.checksum` holds the checksum algorithm that was chosen when
+//! the upload began. `attributes.checksum.value` then holds S3's checksum type instead of a checksum.
 
 use quorate_files::{Attributes, Bucket, Checksum, Command, Completion, Content, Error, MAX_PAGE, Outcome};
 use quorate_files::{Part, Upload, VersionId, Writer};
@@ -109,8 +109,8 @@ impl Call<'_> {
         Ok(with_header(response, "x-amz-checksum-type", checksum_type.map(|it| it.as_str().into())))
     }
 
-    /// Prepares to store a part. Fails before any byte is read if there is no such upload, and makes the
-    /// verifier compute the upload's checksum.
+    /// Prepares to store a part, and makes `verifier` compute a checksum with the upload's algorithm. If
+    /// there is no such upload, fails before any byte of the body is read.
     pub(super) async fn begin_part(
         &self,
         bucket: &str,
@@ -198,8 +198,8 @@ impl Call<'_> {
         Ok(input)
     }
 
-    /// Completes an upload. The command checks again that the parts have the same ETags, which implies the
-    /// same sizes and checksums.
+    /// Completes an upload. When the bucket applies the command, it checks again that the parts' ETags are
+    /// unchanged. Unchanged ETags imply unchanged sizes and checksums.
     pub async fn complete_multipart_upload(
         &self,
         target: &Target,
@@ -262,7 +262,7 @@ impl Call<'_> {
     }
 }
 
-/// Returns the checksum and the version of the object, if it is the result of this upload.
+/// Returns the checksum and the version of the object at `key`, if the upload `id` created that object.
 async fn completed(
     bucket: &mut Bucket,
     key: &str,
@@ -309,7 +309,7 @@ fn numbers_and_etags(named: &[CompletedPart]) -> S3Result<Vec<(u32, String)>> {
     Ok(parts)
 }
 
-/// Returns the uploaded parts that a completion names.
+/// Returns the uploaded parts that a completion request names.
 fn choose<'a>(uploaded: &'a [Part], named: &mut [CompletedPart]) -> S3Result<Vec<&'a Part>> {
     let find = |named: &mut CompletedPart| {
         let (number, etag) = number_and_etag(named)?;

@@ -20,13 +20,14 @@ use crate::error::{custom, from_files, with_headers};
 use crate::request::Target;
 use crate::text::{header, http_date, parse_version, set_header, timestamp, version_text};
 
-/// The object version that a read has found. It is never a delete marker.
+/// The object version that was found by a read. It is never a delete marker.
 pub struct Found {
     pub bucket: Bucket,
     pub object: Object,
     /// The version id for the answer. For the null version, it is set only if the request named that version.
     pub version_id: Option<String>,
-    /// If the object has tags that the caller may not read, the error with which reading them is refused.
+    /// The error to return for a read of the object's tags. It is set if the object has tags and the caller
+    /// may not read them.
     pub tags_refusal: Option<S3Error>,
 }
 

@@ -1,8 +1,9 @@
-//! RenameObject, which S3 has for directory buckets. Here every bucket has it, and it also renames folders.
+//! RenameObject. Amazon S3 offers it only for directory buckets. Here it works in every bucket, and also
+//! renames folders.
 //!
 //! All conditions are evaluated when the command is applied. A `+` in the source's name can mean a space or a
-//! literal plus. If it was taken for a plus, and a single object is renamed, the command also checks that no
-//! object exists under the name with spaces in place of `+`.
+//! literal plus. If a single object is renamed and `+` was read as a plus, the command also checks that the
+//! other reading (with spaces) names no object.
 
 use quorate_files::{Bucket, Condition, Error, Operation};
 use s3s::{Body, S3Response, S3Result, s3_error};
@@ -39,8 +40,8 @@ pub async fn prepare(
     let mut bucket = rights.open(Action::PutObject, new).await?;
     let tags = rights.check_not_denied(Action::GetObjectTagging, old);
     if let Err(denial) = tags.and_then(|()| rights.check_not_denied(Action::PutObjectTagging, new)) {
-        // The caller may not move tags, so only a single object without tags may be renamed. The command
-        // checks that it has not been replaced or tagged meanwhile.
+        // The caller lacks the right to move tags, so only a single object without tags may be renamed. The
+        // rename command checks that the object has not been replaced or tagged meanwhile.
         let object = match bucket.object(from, None).await {
             Err(Error::NoSuchKey) => None,
             object => Some(object.or_s3()?),
@@ -66,7 +67,8 @@ pub async fn prepare(
     Ok((bucket, Checked { checks, operation }))
 }
 
-/// Returns the key of the source, which clients name with or without its bucket.
+/// Returns the key of the object to rename. Clients may send `source` with or without the bucket's name in
+/// front.
 fn source_key<'a>(source: &'a str, bucket: &str) -> &'a str {
     let source = source.strip_prefix('/').unwrap_or(source);
     let key = source.strip_prefix(bucket).and_then(|rest| rest.strip_prefix('/'));
@@ -74,8 +76,8 @@ fn source_key<'a>(source: &'a str, bucket: &str) -> &'a str {
 }
 
 /// Decides whether `+` in the source's name means a space (`spaced`) or a plus (`literal`). Fails if objects
-/// of both names exist. Either choice could then move the wrong object, and a repeated request would move the
-/// other object to the same destination, overwriting the first.
+/// with both names exist, because either choice could then move the wrong object. Worse, a retry of the
+/// request would move the other object to the same destination, and overwrite the first.
 async fn choose<'a>(
     rights: &Rights<'_>,
     spaced: &'a str,

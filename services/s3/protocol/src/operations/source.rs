@@ -1,9 +1,9 @@
-//! Decides which object a header names as the source of a copy or a rename.
+//! Decides which object is the source of a copy or a rename. A header of the request names the source.
 //!
-//! S3 reads `+` in that header as a space, and clients such as s5cmd rely on it. Other clients send a key's
-//! plus unescaped. So the name with spaces is preferred, and the literal name is used only if it alone
-//! exists; a rename is refused if both exist. Unless the caller may read neither name, its rights do not
-//! affect the choice: they are checked afterwards, for the chosen name.
+//! S3 reads `+` in that header as a space, and clients such as s5cmd rely on this. Other clients do not
+//! escape a `+` that is part of a key. So the name with spaces is preferred, and the literal name is used
+//! only if it alone exists; a rename is refused if both exist. The caller's rights affect the choice only if
+//! the caller may read neither name. They are checked afterwards, for the chosen name.
 
 use quorate_files::{Bucket, Error, List, VersionId};
 use s3s::S3Result;
@@ -12,14 +12,14 @@ use crate::access::Rights;
 use crate::action::{Action, Resource};
 use crate::error::OrS3;
 
-/// Replaces each `+` in the header with an encoded space, since S3 reads it as one. The result
-/// is still percent-encoded.
+/// Replaces each `+` in the header with `%20`, since S3 reads `+` as a space. The result is still
+/// percent-encoded.
 pub fn with_spaces(header: &str) -> String {
     header.replace('+', "%20")
 }
 
-/// A source name with `+` has two *readings*: one with spaces, and the literal one. This enum says under
-/// which of the two names an object or a folder exists.
+/// The name of the source of a copy or rename has two *readings* if it contains `+`: each `+` is either a
+/// space or a literal plus. This enum says under which of the two names an object or a folder exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Readings {
     /// Only the name with spaces exists. This is also the result if neither name exists, if both names are

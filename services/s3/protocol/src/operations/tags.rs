@@ -73,7 +73,7 @@ impl Call<'_> {
     ) -> S3Result<Option<String>> {
         let (rights, version) = (self.gate.rights(self.caller(), bucket).await?, parse_version(version)?);
         let guard = rights.check_version(action, &key, version).await?;
-        // Putting an empty set of tags deletes the tags, so a denial of deleting tags applies, too.
+        // Putting an empty set of tags deletes the tags, so a policy that denies deleting tags also applies.
         if tags.is_empty() && action == Action::PutObjectTagging {
             for action in
                 [Action::DeleteObjectTagging, Action::DeleteObjectTagging.of_version(version.is_some())]

@@ -36,7 +36,8 @@ const MAX_ATTEMPTS: usize = 4;
 /// memory than its text.
 const MAX_STEP_BYTES: usize = 128 << 10;
 
-/// The maximum number of blobs in the sources of all copies. More would not fit into a command.
+/// The maximum total number of blobs in the objects that one transaction copies. More would not fit into a
+/// command.
 const MAX_COPIED_BLOBS: usize = 100_000;
 
 #[derive(Debug, PartialEq)]
@@ -49,7 +50,7 @@ struct Step {
 #[derive(Debug, PartialEq)]
 enum Kind {
     Put(NewObject),
-    /// This variant and the next hold the source and its condition.
+    /// `Copy` and `Rename` hold the key of the source, and the condition that the source must meet.
     Copy(String, Condition),
     Rename(String, Condition),
     Delete,
@@ -196,8 +197,8 @@ fn in_step(at: usize, mut error: S3Error) -> S3Error {
 /// The operations of the single command that executes all steps of a transaction.
 #[derive(Default)]
 struct Plan {
-    /// The operations that check that the data read to prepare the steps is unchanged. In the command they
-    /// precede `operations`, which has one operation for each step.
+    /// Checks that the data which was read to prepare the steps has not changed since. In the command, these
+    /// checks precede `operations`, which has one operation for each step.
     checks: Vec<Operation>,
     operations: Vec<Operation>,
     copied_blobs: usize,

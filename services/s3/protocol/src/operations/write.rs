@@ -1,4 +1,5 @@
-//! PutObject and POST forms, and `Sink`, through which every upload or copy hashes and stores its bytes.
+//! Implements PutObject and uploads by POST form. Also has `Sink`, which hashes and stores the bytes of every
+//! upload or copy.
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -17,7 +18,7 @@ use crate::error::{OrS3, from_files};
 use crate::request::{FileName, Target, sha256_mismatch};
 use crate::text::{header, http_date, version_text};
 
-/// The maximum size of one PUT, one part, or one copy that moves data.
+/// The maximum size of one PUT, of one part, or of a copy that has to transfer the object's bytes.
 pub const MAX_PUT_BYTES: u64 = 5 << 30;
 
 /// The number of bytes that are hashed before yielding to other requests and threads. MD5 takes about half a
@@ -56,7 +57,8 @@ impl Sink {
         Ok(())
     }
 
-    /// Verifies the bytes. Returns the writer, which is yet to be finished, with the ETag and the checksum.
+    /// Verifies the bytes. Returns the writer, the ETag and the checksum. The caller must still finish the
+    /// writer.
     pub fn verify(self, trailers: Option<&HeaderMap>) -> S3Result<(Writer, String, Option<Checksum>)> {
         if self.missing > 0 {
             return Err(s3_error!(
@@ -70,8 +72,8 @@ impl Sink {
     }
 }
 
-/// Converts an error from reading a body through `s3s`. The error types of `s3s` are private, so this
-/// matches on the text. If the request's `Intake` has recorded why the body failed, the client gets
+/// Converts an error from reading a body through the S3 library `s3s`. Its error types are private, so this
+/// function matches on the text. If the request's `Intake` has recorded why the body failed, the client gets
 /// that reason instead.
 pub fn from_body(error: StdError) -> S3Error {
     match error.to_string() {
@@ -123,7 +125,8 @@ impl Call<'_> {
             has("x-amz-content-sha256", "STREAMING-") || self.headers.contains_key("x-amz-trailer");
         let name = match self.trailers {
             Some(_) => "x-amz-decoded-content-length",
-            // Refuse a body whose chunks `s3s` does not decode: their framing would end up in the object.
+            // Refuse a chunked body that the S3 library `s3s` does not decode: the framing of the chunks
+            // would end up in the object.
             None if is_chunked
                 || has("content-encoding", "aws-chunked") && has("x-amz-decoded-content-length", "") =>
             {

@@ -29,14 +29,15 @@ use crate::checksum::Verifier;
 use crate::error::custom;
 use crate::text::{from_hex, header};
 
-/// The maximum size of an XML or JSON body. It fits 10,000 parts with their checksums, or 1,000 keys of full
-/// length.
+/// The maximum size of an XML or JSON body. It is enough to list 10,000 parts with their checksums, or 1,000
+/// keys of the maximum length.
 pub const MAX_DOCUMENT_BYTES: usize = 4 << 20;
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_DRAINED_BYTES: u64 = 1 << 30;
 
-/// The state of a request's body, shared between the entry point and the operation that reads the body.
+/// The state of a request's body. It is shared between the code that receives the request and the operation
+/// that reads the body.
 #[derive(Clone)]
 pub struct Intake(Arc<Mutex<State>>);
 
@@ -48,7 +49,7 @@ struct State {
     has_ended: bool,
     pace: Pace,
     has_stalled: bool,
-    /// The request's ticket, held until the request is answered.
+    /// The request's memory reservations, held until the request is answered.
     ticket: Option<Ticket>,
     /// How many more bytes the body may have.
     room: u64,
@@ -59,7 +60,8 @@ struct State {
     failure: Option<S3Error>,
 }
 
-/// Buffers and verifies a body that is not an object. An object is verified by the code that stores it.
+/// Buffers and verifies a request body that is not an object's data, such as XML. An object's data is
+/// verified by the code that stores it.
 struct Document {
     /// The body so far. It is copied here because `s3s` would keep each piece as it arrived, and each piece
     /// would keep one of the connection's read buffers alive.
@@ -124,7 +126,7 @@ impl Intake {
         Ok(if state.has_ended { Body::empty() } else { Body::http_body(self.clone()) })
     }
 
-    /// Returns the request's needs, from which admission computes its memory leases. Call it after
+    /// Returns the information that admission needs to reserve memory for the request. Call this after
     /// [`body`](Self::body), and before the body is read.
     pub fn demand(&self, kind: Kind, target: &Target) -> Demand {
         let state = self.0.lock();
@@ -137,13 +139,13 @@ impl Intake {
         }
     }
 
-    /// Returns why the body failed, if it did. Call it once the request is answered.
+    /// Returns the reason why reading the body failed, if it did. Call this once the request is answered.
     pub fn take_failure(&self) -> Option<S3Error> {
         self.0.lock().failure.take()
     }
 
-    /// Drains the unread rest of the body. If the client is not sending it or it is too large, makes the
-    /// response close the connection instead.
+    /// Drains the unread rest of the body. If the client is not sending the body, or if the rest is too
+    /// large, makes the response close the connection instead.
     pub fn finish(self, response: &mut http::Response<Body>) {
         let mut state = self.0.lock();
         (state.ticket, state.document, state.chunks) = (None, None, None);
@@ -216,8 +218,8 @@ impl State {
         if let Some(document) = &mut self.document {
             document.verifier.update(&self.input);
             document.sha256.iter_mut().for_each(|(hasher, _)| hasher.update(&self.input));
-            // Extend the request's memory lease to cover the document. Usually admission has leased enough
-            // already. But the body is read before admission if it is needed to verify the signature.
+            // Extend the request's memory reservation to cover the buffered body. Usually enough was reserved
+            // at admission. But the body is read before admission if it is needed to verify the signature.
             let most = (document.bytes.len() + self.input.len()).next_power_of_two();
             self.ticket.iter().try_for_each(|ticket| ticket.cover_body(most))?;
             document.bytes.extend_from_slice(&std::mem::take(&mut self.input));

@@ -114,7 +114,7 @@ impl Chunks {
                 InvalidRequest,
                 "a signed chunk has {size} bytes, of {MAX_SIGNED_BYTES} at most"
             )),
-            // `s3s` reads only eight digits, and would get a different size.
+            // `s3s` reads only eight digits of a size, so it would misread a longer one.
             _ if self.is_signed && digits.len() > 8 => Err(malformed()),
             size => Ok(Expected::Data(size)),
         }

@@ -1,8 +1,8 @@
-//! Inspects the fields of a POST form that `s3s` does not pass on: those that must be refused,
-//! and the name of the file.
+//! Inspects those fields of a POST form that `s3s` does not pass on. It looks for fields that must be
+//! refused, and for the name of the file.
 //!
-//! No other value is taken from this module's reading of the form. An upload uses the key, the headers and
-//! the bytes that `s3s` has checked against the form's signed policy.
+//! No other value that this module parses is used. An upload uses the key, the headers and the bytes that
+//! `s3s` has checked against the form's signed policy.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use s3s::{S3Result, s3_error};
@@ -12,7 +12,7 @@ use super::validate::check_headers;
 /// The maximum size of a form, which `s3s` keeps whole in memory.
 pub const MAX_FORM_BYTES: usize = 32 << 20;
 
-/// The maximum size of the fields before the file, as in S3.
+/// The maximum size of the form fields that precede the file. S3 has the same limit.
 pub const MAX_FIELD_BYTES: usize = 20 << 10;
 
 /// The name of the uploaded file, which replaces `${filename}` in the key.

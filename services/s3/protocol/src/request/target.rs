@@ -65,7 +65,7 @@ pub enum Kind {
     Transaction,
     ListVersions,
     Xml(XmlOperation),
-    /// This kind and the next are routed by `s3s`.
+    /// A browser's form upload. `Form` and `Other` are routed by the library `s3s`.
     Form,
     Other,
 }

@@ -21,12 +21,13 @@ pub const REGION: &str = "us-east-1";
 
 pub const MAX_SKEW_SECONDS: u32 = 15 * 60;
 
-/// The maximum lifetime of a presigned URL of version 4: a week, as in S3.
+/// The maximum lifetime of a URL presigned with AWS Signature Version 4: a week, as in S3.
 const MAX_LIFETIME_SECONDS: u32 = 7 * 24 * 60 * 60;
 
 const MAX_PARAMETERS: usize = 100;
 
-/// The parameters that select an operation, each with its methods on a bucket and on an object.
+/// The query parameters that select an operation. Each has the HTTP methods allowed on a bucket, and then
+/// those allowed on an object.
 const SUBRESOURCES: [(&str, &str, &str); 14] = [
     ("acl", "GET PUT", "GET PUT"),
     ("attributes", "", "GET"),
@@ -44,9 +45,9 @@ const SUBRESOURCES: [(&str, &str, &str); 14] = [
     ("versions", "GET", ""),
 ];
 
-/// The S3 subresources that are not supported, and are refused. A read ignores any parameter that is
-/// neither here nor in `SUBRESOURCES`, as in S3. A write refuses such a parameter, except for those
-/// that `subresource` allows.
+/// The S3 subresources that are not supported, and are refused. If a parameter is neither here nor in
+/// `SUBRESOURCES`, a read ignores it, as in S3. A write refuses it, unless the function `subresource` allows
+/// it.
 const UNSUPPORTED: &str = "abac accelerate analytics annotation default-storage-class encryption intelligent-tiering \
     inventory legal-hold logging metadataAnnotationTable metadataConfiguration metadataInventoryTable \
     metadataJournalTable metadataTable metrics notification object-lock ownershipControls policyStatus \
@@ -73,7 +74,8 @@ pub fn validate(request: &mut Parts, target: &Target) -> S3Result<Kind> {
     hoist(&mut request.headers, target)?;
     let is_write = !matches!(request.method, Method::GET | Method::HEAD);
     check_repeated(&request.headers, is_write)?;
-    // Find the kind only after `hoist`: the header `x-amz-copy-source` may have come as a query parameter.
+    // Classify the request only after `hoist` has copied the query parameters into the headers:
+    // `x-amz-copy-source` may have come as a parameter.
     let kind = target.kind(request, subresource);
     check_headers(&request.headers)?;
     let has = |name: &str| request.headers.contains_key(name);
@@ -213,9 +215,9 @@ fn check_repeated(headers: &HeaderMap, is_write: bool) -> S3Result<()> {
     }
 }
 
-/// Returns S3's error for a wrong region if `s3s` would refuse the region in the signature. Any region is
-/// valid here, but `s3s` accepts only lower-case letters, digits and dashes, and s3cmd first tries `US`.
-/// After this error, clients sign again for the region that it names.
+/// Returns S3's error for a wrong region if `s3s` would refuse the region in the signature. Quorate allows
+/// any region, but `s3s` accepts only lower-case letters, digits and dashes, and the client s3cmd first tries
+/// `US`. The error names a region, and clients then sign again for that region.
 pub fn correct_region(headers: &HeaderMap) -> Option<Response<Body>> {
     let region = header(headers, "authorization")?.split_once("Credential=")?.1.split('/').nth(2)?;
     if region.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {
@@ -229,8 +231,8 @@ pub fn correct_region(headers: &HeaderMap) -> Option<Response<Body>> {
     response.header("content-type", "application/xml").body(xml.into()).ok()
 }
 
-/// Copies `x-amz-` parameters from the query to the headers. The signature still covers them: version 4 signs
-/// the query, and version 2 signs the `x-amz-` headers.
+/// Copies `x-amz-` parameters from the query to the headers. The signature still covers them: AWS Signature
+/// Version 4 signs the query, and Version 2 signs the `x-amz-` headers.
 fn hoist(headers: &mut HeaderMap, target: &Target) -> S3Result<()> {
     for (name, value) in &target.query {
         let name = name.to_ascii_lowercase();

@@ -1,6 +1,6 @@
-//! The elements that each document of a request may have, and how many of each. The counts bound the memory
-//! that a document takes once it is read. `s3s` and the operations check that required elements are present,
-//! and interpret the values.
+//! The elements that each XML document in a request may have, and how many of each. These limits bound the
+//! memory that a parsed document takes. The S3 library `s3s` and the operations check that required elements
+//! are present, and interpret the values.
 
 use quorate_files::MAX_OPERATIONS;
 use s3s::dto;
@@ -108,8 +108,8 @@ const AND: Element = parent("And", &[text("Prefix"), TAGS, LARGER, SMALLER]);
 const NONCURRENT_DAYS: Element = integer("NoncurrentDays");
 const NEWER_VERSIONS: Element = integer("NewerNoncurrentVersions");
 
-/// The schema accepts transitions, although they are not supported. The operation can then refuse them with
-/// `NotImplemented`; otherwise the client would get `MalformedXML`.
+/// The schema accepts transitions to other storage classes, although they are not supported. The operation
+/// can then refuse them with `NotImplemented`; otherwise the client would get `MalformedXML`.
 const LIFECYCLE_RULE: Element = parent(
     "Rule",
     &[
@@ -146,7 +146,7 @@ impl Document for dto::AccessControlPolicy {
     );
 }
 
-/// The body of CreateBucket. It replaces the type that `s3s` has for this body, which lacks tags.
+/// The body of CreateBucket. The S3 library `s3s` has a type for this body too, but that type lacks tags.
 #[derive(Debug, Default)]
 pub struct NewBucket {
     pub is_directory_bucket: bool,

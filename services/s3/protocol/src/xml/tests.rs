@@ -1,5 +1,5 @@
-//! Tests that a document is read completely however it is written, and that anything `s3s` would
-//! skip is refused.
+//! Tests that an XML document is read completely, regardless of how it is written. Content that `s3s` would
+//! silently skip must be refused.
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};

@@ -215,8 +215,8 @@ fn a_bad_sort_inside_a_transaction_is_refused() {
     assert_eq!(Txn::try_from(around), Err(Error::InvalidSort));
 }
 
-/// Rows 60, 62 and 63 of etcd's recorded answers: the minimum time to live is two seconds, the maximum is
-/// nine billion, and ids may be negative.
+/// Checks rows 60, 62 and 63 of the answers recorded from etcd (in `platform/kv/tests/it`): the minimum time
+/// to live is two seconds, the maximum is nine billion, and ids may be negative.
 #[test]
 fn lease_grants() {
     let min_ttl = lease::min_ttl_seconds(1000);
@@ -233,8 +233,8 @@ fn lease_grants() {
     assert_eq!(minima, [1, 1, 2, 3, 3, 75]);
 }
 
-/// Row 77 of etcd's recorded answers: an empty key becomes the smallest key, and the range is
-/// otherwise unchanged.
+/// Checks row 77 of the answers recorded from etcd (in `platform/kv/tests/it`): an empty key becomes the
+/// smallest key, and the range is otherwise unchanged.
 #[test]
 fn watch_spans() {
     for (key, end, wanted) in
@@ -252,7 +252,8 @@ fn watch_spans() {
     }
 }
 
-/// Checks row 81 of etcd's recorded answers, and the combinations of filters that this row does not cover.
+/// Checks row 81 of the answers recorded from etcd (in `platform/kv/tests/it`), and the combinations of
+/// filters that this row does not cover.
 #[test]
 fn watch_filters() {
     let filters = |numbers: &[i32]| {

@@ -38,8 +38,9 @@ fn answers_of_single_operations() {
     assert_eq!(delete, pb::DeleteRangeResponse { header: Some(header), deleted: 2, prev_kvs: kvs });
 }
 
-/// Rows 34 and 35 of etcd's recorded answers. The header of an operation has only the revision. The header of
-/// a nested transaction is present but empty. Only the outermost transaction has a full header.
+/// The header of an operation has only the revision. The header of a nested transaction is present but empty.
+/// Only the outermost transaction has a full header. This matches rows 34 and 35 of etcd's answers, as
+/// recorded in `platform/kv/tests/it`.
 #[test]
 fn headers_inside_a_transaction() {
     let at = |revision, outcome| OpOutcome { revision, outcome };
@@ -98,8 +99,8 @@ fn members() {
     assert_eq!(listed, [pb_of(1, false), pb_of(2, true)]);
 }
 
-/// Row 71 of etcd's recorded answers: a deletion's record has only its key and its revision; the previous
-/// record is in a separate field.
+/// The event for a deletion has only the key and the revision. The previous record is in a separate field.
+/// This matches row 71 of etcd's answers, as recorded in `platform/kv/tests/it`.
 #[test]
 fn events() {
     let revision = Revision { main: 31, sub: 1 };

@@ -58,7 +58,7 @@ fn nothing_is_copied_on_the_way_in() {
     }
 }
 
-/// Excessive nesting is refused when decoding, before any conversion walks it.
+/// The decoder refuses excessive nesting, before any conversion recurses into the message.
 #[test]
 fn deep_nesting_does_not_decode() {
     let mut request = pb::TxnRequest::default();

@@ -20,7 +20,7 @@ pub struct Answers {
     message: TypeId,
     body: Body,
     received: BytesMut,
-    /// The status of a response without a body.
+    /// The error status from the response's headers, if the call failed without sending a body.
     status: Option<Status>,
     has_ended: bool,
 }
@@ -141,7 +141,7 @@ fn stream_error(status: &Status) -> String {
 fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
-        // Nginx's "client closed request", which has no constant.
+        // 499 is Nginx's "client closed request", for which `StatusCode` has no constant.
         Code::Cancelled => StatusCode::from_u16(499).unwrap_or(StatusCode::REQUEST_TIMEOUT),
         Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
         Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,

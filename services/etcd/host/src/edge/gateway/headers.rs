@@ -13,8 +13,10 @@ use tonic::Status;
 const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 const VIA_GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
 
+/// Converts the headers of an HTTP request to gRPC metadata.
+///
 /// # Errors
-/// The timeout is malformed.
+/// Fails if the `Grpc-Timeout` header is malformed.
 pub fn to_grpc(headers: &HeaderMap) -> Result<HeaderMap, Status> {
     let mut metadata = HeaderMap::new();
     for (name, value) in headers {
@@ -39,7 +41,7 @@ pub fn to_grpc(headers: &HeaderMap) -> Result<HeaderMap, Status> {
     Ok(metadata)
 }
 
-/// Returns true for headers with a meaning for the transport.
+/// Returns true if the header belongs to gRPC or HTTP itself, and so must not be passed on as metadata.
 fn is_reserved(key: &str) -> bool {
     key.starts_with("grpc-")
         || ["content-type", "te", "host", "connection", "transfer-encoding"].contains(&key)

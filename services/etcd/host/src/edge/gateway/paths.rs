@@ -1,4 +1,4 @@
-//! The gateway's paths: those of the annotations in etcd's proto files, and our own.
+//! The URL paths of the JSON gateway: those from the annotations in etcd's proto files, and Quorate's own.
 
 use std::collections::HashMap;
 

@@ -20,7 +20,7 @@ const RAW_BYTES: usize = 256 << 10;
 /// Converts a JSON object to a gRPC message.
 ///
 /// # Errors
-/// The text is not JSON, or does not match the message type.
+/// Fails if the text is not JSON, or does not match the message type.
 pub fn frame(message: TypeId, json: &[u8]) -> Result<Bytes, Status> {
     let mut frame = vec![0; PREFIX_BYTES];
     json::to_protobuf(message, json, &mut frame)
@@ -46,25 +46,26 @@ pub fn too_large(limit: usize) -> Status {
     Status::resource_exhausted(format!("the request is larger than {limit} bytes"))
 }
 
-/// The gRPC body of a call with a stream of requests, converted from JSON. It ends with the client's body, or
-/// at the first value that is not a valid request.
+/// The gRPC body of a call with a stream of requests, converted from JSON. It ends when the client's HTTP
+/// body ends, or at the first JSON value that is not a valid request.
 pub struct Requests {
     message: TypeId,
     body: Body,
     values: Values,
     max_value_bytes: usize,
     first: Option<Bytes>,
-    /// True if the rest of the body is raw bytes, not JSON. They are sent as field 1 of further requests.
+    /// True if the rest of the body is raw bytes, not JSON. These bytes are sent in protobuf field 1 of
+    /// further request messages.
     is_raw: bool,
     has_ended: bool,
 }
 
 impl Requests {
-    /// Waits for the first request and returns the body, so that an invalid first request gets an
-    /// error response. With `has_raw_data`, only the first request is JSON.
+    /// Waits for the first request before it returns the body, so that an invalid first request gets an error
+    /// response. If `has_raw_data` is set, only the first request is JSON, and raw bytes follow it.
     ///
     /// # Errors
-    /// The first request is not JSON, or does not match the message type.
+    /// Fails if the first request is not JSON, or does not match the message type.
     pub async fn start(
         message: TypeId,
         body: Body,

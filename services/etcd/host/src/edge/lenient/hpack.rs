@@ -23,7 +23,7 @@ pub const STAND_IN: &[u8] = b"\x01q";
 /// The static table's entry for `:authority` without a value.
 const AUTHORITY: usize = 1;
 
-/// The name `:authority` as a string, plain and in Huffman's code (appendix B).
+/// The name `:authority` as an HPACK string, both plain and Huffman-coded (RFC 7541 appendix B).
 const NAMES: [&[u8]; 2] = [b"\x0a:authority", &[0x88, 0xb8, 0x3b, 0x53, 0x39, 0xec, 0x32, 0x7d, 0x7f]];
 
 /// Returns the byte range of the value of `:authority` in a header block, including its length prefix. Only a

@@ -1,5 +1,5 @@
-//! Tests with a recording of etcdctl 3.4.23, constructed blocks, every way to split a stream, and random
-//! bytes.
+//! Tests the filter with a recording of etcdctl 3.4.23, hand-made header blocks, every way to split a stream,
+//! and random bytes.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -52,14 +52,14 @@ fn filtered(stream: &[u8], cuts: &[usize]) -> Vec<u8> {
     out
 }
 
-/// Encodes a field as a literal with an indexed name.
+/// Encodes a header field as an HPACK literal with an indexed name.
 fn literal(kind: u8, name: u8, value: &[u8]) -> Vec<u8> {
     let mut field = vec![kind | name, value.len() as u8];
     field.extend(value);
     field
 }
 
-/// Encodes the replacement authority, which the server sees instead of an invalid one.
+/// Encodes the `:authority` header field that the filter substitutes for an invalid one.
 fn stand_in(kind: u8) -> Vec<u8> {
     literal(kind, 1, b"q")
 }

@@ -1,4 +1,4 @@
-//! The counts of the RPCs, under the names of Go's gRPC middleware.
+//! The metrics that count RPCs. They have the same names as in Go's gRPC middleware.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

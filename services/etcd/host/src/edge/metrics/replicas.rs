@@ -15,10 +15,11 @@ use quorate_node::metrics::family::{Family, Value};
 /// The maximum number of keyspaces with their own series.
 const LISTED: usize = 20;
 
-/// The label of the series that sums up all keyspaces without their own series. No keyspace has this name.
+/// The label of the series that adds up all keyspaces without a series of their own. No keyspace can have
+/// this name.
 const OTHERS: &str = "(others)";
 
-/// Returns the metrics by keyspace. The default keyspace is not among them.
+/// Returns the metrics for each keyspace, except the default keyspace.
 pub fn families(keyspaces: &Keyspaces) -> Vec<Family> {
     let mut groups = keyspaces.all();
     if groups.is_empty() {
@@ -55,7 +56,8 @@ pub fn families(keyspaces: &Keyspaces) -> Vec<Family> {
     ]
 }
 
-/// Returns the used share of the quota for the fullest keyspaces, which need not be the busiest.
+/// Returns the percentage of the quota that each of the fullest keyspaces uses. These need not be the busiest
+/// keyspaces.
 fn fullest(groups: &[Arc<KeyspaceReplica>]) -> Family {
     let percent = |group: &Arc<KeyspaceReplica>| {
         let Scope::Keyspace { name, .. } = &group.scope else { return None };

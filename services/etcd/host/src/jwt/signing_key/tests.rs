@@ -1,8 +1,9 @@
-//! Keys as `openssl` writes them. They were made for this test and protect nothing.
+//! Tests with keys in the formats that `openssl` writes. The keys were made for these tests and protect
+//! nothing.
 
 use super::*;
 
-/// `openssl genrsa -traditional 2048`
+/// Made with `openssl genrsa -traditional 2048`.
 const RSA: &str = "\
 -----BEGIN RSA PRIVATE KEY-----
 MIIEogIBAAKCAQEAzA5ku+474PlTsLv85kYf6aa3ozyJ9jQH19ImqbBhGW4Lnf9V
@@ -33,7 +34,7 @@ ckIk9UjSCr2HP3rDQyGYqmYIN3hKN+WVz/NrMQKdCVPAiHyZ6yc=
 -----END RSA PRIVATE KEY-----
 ";
 
-/// `openssl rsa -pubout`
+/// Made with `openssl rsa -pubout`.
 const RSA_PUBLIC: &str = "\
 -----BEGIN PUBLIC KEY-----
 MIIBIjANBgkqhkiG9w0BAQEFAAOCAQ8AMIIBCgKCAQEAzA5ku+474PlTsLv85kYf
@@ -46,7 +47,7 @@ XwIDAQAB
 -----END PUBLIC KEY-----
 ";
 
-/// `openssl ecparam -name prime256v1 -genkey`, with the parameters in front
+/// Made with `openssl ecparam -name prime256v1 -genkey`, which writes the curve's parameters before the key.
 const EC: &str = "\
 -----BEGIN EC PARAMETERS-----
 BggqhkjOPQMBBw==
@@ -65,7 +66,7 @@ I3CHg4/ir9Z2QrxvBfo5H00zlPCkzJOe+YmF6eSkGM4gd7RR6LfMUt3BTw==
 -----END PUBLIC KEY-----
 ";
 
-/// `openssl pkcs8 -topk8 -nocrypt`
+/// Made with `openssl pkcs8 -topk8 -nocrypt`.
 const EC_384: &str = "\
 -----BEGIN PRIVATE KEY-----
 MIG2AgEAMBAGByqGSM49AgEGBSuBBAAiBIGeMIGbAgEBBDAbBP+vxG9VP3JPlEgo
@@ -75,7 +76,7 @@ N6HU50onBwgEutKv7oMXtRLtU9ntQNXzGx+KLDb/9YbnV/jYF6OEP44=
 -----END PRIVATE KEY-----
 ";
 
-/// `openssl genpkey -algorithm ed25519`
+/// Made with `openssl genpkey -algorithm ed25519`.
 const ED25519: &str = "\
 -----BEGIN PRIVATE KEY-----
 MC4CAQAwBQYDK2VwBCIEIH2xSuMq1YWv+dumUomKf60CZhwYMggonVrIBkFU5T4c

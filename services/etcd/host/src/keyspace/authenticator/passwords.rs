@@ -33,7 +33,7 @@ impl Passwords {
     /// Hashes a user's new password.
     ///
     /// # Errors
-    /// The password is too long, or too many others are being hashed.
+    /// Fails if the password is too long, or if too many other passwords are waiting to be hashed.
     pub async fn hash(&self, user: &str, password: String) -> Result<Secret, Status> {
         if password.len() > MAX_BYTES {
             return Err(ApiError::PasswordTooLong.into());
@@ -46,7 +46,7 @@ impl Passwords {
     /// Returns true if the password matches the hash.
     ///
     /// # Errors
-    /// Too many callers are waiting to authenticate as this user.
+    /// Fails if too many callers are waiting to authenticate as this user.
     pub async fn is_correct(&self, user: &str, hash: &Secret, password: &str) -> Result<bool, ApiError> {
         let Ok(hash) = String::from_utf8(hash.0.to_vec()) else { return Ok(false) };
         // Copy only the bytes that bcrypt uses, so that a queued call holds little memory.

@@ -142,7 +142,7 @@ impl Tokens {
     /// the member uses simple tokens, which are issued through the log instead.
     ///
     /// # Errors
-    /// [`ApiError::TokenVerifyOnly`].
+    /// Returns [`ApiError::TokenVerifyOnly`] if the configured key can only verify tokens.
     pub fn sign(&self, user: &str, revision: u64) -> Result<Option<String>, ApiError> {
         match &self.kind {
             Kind::Simple { .. } => Ok(None),
@@ -167,7 +167,7 @@ impl Tokens {
 /// Returns the letters of a new simple token.
 ///
 /// # Errors
-/// The operating system gives no random numbers.
+/// Fails if the operating system cannot supply random numbers.
 pub fn random_letters() -> Result<Secret, ApiError> {
     const ALPHABET: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
     let mut letters = Vec::with_capacity(LETTERS);
