@@ -1,4 +1,4 @@
-//! Connections that are held open during the load, to measure their effect on it.
+//! Connections that are held open during a benchmark, to measure how they affect its results.
 //!
 //! Idle connections send the HTTP/2 preface and empty settings, and then nothing. Slow connections send one
 //! byte a second, and these bytes form valid HTTP/2: a preface, empty settings, then pings.
@@ -15,7 +15,7 @@ use super::target::{Stream, Target};
 /// The time between two bytes on a slow connection.
 const BYTE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The held connections, which are closed when this value is dropped.
+/// The idle and the slow connections. They are closed when this value is dropped.
 pub(crate) struct IdleConnections {
     _idle: Vec<Box<dyn Stream>>,
     slow: JoinHandle<()>,

@@ -15,10 +15,10 @@ pub(crate) struct RequestHeaders {
     /// The header block of the first request. It adds all headers but the method and the scheme to the
     /// peer's dynamic table.
     pub(crate) first: Vec<u8>,
-    /// The header block of all later requests. It refers to the entries of that table by index.
+    /// The header block of all later requests. It refers by index to the entries of the peer's dynamic table.
     pub(crate) later: Vec<u8>,
-    /// The space that the headers take in the peer's dynamic table. If that table is smaller, every
-    /// request uses `first`.
+    /// The space that the headers take in the peer's dynamic table. If the table is too small to hold them,
+    /// every request uses `first`.
     pub(crate) table_bytes: usize,
     /// All headers except the method, the scheme and the path.
     others: Vec<(&'static str, String)>,
@@ -57,7 +57,8 @@ impl RequestHeaders {
             first.push(0x40);
             literal(&mut first, name);
             literal(&mut first, value);
-            // The newest entry has index 62.
+            // HPACK gives index 62 to the newest entry of the dynamic table, and higher indexes to older
+            // entries.
             later.push(0x80 | (62 + others.len() - at) as u8);
             table_bytes += name.len() + value.len() + ENTRY_BYTES;
         }
@@ -94,10 +95,10 @@ fn literal(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
-/// The status in a block of response headers.
+/// The gRPC status that a block of response headers carries.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trailers {
-    /// `grpc-status`, if present and a number.
+    /// `grpc-status`, if it is present and is a number.
     pub(crate) status: Option<u32>,
     /// `grpc-message`, percent-decoded.
     pub(crate) message: String,
@@ -254,7 +255,7 @@ mod tests {
         assert_eq!(huffman(&url), "https://www.example.com");
     }
 
-    /// Codes of 10 to 14 bits, from the table of appendix B: `!#` and `|$^`, padded with ones.
+    /// Decodes `!#` and `|$^`, padded with one-bits. Their codes have 10 to 14 bits (RFC 7541, appendix B).
     #[test]
     fn the_longer_codes() {
         assert_eq!(huffman(&[0b1111_1110, 0b0011_1111, 0b1110_1011]), "!#");
@@ -301,7 +302,7 @@ mod tests {
         assert_eq!(headers.later, [0x83, 0x87, 0x80 | 66, 0x80 | 65, 0x80 | 64, 0x80 | 63, 0x80 | 62]);
     }
 
-    /// Lengths of several bytes must work, because signed tokens are long.
+    /// Signed tokens are long, so a string's length may take several bytes to encode.
     #[test]
     fn texts_of_all_lengths_are_read_back() {
         for length in [0, 126, 127, 128, 254, 255, 700, 20_000] {

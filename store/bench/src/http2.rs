@@ -83,7 +83,7 @@ struct Stream {
     started: Instant,
     /// The remaining send window, in bytes.
     window: i64,
-    /// The part of the request that waits for the window.
+    /// The part of the request that cannot be sent until the flow-control window opens.
     unsent: Vec<u8>,
     answered: bool,
     found: bool,
@@ -184,7 +184,7 @@ impl Http2 {
         self.start_stream(slot, started, request);
     }
 
-    /// Starts a call of another method than the connection's usual one.
+    /// Starts a call to the gRPC method at `path`, instead of the connection's usual method.
     pub(crate) fn start_elsewhere(&mut self, path: &str, slot: u32, started: Instant, request: &[u8]) {
         let block = self.headers.elsewhere(path);
         frame_header(

@@ -9,7 +9,7 @@ use super::args::Common;
 use super::run::Tally;
 use super::servers::Usage;
 
-/// For a run of reads: how many of the keys exist, and how many reads found one.
+/// For a benchmark of reads: how many of the keys exist, and how many reads found their key.
 pub(super) struct Hits {
     /// Keys of the key space that existed before the run.
     pub(super) keys: u64,

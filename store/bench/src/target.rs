@@ -28,7 +28,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
 /// Returns a target for each endpoint. If the client has a user, logs in first to get the token.
 ///
 /// # Errors
-/// The login is refused, or a file for TLS cannot be used.
+/// Fails if the login is refused, or if a TLS file cannot be used.
 pub(super) async fn targets(client: &Client, endpoints: &[Endpoint]) -> Result<Targets, ClientError> {
     let metadata = client.connect().await?.metadata();
     let target = |endpoint: &Endpoint| {

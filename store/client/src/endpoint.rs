@@ -16,7 +16,7 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Returns true if the connection needs TLS. The endpoint's scheme decides that. Without a scheme, the
-    /// result is `has_certificates`, which says whether the TLS flags ask for TLS.
+    /// result is `has_certificates`, which is true if the command-line flags ask for TLS.
     pub fn is_secure(&self, has_certificates: bool) -> bool {
         self.tls.unwrap_or(has_certificates)
     }
@@ -68,7 +68,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Endpoints, separated by commas. Empty ones, such as one after the last comma, are left out.
+/// A comma-separated list of endpoints. Empty items, such as the one after a trailing comma, are ignored.
 #[derive(Debug, Clone)]
 pub(crate) struct Endpoints(pub(crate) Vec<Endpoint>);
 

@@ -20,8 +20,8 @@ pub struct Reply<A> {
     pub answer: Result<A, ClientError>,
 }
 
-/// The result of asking one endpoint: the answer with its connection, or an error with a flag that is true if
-/// another endpoint may succeed.
+/// The result of asking one endpoint. A success has the connection and the answer. A failure has the error
+/// and a flag, which is true if another endpoint may succeed.
 type Attempt = Result<(Connection, Bytes), (ClientError, bool)>;
 
 impl Client {

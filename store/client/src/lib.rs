@@ -139,7 +139,7 @@ impl Connection {
         Ok(answer?.into_inner())
     }
 
-    /// Begins a call with one request that returns a stream.
+    /// Begins a call that sends one request and receives a stream of responses.
     pub async fn receive<Q: Rpc<ServerStreaming>>(
         &self,
         request: &Q,
@@ -300,8 +300,8 @@ impl Client {
         Ok(connection)
     }
 
-    /// Drops the connection to an endpoint, so that the next call connects and waits for the server's
-    /// greeting again.
+    /// Drops the connection to an endpoint. The next call then connects again, and waits for the server's
+    /// first HTTP/2 frame.
     fn disconnect(&self, endpoint: &Endpoint) {
         self.session().channels.retain(|(at, _)| at != endpoint);
     }

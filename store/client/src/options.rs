@@ -106,8 +106,8 @@ impl Options {
     fn credentials(&self) -> Result<Option<Credentials>, ClientError> {
         let user = self.user.as_ref().filter(|user| !user.0.is_empty() && self.auth_jwt_token.is_none());
         let Some(user) = user else { return Ok(None) };
-        // If a password is given separately, a colon in `--user` is part of the name. The exception is
-        // `--user NAME:PASSWORD` with `ETCDCTL_PASSWORD`: the flag overrides the variable.
+        // If a password is given separately, a colon in `--user` is part of the name. But if that password
+        // only comes from `ETCDCTL_PASSWORD`, the flag `--user NAME:PASSWORD` overrides it.
         let is_inherited = |variable, value: &Secret| std::env::var(variable).is_ok_and(|it| it == value.0);
         let has_own_password = self.password.as_ref().is_some_and(|password| {
             !is_inherited("ETCDCTL_PASSWORD", password) || is_inherited("ETCDCTL_USER", user)

@@ -1,5 +1,5 @@
-//! Plain calls over one connection, without login, failover or deadline. The type of a request determines its
-//! method.
+//! Plain calls over one connection, without login, failover or deadline. The type of a request determines
+//! which gRPC method is called.
 
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -36,10 +36,10 @@ where
         Raw { grpc: Grpc::new(service).max_decoding_message_size(usize::MAX), metadata: MetadataMap::new() }
     }
 
-    /// Returns a client whose calls have this metadata, too. An empty value is left out.
+    /// Returns a client that also sends this metadata with each call. An empty value is left out.
     ///
     /// # Panics
-    /// The name or the value is not valid in a header.
+    /// Panics if the name or the value is not valid in a header.
     pub fn with(&self, name: &'static str, value: &str) -> Self {
         let mut raw = self.clone();
         if !value.is_empty() {

@@ -1,5 +1,6 @@
-//! The flags of a command that talks to two clusters: each cluster has its own, such as `--from-user` and
-//! `--to-user`. If one is not given, the shared flag (`--user`) applies. The endpoints are always required.
+//! The flags of a command that talks to two clusters. Each cluster has its own flags, such as `--from-user`
+//! and `--to-user`. If such a flag is not given, the shared flag (`--user`) applies. The endpoints of both
+//! clusters are always required.
 
 use std::path::PathBuf;
 

@@ -65,7 +65,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ReadToEnd<S> {
 /// The type of the frame that ends an HTTP/2 connection.
 const GOAWAY: u8 = 7;
 
-/// A server's first bytes.
+/// What the first bytes from a server turn out to be.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Greeting {
     Http2,
@@ -92,7 +92,7 @@ impl Greeting {
     }
 }
 
-/// Returns the reason of a GOAWAY frame among the first frames.
+/// Looks for a GOAWAY frame among the first frames, and returns the reason that it gives.
 fn refusal(mut bytes: &[u8]) -> Option<String> {
     while let [a, b, c, kind, _, _, _, _, _, rest @ ..] = bytes {
         let length = u32::from_be_bytes([0, *a, *b, *c]) as usize;

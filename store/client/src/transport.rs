@@ -24,7 +24,7 @@ pub(crate) async fn connect(endpoint: &Endpoint, settings: &Settings) -> Result<
     connected.map_err(|why| format!("{endpoint}: {why}"))
 }
 
-/// Connects, and waits for the server's greeting.
+/// Connects, and waits for the server's first bytes (its `Greeting`), which show whether it speaks HTTP/2.
 async fn greeted(endpoint: &Endpoint, settings: &Settings, is_secure: bool) -> Result<Channel, String> {
     let tls = is_secure.then(|| settings.tls.client()).transpose().map_err(|error| error.to_string())?;
     let scheme = if is_secure { "https" } else { "http" };
@@ -37,16 +37,16 @@ async fn greeted(endpoint: &Endpoint, settings: &Settings, is_secure: bool) -> R
     let (report, greeting) = oneshot::channel();
     let mut report = Some(report);
     let endpoint = endpoint.clone();
-    // The connector is called again to reconnect. Only the first connection reports its greeting; later
-    // errors are reported by the calls themselves.
+    // The connector is called again for each reconnection. Only the first connection reports the server's
+    // first bytes (`Greeting`). Errors of later connections are reported by the calls that use them.
     let connector = tower::service_fn(move |_: Uri| {
         let (endpoint, tls, report) = (endpoint.clone(), tls.clone(), report.take());
         async move { Ok::<_, BoxError>(TokioIo::new(Greeted::new(dial(&endpoint, tls).await?, report))) }
     });
     let channel = transport.connect_with_connector(connector).await.map_err(|error| root_cause(&error))?;
     let Ok(greeting) = tokio::time::timeout(settings.deadline.left(), greeting).await else {
-        // No greeting in time: the server hangs. Return the channel anyway, and let the call
-        // report the timeout.
+        // The server has sent nothing before the deadline, so it hangs. Return the channel anyway, and let
+        // the call report the timeout.
         return Ok(channel);
     };
     match greeting.unwrap_or(Greeting::End(None)) {

@@ -1,4 +1,4 @@
-//! Rarely needed flags of etcdctl. A flag that has no effect here says so when it is used.
+//! Rarely needed flags of etcdctl. Using a flag that has no effect in Quorate prints a warning.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Other programs that a command runs.
+//! Helpers for commands that run other programs.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;

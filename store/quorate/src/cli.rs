@@ -148,7 +148,7 @@ fn without_shared_flags(command: clap::Command, note: Option<&'static str>) -> c
     }
 }
 
-/// Returns what to do instead of an unknown command, if it is one of etcdctl's.
+/// If the unknown command is one of etcdctl's, returns advice on what to use instead.
 fn instead(error: &clap::Error) -> Option<&'static str> {
     use clap::error::{ContextKind, ContextValue};
     if error.kind() != ErrorKind::InvalidSubcommand {

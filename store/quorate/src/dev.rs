@@ -237,7 +237,7 @@ impl Dev {
         variables
     }
 
-    /// Returns the text that is printed once all members serve.
+    /// Returns the text that is printed once all members are serving.
     fn text(&self, home: &Home, nodes: &[(Config, Node)], certificates: Option<&Certificates>) -> String {
         let rows: Vec<Row> = nodes
             .iter()
@@ -291,7 +291,7 @@ impl Dev {
     }
 }
 
-/// The line that announces one member.
+/// One member's row in the table that is printed at the start.
 struct Row {
     name: String,
     endpoint: String,

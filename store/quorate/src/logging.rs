@@ -27,13 +27,13 @@ mod rotation;
 /// The name of the threads that write the log.
 pub(crate) const THREAD_NAME: &str = "log";
 
-/// The outputs of this process.
+/// The log outputs of this process, each behind its own queue.
 static OUTPUTS: OnceLock<Vec<Queue>> = OnceLock::new();
 
 /// Sets up the log of this process. Call once.
 ///
 /// # Errors
-/// A file cannot be opened, or a thread cannot be started; the error says which.
+/// Fails if a file cannot be opened or a thread cannot be started. The error says which.
 pub(crate) fn start(level: LogLevel, format: LogFormat, targets: &[LogTarget]) -> Result<(), String> {
     let level = match level {
         LogLevel::Debug => LevelFilter::DEBUG,

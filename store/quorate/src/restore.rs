@@ -6,8 +6,10 @@ use quorate_server::{Revisions, Snapshot};
 
 use crate::flags::{self, FlagError, Parsed};
 
+/// Runs `quorate snapshot restore`.
+///
 /// # Errors
-/// A problem with the file, the flags or the directory.
+/// Fails if the snapshot file, the flags or the data directory cannot be used.
 pub(crate) fn run(restore: &Restore) -> Result<(), String> {
     let name = &restore.name;
     let data_dir = restore.data_dir.clone().unwrap_or_else(|| format!("{name}.etcd"));

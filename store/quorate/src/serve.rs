@@ -100,7 +100,7 @@ fn run(serve: Serve) -> u8 {
     }
 }
 
-/// Waits until the member serves. Returns a reason to exit if one arrives before that.
+/// Waits until the member is ready to serve clients. If a reason to exit arrives first, returns that reason.
 fn until_ready(node: &Node, endings: &ExitReasons) -> Option<End> {
     loop {
         if node.wait_ready(READY_POLL) {

@@ -1,7 +1,8 @@
-//! The binary starts. All other tests with processes are in `proof/e2e`.
+//! Tests that the binary starts. All other tests with processes are in `proof/e2e`.
 //!
-//! Cargo builds a binary only for the integration tests of its own package. So this test also makes
-//! `cargo test --workspace` build the `quorate` that the tests of `compute/` and `web/` run.
+//! Cargo builds a binary only for the integration tests of its own package. So this test has a second
+//! purpose: it makes `cargo test --workspace` build the `quorate` binary, which the tests of `compute/` and
+//! `web/` need.
 
 use std::process::Command;
 

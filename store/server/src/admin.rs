@@ -32,7 +32,8 @@ use quorate_etcd_host::grpc::guards::is_forced;
 use quorate_s3_host::S3Service;
 use status::ProgressStream;
 
-/// How long a listing waits for one bucket's information. `INFO_WINDOW` buckets are asked at a time.
+/// How long a listing of buckets waits for the information about one bucket. The listing queries
+/// `INFO_WINDOW` buckets at a time.
 const INFO_TIMEOUT: Duration = Duration::from_secs(3);
 const INFO_WINDOW: usize = 64;
 
@@ -115,7 +116,7 @@ pub(super) fn object_store(caller: &Caller<'_>) -> Result<Arc<S3Service>, ApiErr
     service.downcast().map_err(|_| ApiError::Stopped)
 }
 
-/// [Runs](Caller::run_in) work in the object store's runtime.
+/// [Runs](Caller::run_in) `work` in the object store's runtime.
 pub(super) async fn in_object_store<F>(
     caller: &Caller<'_>,
     work: impl FnOnce(Arc<S3Service>) -> F,

@@ -1,8 +1,8 @@
 //! The gRPC service `Backups`, through which `quorate backup` and `quorate restore` reach every kind of
 //! group.
 //!
-//! Members keep no state of a backup or restore in memory: state that must outlast a call is stored in the
-//! group that it concerns. So a client can continue at another member.
+//! Members keep no state of a backup or restore in memory. Any state that must outlast a call is stored in
+//! the group that is being saved or restored. So a client can continue at another member.
 
 mod blobs;
 mod buckets;
@@ -34,9 +34,9 @@ struct Backups {
     keyspace: Arc<KeyspaceReplica>,
 }
 
-/// Returns how a group is saved, or `None` if its data are saved with other groups. Neither this match nor
-/// the client's matches on the result have a catch-all, so a kind that cannot be saved and restored does not
-/// compile.
+/// Returns how a group is described in a backup, or `None` if its data are saved with other groups. The
+/// `match` below has no catch-all arm, and neither has the client's code that handles the result. So adding a
+/// kind without support for backup and restore is a compile error.
 #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 fn saved_kind(kind: GroupKind, settings: GroupSettings) -> Option<pb::saved_group::Kind> {
     use pb::saved_group::Kind;
@@ -69,8 +69,8 @@ fn plan(directory: &Directory, authentication: bool) -> pb::BackupPlanResponse {
     pb::BackupPlanResponse { settings: Some(settings), groups: groups.collect() }
 }
 
-/// Refuses a call if the cluster's level is below 6, which backups need. Waits briefly first, because a new
-/// cluster reaches that level only shortly after its start.
+/// Refuses a call if the cluster's level is below 6, because backups need level 6. Waits briefly before it
+/// refuses, because a new cluster takes a moment to reach that level.
 async fn check_level(caller: &Caller<'_>) -> Result<(), ApiError> {
     let of_level_6 = Command::Keyspace(DirectoryChange::DefaultReplicas(0));
     caller.as_node().cluster.wait_for_level(&of_level_6).await.then_some(()).ok_or(ApiError::NeedsLevel6)
@@ -119,7 +119,8 @@ impl pb::backups_server::Backups for Backups {
             caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
             caller.await_closing().await;
         }
-        // Never lower the number of replicas of existing groups: only `quorate replicas` guards that change.
+        // Never lower the number of replicas of existing groups here: only `quorate replicas` checks that
+        // doing so is safe.
         let is_safe = directory.is_empty() || replicas >= directory.default_replicas();
         if replicas > 0 && directory.chosen_replicas().is_none() && is_safe {
             let change = Command::Keyspace(DirectoryChange::DefaultReplicas(replicas));

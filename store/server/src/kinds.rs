@@ -30,7 +30,7 @@ impl Node {
     /// needs a majority.
     ///
     /// # Errors
-    /// See [`StartError`]. A failed start loses no data on disk.
+    /// Fails for any of the reasons in [`StartError`]. A failed start loses no data on disk.
     pub fn start(config: Config) -> Result<Node, StartError> {
         Node::start_with(config, service_of)
     }

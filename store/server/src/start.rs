@@ -1,10 +1,16 @@
 //! Starts and stops a member.
 //!
-//! A start has these steps: the configuration is checked; [`bootstrap`] finds the member's identity;
-//! [`ports`] are bound; [`data_dir`] opens the log and the states; [`assembly`] puts everything together and
-//! starts the threads; [`replica_manager`] starts and stops the other groups while the member runs. The steps
-//! that can refuse the start come before the member's replicas run and before it accepts connections from
-//! peers.
+//! A start has these steps:
+//!
+//! 1. The configuration is checked.
+//! 2. [`bootstrap`] finds the member's identity.
+//! 3. [`ports`] binds the ports.
+//! 4. [`data_dir`] opens the log and the states.
+//! 5. [`assembly`] puts everything together and starts the threads.
+//! 6. While the member runs, [`replica_manager`] starts and stops the replicas of all groups but the first.
+//!
+//! The steps that can refuse the start come before the member's replicas run and before it accepts
+//! connections from peers.
 
 mod assembly;
 mod bootstrap;

@@ -83,7 +83,7 @@ fn only_the_first_block_is_spelled_out() {
     let lens: Vec<usize> =
         frames(&http2.out).iter().filter(|frame| frame.0 == HEADERS).map(|f| f.3).collect();
     assert_eq!(lens, [http2.headers.first.len(), 6]);
-    // A peer without a dynamic table gets literal headers in every block.
+    // If the peer has no dynamic HPACK table, every header block is sent with literal headers.
     let mut http2 = connection();
     give(&mut http2, &frame(SETTINGS, 0, 0, &[0, 1, 0, 0, 0, 0]));
     http2.out.clear();
@@ -111,7 +111,7 @@ fn a_large_request_waits_for_both_windows() {
     assert_eq!(sent(&mut http2), (0, false), "the connection's window is still closed");
     give(&mut http2, &frame(WINDOW_UPDATE, 0, 0, &10_000u32.to_be_bytes()));
     assert_eq!(sent(&mut http2), (10_000, false));
-    // A second request may not overtake data that waits for the connection's window.
+    // A second request must not overtake data that is waiting for the connection's flow-control window.
     http2.start(1, Instant::now(), b"small");
     assert_eq!(sent(&mut http2), (0, false));
     give(&mut http2, &frame(WINDOW_UPDATE, 0, 0, &100_000u32.to_be_bytes()));

@@ -1,4 +1,5 @@
-//! `quorate auth`: turns authentication on and off, and closes the keyspaces without users of their own.
+//! `quorate auth`: turns authentication on and off. It also closes those keyspaces that have no users of
+//! their own, so that they require the cluster's users.
 
 use quorate_api::proto::{etcdserverpb as pb, quorate};
 use quorate_client::ClientError;
@@ -104,7 +105,7 @@ pub(super) async fn is_enabled(context: &Context) -> Result<bool, ClientError> {
     Ok(context.client.read(&pb::AuthStatusRequest {}).await?.enabled)
 }
 
-/// Gives the user root the role root, which is created if it does not exist.
+/// Grants the role `root` to the user `root`. Creates the role if it does not exist.
 async fn make_root(context: &Context) -> Result<(), ClientError> {
     let root = || "root".to_owned();
     match context.client.write(&pb::AuthRoleAddRequest { name: root() }).await {

@@ -1,5 +1,5 @@
-//! Results in the formats json, fields and protobuf of `--write-out`. Each command writes its own text for
-//! `simple`.
+//! Prints results in the formats `json`, `fields` and `protobuf` of `--write-out`. Each command writes its
+//! own text for the format `simple`.
 
 use prost::Message;
 use quorate_api::proto::etcdserverpb as pb;
@@ -27,7 +27,7 @@ impl Printable for Value {
     }
 }
 
-/// JSON, with a separate text for the format `fields`.
+/// A JSON value, with a separate text that is printed in the output format `fields`.
 impl Printable for (Value, String) {
     fn json(&self) -> Value {
         self.0.clone()
@@ -38,7 +38,7 @@ impl Printable for (Value, String) {
     }
 }
 
-/// A message with its JSON.
+/// An API message with its JSON form.
 impl<M: Message> Printable for (&M, Value) {
     fn json(&self) -> Value {
         self.1.clone()
@@ -49,7 +49,7 @@ impl<M: Message> Printable for (&M, Value) {
     }
 }
 
-/// A message with its JSON, and a separate text for the format `fields`.
+/// An API message with its JSON form, and a separate text that is printed in the output format `fields`.
 impl<M: Message> Printable for (M, Value, String) {
     fn json(&self) -> Value {
         self.1.clone()

@@ -86,7 +86,7 @@ impl Backup {
     }
 }
 
-/// A keyspace or bucket of a backup. Its `Display` is its name in messages.
+/// A keyspace or bucket in a backup. Its `Display` implementation gives the name that messages use.
 #[derive(Clone, Copy)]
 struct Group<'a> {
     name: &'a str,

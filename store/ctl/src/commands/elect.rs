@@ -60,7 +60,7 @@ fn show(context: &Context, leader: &pb::RangeResponse) -> Result<(), ClientError
     context.output.show(leader, text)
 }
 
-/// Prints the leader, the values that it proclaims later, and its successors.
+/// Prints the current leader's key and value, and prints again whenever the value or the leader changes.
 async fn observe(context: &Context, name: &str) -> Result<(), ClientError> {
     let client = &context.client.without_end();
     let oldest = session::oldest(name);

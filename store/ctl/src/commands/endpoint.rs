@@ -46,7 +46,8 @@ impl Status {
         if self.groups {
             return cluster::show_groups(context).await;
         }
-        // Assess the cluster concurrently: a hanging endpoint would otherwise use up the command's timeout.
+        // Assess the cluster while the endpoints are being asked. If the assessment came afterwards, a
+        // hanging endpoint would already have used up the command's timeout.
         let client = targets(context, !context.has_endpoints).await?;
         let show = async {
             let (replies, names) = statuses_and_names(context, &client).await;
@@ -179,7 +180,8 @@ fn row(endpoint: &str, status: &pb::StatusResponse, names: &Names) -> Vec<String
     ]
 }
 
-/// Formats a row as etcdctl's line, which has two columns for the role and none for Quorate's own fields.
+/// Formats a row as etcdctl prints it: the role becomes two columns (is leader, is learner), and Quorate's
+/// own fields are left out.
 fn etcdctls_line(row: &[String]) -> String {
     let mut row = row.to_vec();
     row.drain(8..10);

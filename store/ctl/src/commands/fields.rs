@@ -184,8 +184,8 @@ pub(super) fn health(endpoint: &str, took: &str, error: &str) -> String {
     out
 }
 
-/// Converts a result's JSON to the format `fields`, for commands that lack this format in etcdctl. Objects in
-/// lists are separated by blank lines.
+/// Converts a result's JSON to the format `fields`. This is for commands for which etcdctl does not define
+/// that format. Objects in lists are separated by blank lines.
 pub(super) fn of(json: &Value) -> String {
     let mut out = String::new();
     append(&mut out, "", json);

@@ -59,7 +59,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between progress lines if there is no terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The delay before a lost server is tried again.
+/// The delay before an unreachable server is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// `--switch` closes the source to writes only when the target lags by at most this many revisions.
@@ -209,14 +209,14 @@ impl Following {
         }
     }
 
-    /// Compacts the target as far as the source is compacted. Errors are ignored: the copying reports a lost
-    /// server, and the next call of this function tries again.
+    /// Compacts the target as far as the source is compacted. Errors are ignored: the code that copies
+    /// revisions reports an unreachable server, and the next call of this function tries again.
     async fn compact(&self, applied: i64) {
         let _ = self.compaction.follow(&self.source, &self.target, applied).await;
     }
 
-    /// Ends the command early. Returns `result`, or success if the clients have already moved. If their move
-    /// is in progress, the source is reopened for writes, and the clients stay there.
+    /// Ends the command early. Returns `result`, or success if the clients have already switched to the
+    /// target. If the switch is in progress, the source is reopened for writes, and the clients stay there.
     async fn break_off(&self, result: Result<(), ClientError>) -> Result<(), ClientError> {
         match self.moving.replace(Move::NotBegun) {
             Move::NotBegun => result,
@@ -238,9 +238,9 @@ impl Following {
         let ended = self.copy(&mut copier, &mut changes).await;
         reading.abort();
         match (copier.end().await, ended) {
-            // Moving the clients has failed, and so has the copier. Print the copier's error, and
-            // return that of the move, which is not retried: the clients are still at the source,
-            // and the operator decides.
+            // Both the clients' switch to the target and the copier have failed. Print the copier's error,
+            // and return the switch's error. The switch is not retried: the clients are still at the source,
+            // and the operator decides what to do.
             (Err(cause), Err(error @ ClientError::Explained(..))) => {
                 say(&cause.to_string());
                 Err(error)
@@ -259,8 +259,8 @@ impl Following {
                 change = changes.recv() => copier.copy(next(change)?).await?,
                 _ = check.tick() => {
                     copier.check()?;
-                    // Ignore an error here: if the source is lost, the task that reads its
-                    // changes reports that.
+                    // Ignore an error here: if the source is unreachable, the task that reads the source's
+                    // changes reports the error.
                     let Ok(newest) = revision(&self.source).await else { continue };
                     self.compact(copier.applied()).await;
                     let behind = newest - copier.applied();
@@ -311,7 +311,8 @@ async fn read(source: Client, start_revision: i64, changes_to: mpsc::Sender<Resu
     }
 }
 
-/// The progress display: one line on a terminal, and elsewhere an occasional line while the target is behind.
+/// The progress display. On a terminal it is a single line. Otherwise it prints an occasional line while the
+/// target is behind.
 struct Progress {
     shown: Instant,
     revision: i64,

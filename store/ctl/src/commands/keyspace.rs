@@ -12,7 +12,7 @@ use super::names::{MemberArgument, Names};
 use super::output::{size, with_commas};
 use super::{Context, Force, access, incomplete, load};
 
-/// The interval between checks whether a keyspace has moved.
+/// How often the command checks whether a keyspace has finished moving.
 const MOVE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Create, list and delete keyspaces: etcds of their own in one cluster
@@ -190,8 +190,8 @@ pub(super) async fn list(context: &Context) -> Result<Vec<pb::Keyspace>, ClientE
     Ok(context.client.read(&pb::KeyspaceListRequest {}).await?.keyspaces)
 }
 
-/// Lists the transactions in doubt. It asks every member, because a member knows only the transactions of the
-/// keyspaces of which it has a replica.
+/// Lists the transactions that wait for a decision. Asks every member, because a member knows only the
+/// transactions of its own replicas.
 async fn in_doubt(context: &Context) -> Result<(), ClientError> {
     let members = targets(context, true).await?;
     let mut waiting: Vec<pb::TransactionInDoubt> = Vec::new();

@@ -88,7 +88,7 @@ pub(super) async fn revoke(client: &Client, id: i64) -> Result<pb::LeaseRevokeRe
     client.write(&pb::LeaseRevokeRequest { id }).await
 }
 
-/// Renews a lease once. The time to live is 0 if there is no such lease.
+/// Renews a lease once. If there is no such lease, the response has a time to live of 0.
 pub(super) async fn renew(client: &Client, id: i64) -> Result<pb::LeaseKeepAliveResponse, ClientError> {
     client.read(&pb::LeaseKeepAliveRequest { id }).await
 }

@@ -1,4 +1,5 @@
-//! Sends a snapshot to a keyspace that has never been written: from a file, or streamed from another cluster.
+//! Sends a snapshot to a keyspace that has never been written to. The snapshot is read from a file, or
+//! streamed from another cluster.
 
 use std::fs::File;
 use std::io::{IsTerminal, Read};

@@ -66,8 +66,8 @@ impl Lock {
     }
 }
 
-/// Runs a command until it exits. Signals are ignored here and left to the command, because a terminal sends
-/// them to both processes.
+/// Runs a command until it exits. This process ignores interrupts meanwhile, and lets the command handle
+/// them: a terminal sends its signals to both processes.
 async fn execute(mut command: Command, session: &mut Session) -> Result<(), ClientError> {
     let what = command.get_program().display().to_string();
     let mut running = tokio::task::spawn_blocking(move || command.status());

@@ -122,7 +122,7 @@ async fn list(context: &Context, linearizable: bool) -> Result<(), ClientError> 
     context.output.show_rows(&self::answer(answer.header, answer.members), &columns, &rows, with_commas)
 }
 
-/// Builds the answer to any request about members except an addition.
+/// Builds the printable answer for any member command except `member add`.
 fn answer(header: Option<pb::ResponseHeader>, members: Vec<pb::Member>) -> impl Printable {
     let (json, fields) = (json::members(header.as_ref(), None, &members), fields::members(header, &members));
     (pb::MemberListResponse { header, members }, json, fields)

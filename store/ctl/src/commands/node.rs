@@ -105,7 +105,7 @@ async fn set(
     context.client.write(&request).await?.node.ok_or_else(|| incomplete("node"))
 }
 
-/// Waits until all replicas and blocks have left a member. That takes longer the more data the member has, so
+/// Waits until all replicas and blocks have left a member. The time needed grows with the member's data, so
 /// without `--command-timeout` this function gives up only if the move stalls.
 async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, ClientError> {
     let context = &context.without_end();
@@ -184,7 +184,7 @@ async fn show(context: &Context) -> Result<(), ClientError> {
         json
     };
     let json = json!({ "nodes": Vec::from_iter(nodes.iter().map(json)) });
-    // Scripts read the format `simple`, so it keeps the seven columns of earlier releases.
+    // Scripts parse the `simple` format, so that format keeps the seven columns of earlier releases.
     context.output.show_rows(&json, &columns, &rows, |row| with_commas(&row[..7]))
 }
 

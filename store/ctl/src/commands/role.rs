@@ -1,4 +1,4 @@
-//! `quorate role`: roles, and the ranges of keys that they permit to read and write.
+//! `quorate role`: manages roles, and the key ranges that each role may read and write.
 
 use std::fmt::Write;
 

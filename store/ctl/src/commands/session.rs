@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 
 use super::{end_of_prefix, lease};
 
-/// Pause before a renewal that failed is tried again.
+/// The pause before a failed lease renewal is retried.
 const PAUSE: Duration = Duration::from_millis(300);
 
 /// A lease that is renewed in the background.
@@ -124,7 +124,8 @@ impl Candidate<'_> {
         }
     }
 
-    /// Returns the transaction that creates the candidate's key and reads the oldest candidate.
+    /// Returns the transaction that creates this candidate's key, and reads the key of the oldest candidate
+    /// for the lock.
     fn entry(&self, key: &Bytes) -> pb::TxnRequest {
         let is_new = pb::Compare {
             target: CompareTarget::Create as i32,
@@ -159,7 +160,8 @@ impl Candidate<'_> {
     }
 }
 
-/// Returns the request that reads the candidate with the smallest create revision.
+/// Returns a request for the oldest key that competes for the lock `name`: the key with the smallest create
+/// revision.
 pub(super) fn oldest(name: &str) -> pb::RangeRequest {
     let prefix = format!("{name}/");
     pb::RangeRequest {

@@ -46,7 +46,8 @@ enum Action {
     Restore(Restore),
 }
 
-/// Longest wait for the next part. The whole transfer may take any time, unless `--command-timeout` is given.
+/// The longest wait for the next chunk of the snapshot. The whole transfer may take any time, unless
+/// `--command-timeout` is given.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest wait for the lists of buckets and keyspaces, which are needed only for a warning.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -79,8 +80,8 @@ impl Snapshot {
     }
 }
 
-/// Warns of the data that the snapshot leaves out: buckets, access keys and other keyspaces. A list that the
-/// server cannot provide, for example because it is an etcd or has no majority, counts as empty.
+/// Warns about the data that the snapshot leaves out: buckets, access keys and other keyspaces. If the server
+/// cannot list one of these, for example because it is an etcd or has no majority, that list counts as empty.
 async fn warn_of_the_rest(connection: &Connection) {
     if connection.metadata().iter().any(|(name, value)| *name == "quorate-keyspace" && value != "default") {
         return eprintln!(
@@ -144,7 +145,7 @@ async fn save(connection: &Connection, path: &Path) -> Result<u64, ClientError> 
     Ok(written)
 }
 
-/// Waits for the next part.
+/// Waits for the next chunk of the snapshot, for at most `PART_TIMEOUT`.
 async fn in_time<T>(part: impl Future<Output = T>) -> Result<T, ClientError> {
     tokio::time::timeout(PART_TIMEOUT, part).await.map_err(|_| late(PART_TIMEOUT, "has not gone on"))
 }

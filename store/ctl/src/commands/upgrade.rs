@@ -35,8 +35,8 @@ impl Upgrade {
     }
 }
 
-/// Keeps the cluster at its level. This uses etcd's downgrade request, so etcd's clients see a downgrade in
-/// progress.
+/// Keeps the cluster at its current level. This uses etcd's downgrade request, so etcd's clients see a
+/// downgrade in progress.
 async fn hold(context: &Context) -> Result<(), ClientError> {
     let status = context.client.read(&pb::StatusRequest {}).await?;
     let numbers: Vec<u64> = status.version.split('.').map_while(|part| part.parse().ok()).collect();

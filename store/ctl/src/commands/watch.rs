@@ -68,8 +68,8 @@ impl Watch {
         Keys { key, range_end, prefix: self.prefix, from_key: self.from_key }
     }
 
-    /// Watches the keys and prints their events. Whenever `progress` is notified, the server is asked for its
-    /// progress.
+    /// Watches the keys and prints their events. Whenever `progress` is notified, asks the server for a
+    /// progress notification.
     async fn follow(&self, context: &Context, progress: Arc<Notify>) -> Result<(), ClientError> {
         let keys = self.keys();
         let (key, range_end) = keys.interval();
@@ -96,8 +96,8 @@ fn kind(event: &Event) -> &'static str {
     if event.r#type == EventType::Delete as i32 { "DELETE" } else { "PUT" }
 }
 
-/// Formats events as etcdctl does: the kind on a line, then the previous record if requested, then the
-/// record.
+/// Formats events as etcdctl does: a line with the event's type, then the key's previous record if it was
+/// requested, then the new record.
 fn text(response: &WatchResponse, output: Output) -> Vec<u8> {
     if response.events.is_empty() {
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
@@ -114,8 +114,8 @@ fn text(response: &WatchResponse, output: Output) -> Vec<u8> {
     out
 }
 
-/// Runs a command for an event, which is passed in environment variables. As in etcdctl, the event's type,
-/// key and value are quoted strings.
+/// Runs a command for an event. The event is passed in environment variables. As in etcdctl, its type, key
+/// and value are quoted strings.
 fn execute(
     program: &OsString,
     arguments: &[OsString],

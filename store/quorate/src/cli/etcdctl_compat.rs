@@ -12,8 +12,8 @@ use std::ffi::{OsStr, OsString};
 use clap::{ArgAction, Command};
 use quorate_client::truth;
 
-/// Adapts clap's `command` and the command line to the forms in this module's table. Returns both, ready for
-/// parsing.
+/// Adapts clap's `command` and the command line, so that clap accepts the etcdctl syntax that this module's
+/// documentation lists. Returns both, ready for parsing.
 pub(super) fn apply(command: Command, line: Vec<OsString>) -> (Command, Vec<OsString>) {
     let mut flags = Flags::default();
     flags.collect(&command);
@@ -60,8 +60,8 @@ impl Flags {
         command.get_subcommands().for_each(|command| self.collect(command));
     }
 
-    /// Translates the line up to `--`. Also returns the flags that it turns off, whose environment variables
-    /// must be ignored.
+    /// Translates the command line, up to `--`, into the form that clap accepts. Also returns the flags that
+    /// the line turns off. The environment variables of those flags must be ignored.
     fn translate(&self, line: Vec<OsString>) -> (Vec<OsString>, BTreeSet<String>) {
         let (mut out, mut off) = (Vec::new(), BTreeSet::new());
         let mut rest = line.into_iter().peekable();
@@ -125,8 +125,8 @@ mod tests {
         assert_eq!(translated("x get --prefix=maybe").0, "x get --prefix=maybe");
     }
 
-    /// A shared flag with an empty value is dropped. An empty positional argument, such as the value
-    /// of a `put`, is kept.
+    /// A flag that all commands share is dropped if its value is empty. An empty positional argument, such as
+    /// the value of a `put`, is kept.
     #[test]
     fn empty_values_are_left_out_where_all_commands_have_the_flag() {
         assert_eq!(translated("x --cacert= get  --user  --prefix").0, "x get  --prefix");

@@ -20,8 +20,10 @@ pub(super) struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
+    /// Starts a member for each of `configs`.
+    ///
     /// # Errors
-    /// A member does not start; the error says why. No member is left running then.
+    /// Fails if a member does not start; the error says why. No member is left running then.
     pub(super) fn start(
         home: &'a Home,
         endings: &'a ExitReasons,

@@ -1,7 +1,7 @@
-//! `quorate dev -- COMMAND`: a cluster for as long as a command runs, such as a test suite.
+//! `quorate dev -- COMMAND`: runs a cluster for the duration of a command, such as a test suite.
 //!
 //! The command finds the cluster through etcdctl's environment variables, and this binary's folder is added
-//! to its `PATH`. The command's exit code becomes that of `quorate dev`.
+//! to its `PATH`. `quorate dev` exits with the command's exit code.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::cluster::Cluster;
 use crate::ending::End;
 
-/// Interval between checks whether the command has ended.
+/// How often to check whether the command has ended.
 const POLL: Duration = Duration::from_millis(20);
 /// How long a command may take to end after a signal.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,8 +57,8 @@ pub(super) fn run(words: &[OsString], variables: Variables, cluster: &mut Cluste
     }
 }
 
-/// Sends a command SIGTERM, and kills it if it does not exit in time. Returns its exit code. If the user
-/// pressed Ctrl-C, the command gets two signals, because the terminal has already sent it SIGINT.
+/// Sends SIGTERM to a command, and kills the command if it does not exit in time. Returns its exit code. If
+/// the user pressed Ctrl-C, the command gets two signals, because the terminal has already sent it SIGINT.
 fn stop(child: &mut Child) -> u8 {
     let _ = kill_process(Pid::from_child(child), Signal::TERM);
     let begun = Instant::now();

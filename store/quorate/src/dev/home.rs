@@ -11,8 +11,10 @@ pub(super) enum Home {
 }
 
 impl Home {
+    /// Uses the given directory, or else creates a temporary one.
+    ///
     /// # Errors
-    /// A temporary directory cannot be created; the error says what to do.
+    /// Fails if the temporary directory cannot be created. The error says what to do.
     pub(super) fn new(given: Option<&PathBuf>) -> Result<Home, String> {
         let temporary = || tempfile::Builder::new().prefix("quorate-dev-").tempdir().map(Home::Temporary);
         let home = given.map_or_else(temporary, |path| Ok(Home::Given(path.clone())));
@@ -37,8 +39,8 @@ impl Home {
     /// Returns the indexes of the members whose data is here. The list is empty for a new cluster.
     ///
     /// # Errors
-    /// `asked`, the value of `--nodes`, differs from the size of the existing cluster, including removed
-    /// members.
+    /// Fails if `asked` (the value of `--nodes`) differs from the size of the existing cluster. That size
+    /// includes removed members.
     pub(super) fn nodes(&self, asked: Option<u16>) -> Result<Vec<u16>, String> {
         let is_there = |at: &u16| self.path().join(name(*at)).join("wal").exists();
         let found: Vec<u16> = (0..super::MAX_NODES).filter(is_there).collect();

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::table::{ALIASES, Effect, FLAGS, Flag, Kind};
 
-/// All flags with an effect, by subject.
+/// The names of all flags that have an effect, grouped by subject.
 const SECTIONS: [(&str, &[&str]); 12] = [
     ("Member", &["name", "config-file", "data-dir", "wal-dir"]),
     (

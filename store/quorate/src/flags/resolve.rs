@@ -194,8 +194,8 @@ impl Values {
     }
 
     /// Returns the peer URLs to advertise. If this member listens on all addresses, others cannot reach it at
-    /// the default URL, so the machine's own address is used. `listed` has the members of
-    /// `--initial-cluster`.
+    /// the default URL, so the machine's own address replaces that default. `listed` holds the members that
+    /// `--initial-cluster` names.
     fn advertise_peer_urls(&self, listed: Option<&[(String, Vec<Url>)]>) -> Result<Vec<Url>, FlagError> {
         let urls = self.urls("initial-advertise-peer-urls")?;
         let listening = self.urls("listen-peer-urls")?;

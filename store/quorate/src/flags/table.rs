@@ -15,9 +15,9 @@ pub(super) enum Kind {
     Number,
     /// An integer.
     Signed,
-    /// `5s`, `1h30m`.
+    /// A duration, such as `5s` or `1h30m`.
     Duration,
-    /// `http://host:port,...`.
+    /// A comma-separated list of URLs: `http://host:port,...`.
     Urls,
     OneOf(&'static [&'static str]),
 }
@@ -401,7 +401,7 @@ pub(super) const FLAGS: &[Flag] = &[
     none("proxy-read-timeout", Number, "0"),
     none("discovery-proxy", Text, ""),
     none("discovery-fallback", Text, "proxy"),
-    // Flags that are unsafe to ignore: this server has no discovery.
+    // Flags that are unsafe to ignore: this server does not implement etcd's cluster discovery.
     refused("discovery", Text, "", DISCOVERY),
     refused("discovery-srv", Text, "", DISCOVERY),
     refused("discovery-srv-name", Text, "", DISCOVERY),

@@ -344,7 +344,8 @@ fn members_that_differ_are_looked_for() {
     assert_eq!(flags("--feature-gates=InitialCorruptCheck=true"), (0, true));
 }
 
-/// The flags that kubeadm writes for etcd are accepted. Those for certificates are left out here.
+/// Tests that the flags with which kubeadm starts etcd are accepted. The flags for certificates are left out
+/// here.
 #[test]
 fn kubeadms_flags_without_tls() {
     let line = "--advertise-client-urls=http://10.0.0.2:2379 --data-dir=/var/lib/etcd \

@@ -32,8 +32,10 @@ struct Counts {
 }
 
 impl Queue {
+    /// Starts a thread that writes queued lines to `output`, and returns the queue.
+    ///
     /// # Errors
-    /// The writer thread cannot be started.
+    /// Fails if the thread cannot be started.
     pub(super) fn start(output: impl Write + Send + 'static) -> io::Result<Queue> {
         let (lines, waiting) = sync_channel(CAPACITY);
         let counts = Arc::new(Counts::default());
@@ -90,7 +92,7 @@ fn write(mut output: impl Write, waiting: &Receiver<Vec<u8>>, counts: &Counts) {
     }
 }
 
-/// Each write is one line.
+/// Each call of `write` must pass exactly one log line.
 impl Write for Queue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.push(line.to_vec());

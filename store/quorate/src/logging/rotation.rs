@@ -24,8 +24,10 @@ pub(super) struct Rotating {
 }
 
 impl Rotating {
+    /// Opens the log file at `path` for appending.
+    ///
     /// # Errors
-    /// The file cannot be opened.
+    /// Fails if the file cannot be opened.
     pub(super) fn open(path: &Path, rotation: Rotation) -> io::Result<Rotating> {
         let file = append(path)?;
         let bytes = file.metadata()?.len();
@@ -47,7 +49,7 @@ impl Rotating {
         self.remove_old()
     }
 
-    /// Returns the text before and after the time in the names of rotated files.
+    /// Returns the prefix and the suffix that surround the timestamp in the name of a rotated file.
     fn name(&self) -> (String, String) {
         let text = |part: Option<&std::ffi::OsStr>| part.unwrap_or_default().to_string_lossy().into_owned();
         let suffix = self.path.extension().map(|extension| format!(".{}", extension.to_string_lossy()));
@@ -83,7 +85,7 @@ fn append(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).open(path)
 }
 
-/// Returns true if the text has the form of the time in a rotated file's name.
+/// Returns true if the text has the format of the timestamp in a rotated file's name.
 fn is_time(text: &str) -> bool {
     let is_fitting =
         |(byte, pattern): (u8, u8)| if pattern == b'0' { byte.is_ascii_digit() } else { byte == pattern };

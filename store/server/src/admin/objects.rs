@@ -82,7 +82,7 @@ async fn read(
     if !etag.is_empty() && etag != object.summary.etag {
         return Err(Status::failed_precondition("quorate: the object was replaced while it was read"));
     }
-    // Reserve twice the size: for the answer, and for the blocks that it is copied from.
+    // Reserve twice the size: once for the answer, and once for the blocks that it is copied from.
     let _lease = lease(&memory, 2 * READ_BYTES.min(object.summary.size)).await?;
     let mut download = bucket.download(&object.content, offset..offset.saturating_add(READ_BYTES));
     let mut data = Vec::new();
@@ -175,7 +175,7 @@ impl pb::objects_server::Objects for Objects {
 
     async fn object_put(&self, request: Request<Parts>) -> Result<Response<Self::ObjectPutStream>, Status> {
         let (caller, parts) = self.0.admit_stream(request)?;
-        // For a stream of requests, admission leaves the permission check to the handler.
+        // Admission does not check permissions for a client-streaming call, so the handler must.
         caller.as_node().users().check(caller.principal()?, Auth::check_root)?;
         let memory = caller.as_node().node.memory.clone();
         let etag = in_object_store(&caller, |store| put(store, memory, parts)).await??;

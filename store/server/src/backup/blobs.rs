@@ -74,7 +74,8 @@ pub fn restore(
     ReceiverStream::new(stream)
 }
 
-/// Stores a blob. It is committed only if all its bytes arrive, so a client can abandon it until then.
+/// Stores a blob. The blob is committed only once all its bytes have arrived. Until then the client can
+/// abandon the upload.
 async fn upload(
     store: &S3Service,
     mut parts: Streaming<pb::BlobRestoreRequest>,

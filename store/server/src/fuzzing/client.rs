@@ -70,7 +70,7 @@ pub fn run(data: &[u8]) {
     server.runtime.block_on(async {
         let (client, connection) = tokio::io::duplex(data.len().max(1 << 16));
         let talk = async { tokio::join!(server.serve(connection), server.send(client, data)) };
-        // Errors mean that the connection has ended.
+        // An I/O error only means that the connection has ended, so it is ignored.
         let _ = timeout(END_TIMEOUT, talk).await.expect("a connection ends with its client");
         server.worker().batch.lock().sweep(Instant::now());
     });

@@ -23,7 +23,7 @@ pub fn run(data: &[u8]) {
     };
 }
 
-/// Feeds events to member 1 of three, until the input ends or the core reports itself broken.
+/// Feeds events to member 1 of a group of three, until the input ends or the core reports itself broken.
 fn bombard<C: Consensus>(input: &mut Reader) -> Result<(), Malformed> {
     let mut core: C = start(1);
     let (mut effects, mut written) = (Vec::new(), Seq(0));
@@ -111,8 +111,8 @@ fn note<M: Encode>(event: &Event<M>, seen: &mut Writer) {
         Event::Durable(_) => seen.u8(1),
         Event::Propose(_) => seen.u8(2),
         Event::Receive { from, message } => {
-            // The tag encodes the sender, which `bombard` recovers modulo `NODES`. Add `2 * NODES`, because
-            // the lower tags stand for other events.
+            // `bombard` derives the sender from this tag byte, modulo `NODES`. Add `2 * NODES`, because the
+            // lower tags stand for other events.
             seen.u8((2 * NODES + from.0 - 1) as u8);
             message.encode(seen);
         }

@@ -1,7 +1,8 @@
-//! Fuzzes the decoder of snapshots from peers. The target adds each block's checksum and sequence number.
+//! Fuzzes the decoder of snapshots from peers. This fuzz target adds each block's checksum and sequence
+//! number to the input.
 //!
-//! An input is a sequence of blocks. Each block consists of its kind, its length in two bytes,
-//! and its payload.
+//! An input is a sequence of blocks. Each block consists of its kind, its length in two bytes, and its
+//! payload.
 
 use bytes::Bytes;
 use quorate_kv::{KeyValue, MemoryStorage, Meta, Record, Revision, Storage};

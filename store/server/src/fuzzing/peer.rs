@@ -1,9 +1,9 @@
-//! Fuzzes a connection to the peer port: the hello, and the packets after it.
+//! Fuzzes a connection to the peer port: the handshake (`hello`), and the packets after it.
 //!
 //! If the first byte is 0, the rest of the input is sent unchanged. Any other first byte selects whether the
-//! hello is a member's or not, and the rest is a list of packets. Each packet consists of its kind, its
-//! length in two bytes, and its payload. This target adds their checksums. The effects of a core's messages
-//! are fuzzed in [`cores`](super::cores).
+//! handshake comes from a member or from a non-member, and the rest is a list of packets. Each packet
+//! consists of its kind, its length in two bytes, and its payload. This fuzz target adds the packets'
+//! checksums. How a consensus core handles its messages is fuzzed in [`cores`](super::cores).
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

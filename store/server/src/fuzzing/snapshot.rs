@@ -1,8 +1,8 @@
 //! Fuzzes the reader of the snapshot files that `snapshot restore` takes.
 //!
-//! The file consists of pages that are mostly empty. So an input has, for each page, a length in two bytes
-//! and then the page without its trailing zeros. This target adds the checksums of the meta pages, and the
-//! file's hash is not checked.
+//! Such a file consists of pages that are mostly empty. So a fuzzer input holds, for each page, a length in
+//! two bytes and then the page without its trailing zeros. This fuzz target fills in the checksums of the two
+//! meta (header) pages, and the file's hash is not checked.
 
 use std::fs;
 use std::io;
@@ -46,7 +46,7 @@ fn pages(mut rest: &[u8]) -> Vec<u8> {
     file
 }
 
-/// Corrects the checksum of a meta page.
+/// Recomputes the checksum of a meta page (a header page of etcd's bbolt file).
 fn seal(meta: &mut [u8]) {
     let word = |at: usize| page::u64_at(meta, page::HEADER_BYTES + at).unwrap_or(0);
     let (page_bytes, root, pages, transaction) = (word(8) as u32, word(16), word(40), word(48));

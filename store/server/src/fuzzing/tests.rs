@@ -1,4 +1,4 @@
-//! Runs the fuzzer's seeds, and the inputs with which it has found bugs.
+//! Runs the fuzzer's seed inputs, and the inputs with which the fuzzer has found bugs.
 
 use std::fs;
 use std::path::Path;

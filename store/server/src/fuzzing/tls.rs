@@ -52,7 +52,8 @@ fn pem(label: &str, der: &[u8]) -> String {
     format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64.encode(der))
 }
 
-/// Returns a server's settings, with `path` as the file that `kind` selects.
+/// Returns a server's TLS settings, with `path` as its certificate, key or revocation list, depending on
+/// `kind`.
 fn settings(kind: usize, path: &Path) -> ServerSettings {
     let good = FILES.pair.clone();
     let file = |wanted: usize| (kind == wanted).then(|| path.to_owned());

@@ -60,11 +60,11 @@ fn assemble(
     protocol: &'static str,
     start_group: StartGroup,
 ) -> Result<Node, StartError> {
-    // Raise the limit on open files first, because the state of every group needs a descriptor.
+    // Raise the limit on open files first, because the state of every group needs a file descriptor.
     raise_file_limit();
     let services = Services::new(table, &config)?;
     let listeners = services.listeners(&config);
-    // A new member finds its identity before it binds its ports, so no peer can connect until then.
+    // A new member finds its identity before binding its ports, so no peer can connect while it has none.
     let asked = (!config.has_run()).then(|| first_bootstrap(&config, protocol, &listeners)).transpose()?;
     let peer_tls = tls::for_peers(&config)?;
     let Ports { runtime, clients, peers, binder } = Ports::bind(&config, &listeners)?;

@@ -59,8 +59,10 @@ pub enum Bootstrap {
     Join(Identity, Roster),
 }
 
+/// Determines how this member starts: by a restart, as part of a new cluster, or by joining a running one.
+///
 /// # Errors
-/// The flags do not fit the cluster, or no other member answers.
+/// Fails if the flags do not fit the cluster, or if the other members must be asked and none answers.
 pub fn bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartError> {
     match identity_in(&config.data_dir, protocol) {
         Ok(Some(identity)) => return Ok(Bootstrap::Restart(identity)),
@@ -69,8 +71,8 @@ pub fn bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartErro
         Err(StartError::Log(error)) if config.replace_lost_disk && is_damage(&error) => {}
         Err(error) => return Err(error),
     }
-    // Validate the flags of the initial cluster now. The earlier validation skips them if the member seems to
-    // have run before, and an interrupted first start leaves a directory that looks like that.
+    // Validate the flags of the initial cluster now. An earlier validation skips them if the member seems to
+    // have run before, which is also how it looks after an interrupted first start.
     config.validate()?;
     if exists(&config.data_dir.join("member"))? {
         return Err(StartError::OfEtcd { directory: config.data_dir.clone() });
@@ -93,7 +95,7 @@ pub fn is_damage(error: &WalError) -> bool {
 /// Returns the identity in a data directory, if there is one.
 ///
 /// # Errors
-/// The directory was written under another consensus protocol, or cannot be read.
+/// Fails if the directory was written under another consensus protocol, or cannot be read.
 pub fn identity_in(directory: &Path, protocol: &str) -> Result<Option<Identity>, StartError> {
     let log = directory.join("wal");
     if !exists(&log)? {
@@ -110,7 +112,7 @@ pub fn identity_in(directory: &Path, protocol: &str) -> Result<Option<Identity>,
 /// Fetches the member list from the other members. Used by a member that has its identity but no such list.
 ///
 /// # Errors
-/// No member of its cluster answers.
+/// Fails if no member of its cluster answers.
 pub fn roster(config: &Config, protocol: &str, identity: Identity) -> Result<Roster, StartError> {
     let others = Others::new(config, protocol)?;
     others.search(|roster| {
@@ -124,7 +126,7 @@ pub fn roster(config: &Config, protocol: &str, identity: Identity) -> Result<Ros
 /// Asks the peers to replace this member by a new one.
 ///
 /// # Errors
-/// No peer replaces the member.
+/// Fails if no peer replaces the member.
 pub fn replace_member(config: &Config, protocol: &str) -> Result<Bootstrap, StartError> {
     Others::new(config, protocol)?.replace_member()
 }
@@ -182,8 +184,8 @@ impl<'a> Others<'a> {
                 Err(error) => errors.push(error),
             }
         }
-        // Sort the most recent list first: the one with the most removed members, and then with the
-        // most members.
+        // Put the most recent list first. That is the list with the most removed members; in a tie, the one
+        // with the most members.
         rosters.sort_by_key(|roster| std::cmp::Reverse((roster.removed.len(), roster.members.len())));
         (rosters, errors)
     }
@@ -221,8 +223,8 @@ impl<'a> Others<'a> {
         }
     }
 
-    /// Asks all members for their list of members, repeatedly, until `take` accepts one or the
-    /// search times out.
+    /// Asks all members for their list of members, repeatedly, until `take` accepts a list or the search
+    /// times out.
     fn search<T>(&self, take: impl Fn(&Roster) -> Result<T, String>) -> Result<T, StartError> {
         let deadline = Instant::now() + SEARCH_TIMEOUT;
         loop {

@@ -77,7 +77,8 @@ pub struct OpenedGroup {
 }
 
 impl OpenedGroup {
-    /// Creates the group's replica. `first` is the first group's replica, and is given for all other groups.
+    /// Creates the group's replica. `first` is the first group's replica, or `None` if this is the first
+    /// group.
     pub fn into_replica(
         self,
         node: &Arc<NodeContext>,
@@ -92,7 +93,7 @@ impl OpenedGroup {
 /// Opens the log and the states, and checks that they belong together.
 ///
 /// # Errors
-/// The log and the states do not belong together, or cannot be read.
+/// Fails if the log and the states do not belong together, or cannot be read.
 pub fn open(config: &Config, protocol: &'static str, bootstrap: Bootstrap) -> Result<Opened, StartError> {
     let data_dir = DataDir { config, protocol };
     if let Bootstrap::Join(..) = bootstrap
@@ -107,8 +108,8 @@ pub fn open(config: &Config, protocol: &'static str, bootstrap: Bootstrap) -> Re
         Bootstrap::Join(identity, roster) => data_dir.join(identity, &roster),
     }?;
     private::close_data(&config.data_dir);
-    // Take the higher of the two levels: after a crash, the state may have a level that the log has
-    // not recorded yet.
+    // Take the higher of the log's and the state's cluster level: after a crash, the state may have a level
+    // that the log has not recorded yet.
     let level = opened.wal.level().max(opened.groups[0].state.meta().level);
     match level > config.max_level {
         true => Err(StartError::Level { directory: config.data_dir.clone(), level, known: config.max_level }),
@@ -125,10 +126,10 @@ pub struct Snapshot {
     pub revisions: Revisions,
 }
 
-/// Creates the directory of an initial member from a snapshot.
+/// Creates the data directory of an initial member from a snapshot.
 ///
 /// # Errors
-/// The snapshot cannot be read, or the directory cannot be written.
+/// Fails if the snapshot cannot be read, or if the directory cannot be written.
 pub fn restore(
     config: &Config,
     protocol: &'static str,
@@ -144,7 +145,7 @@ pub fn restore(
 /// is given only if this member is part of it. Other members start empty, and a leader sends them the data.
 ///
 /// # Errors
-/// The disk has failed.
+/// Fails on a disk error.
 pub fn create_state(
     config: &Config,
     id: GroupId,
@@ -176,7 +177,7 @@ pub fn files(config: &Config, group: GroupId) -> StateFiles {
 /// Removes the files of a group's state, if there are any.
 ///
 /// # Errors
-/// The disk has failed.
+/// Fails on a disk error.
 pub fn remove_state(files: &StateFiles) -> Result<(), StartError> {
     match std::fs::remove_dir_all(&files.directory) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -335,7 +336,7 @@ impl DataDir<'_> {
     }
 
     /// Opens a group whose state is unusable, so that the leader can send the state anew. Only the group's
-    /// promises are kept.
+    /// promises (votes) in the log are kept.
     fn without_state(
         &self,
         id: GroupId,
@@ -380,8 +381,8 @@ impl DataDir<'_> {
         Ok(State::restore(store))
     }
 
-    /// Opens the log, and logs any damage. Entries up to `applied` need not be readable. `is_alone` means
-    /// that this is the only member, so that lost entries cannot be fetched from others.
+    /// Opens the log, and reports any damage in a warning. Entries up to `applied` need not be readable.
+    /// `is_alone` means that this is the only member, so that lost entries cannot be fetched from others.
     fn log(
         &self,
         identity: Identity,
@@ -446,7 +447,7 @@ fn check_continuous(state: State<Store>, log: &Recovered) -> LoadedState {
     }
 }
 
-/// Exits the process. The state machine cannot answer correctly without a record that it cannot read.
+/// Exits the process because a record is unreadable: without it, the state machine cannot answer correctly.
 fn exit_unreadable(error: StorageError) -> ! {
     tracing::error!("this node must stop: {error}");
     // Log messages may be written by another thread; give it time.

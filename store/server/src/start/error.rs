@@ -26,7 +26,7 @@ pub enum StartError {
     Blocks(#[from] quorate_blocks::BlockError),
     #[error(transparent)]
     Folder(#[from] quorate_node::volumes::FolderError),
-    /// `--force-new-cluster` has found an entry that this release does not know.
+    /// `--force-new-cluster` has found a committed log entry that this release cannot decode.
     #[error(transparent)]
     Entry(#[from] UnknownEntry),
     /// An I/O error on a directory or a socket.
@@ -38,7 +38,7 @@ pub enum StartError {
     /// The keys for signed tokens cannot be used.
     #[error(transparent)]
     AuthToken(#[from] quorate_etcd_host::jwt::KeyError),
-    /// There is a state without a log, so the votes that this member has cast are lost.
+    /// The data directory has a state but no log, so the votes that this member has cast are lost.
     #[error(
         "{directory} holds a state but no log: what this member promised to the others is lost. If the log is on a disk of its own, \
          mount that. Otherwise start it once with --replace-lost-disk, so that it comes back as a new member"
@@ -62,7 +62,7 @@ pub enum StartError {
          FILE`, make a directory of them with `quorate snapshot restore FILE --data-dir DIR`, and start with that one"
     )]
     OfEtcd { directory: PathBuf },
-    /// An initial member has run before, and its directory is empty.
+    /// This initial member has run before, but its data directory is empty.
     #[error(
         "member {member:x} has already been bootstrapped: its peers know it, and {directory} is empty. If its disk is \
          lost, start it once with --replace-lost-disk; if the directory is the wrong one, correct --data-dir"
@@ -104,10 +104,10 @@ pub enum StartError {
     /// This member has not been added to the cluster, or the flags do not match the cluster's members.
     #[error("{why}")]
     NotAdded { why: String },
-    /// No peer has replaced this member.
+    /// No peer has granted the request to replace this member, whose disk is lost.
     #[error("this member was not replaced, and nothing has changed{}", list(.refusals))]
     NotReplaced { refusals: Vec<String> },
-    /// A snapshot is restored into a new directory only.
+    /// The target directory of a snapshot restore is not empty.
     #[error("{directory} is not empty: restore into a new directory, or move this one away first")]
     NotEmpty { directory: PathBuf },
     /// `--force-new-cluster` is set, but the directory has no data.

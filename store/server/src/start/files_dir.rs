@@ -24,7 +24,7 @@ use quorate_node::volumes::{Folder, Known};
 /// directory's disk may just not be mounted.
 ///
 /// # Errors
-/// There are such blocks.
+/// Fails if a new cluster would be founded while the folder has old blocks.
 pub fn check_before_founding(config: &Config, found: &Bootstrap) -> Result<(), StartError> {
     match found {
         // Skip the check if a state exists. A state without a log is refused later, with a better error.
@@ -36,8 +36,10 @@ pub fn check_before_founding(config: &Config, found: &Bootstrap) -> Result<(), S
     }
 }
 
+/// Opens the folder of this member's blocks.
+///
 /// # Errors
-/// The folder is missing, belongs to another member, or is in use.
+/// Fails if the folder is missing, belongs to another member, or is in use.
 pub fn open(config: &Config, opened: &Opened) -> Result<Folder, StartError> {
     let (first, meta) = (&opened.groups[0], opened.groups[0].state.meta());
     let members = match &opened.roster {

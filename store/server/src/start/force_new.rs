@@ -33,10 +33,12 @@ use super::error::StartError;
 use super::services::Services;
 use super::survivors::{self, Own};
 
-/// Makes this member the only voter, on disk. The directory must then be opened again.
+/// Rewrites the data directory so that this member continues without the lost members. The data directory
+/// must then be opened again.
 ///
 /// # Errors
-/// The member has no data yet, replicas on other members would be lost needlessly, or the disk fails.
+/// Fails if the member has no data yet, if replicas on other members would be lost needlessly, or if the disk
+/// fails.
 pub fn force(config: &Config, services: &Services, opened: Opened) -> Result<(), StartError> {
     let Opened { identity, mut wal, groups, .. } = opened;
     let has_data = |group: &OpenedGroup| group.state.meta().applied_index > 0;
@@ -108,9 +110,9 @@ fn alone(config: &Config, meta: &Meta, own: u64, here: &BTreeSet<GroupId>) -> Me
     meta
 }
 
-/// Returns the first group's metadata, in which all members except `own` and `others` are marked as lost. The
-/// log continues at an index that no other survivor has reached, so that they are all sent this state as a
-/// snapshot.
+/// Returns the first group's metadata, in which all members except `own` and `others` are marked as lost.
+/// Also advances the applied index beyond any that the other survivors have reached, so that they all receive
+/// this state as a snapshot.
 fn with_survivors(state: &mut State<Store>, own: u64, others: &BTreeSet<u64>) -> Meta {
     let last = applied_id(state.meta());
     let (index, ballot) = position(LogId { index: Index(Rebuild::after(own, last.index.0).index), ..last });

@@ -32,7 +32,7 @@ pub struct RunningGroup {
 /// A pointer to [`RunningGroup::start`], instantiated for the member's consensus protocol.
 pub type StartGroup = fn(&Cluster, Arc<Replica>, Recovered, Hosted, bool) -> RunningGroup;
 
-/// The groups of a member; the first group comes first.
+/// The groups of a member. The cluster's first group (`default`) is at index 0.
 pub type RunningGroups = Arc<Mutex<Vec<RunningGroup>>>;
 
 impl RunningGroup {
@@ -101,9 +101,11 @@ pub struct Threads {
 }
 
 impl Threads {
+    /// Starts a thread that runs `work`, and adds it to the list.
+    ///
     /// # Panics
-    /// The system is out of threads. For a replica's threads, the member's thread budget has checked
-    /// beforehand that there is room.
+    /// Panics if the system is out of threads. For a replica's threads, the member's thread budget has
+    /// checked beforehand that there is room.
     pub fn spawn(&mut self, name: &str, work: impl FnOnce() + Send + 'static) {
         let work: Job = Box::new(work);
         let name = format!("{name} {}", self.member);

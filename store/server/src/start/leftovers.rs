@@ -23,7 +23,7 @@ pub fn exists(path: &Path) -> Result<bool, StartError> {
     path.try_exists().map_err(io(format!("cannot look for {}", path.display())))
 }
 
-/// Returns the first group, and all others that have a state here.
+/// Returns the first group, and every other group that has a state in the data directory.
 pub fn groups(config: &Config) -> Result<Vec<GroupId>, StartError> {
     let directory = &config.data_dir;
     let fail = || io(format!("cannot list {}", directory.display()));
@@ -36,11 +36,11 @@ pub fn groups(config: &Config) -> Result<Vec<GroupId>, StartError> {
     Ok(groups)
 }
 
-/// Prepares a data directory without a log for a first start. The only state allowed there is one that an
-/// interrupted first start has left; it is removed.
+/// Prepares a data directory that has no log for the member's first start. If an interrupted first start has
+/// left a state there, that state is removed.
 ///
 /// # Errors
-/// The directory holds any other state, or `--wal-dir` holds a log.
+/// Fails if the directory holds any other state, or if `--wal-dir` holds a log.
 pub fn clear(config: &Config) -> Result<(), StartError> {
     if let Some(log) = &config.wal_dir
         && exists(log)?

@@ -14,10 +14,10 @@ use super::bootstrap::identity_in;
 use super::error::StartError;
 use quorate_config::{Protocol, Url};
 
-/// Returns the id of the member whose data directory this is; `None` if it has not run yet.
+/// Returns the id of the member that owns this data directory, or `None` if the member has not run yet.
 ///
 /// # Errors
-/// The directory was written under another consensus protocol, or is in use.
+/// Fails if the directory was written under another consensus protocol, or is in use.
 pub fn member_in(directory: &Path, protocol: Protocol) -> Result<Option<u64>, StartError> {
     Ok(identity_in(directory, protocol.name())?.map(|identity| identity.member))
 }
@@ -25,7 +25,7 @@ pub fn member_in(directory: &Path, protocol: Protocol) -> Result<Option<u64>, St
 /// Changes the peer URLs of these members in a stored state.
 ///
 /// # Errors
-/// The disk has failed.
+/// Fails if the state cannot be written to the disk.
 pub fn enter(urls: &BTreeMap<u64, Vec<Url>>, store: &mut Store) -> Result<(), StorageError> {
     let mut meta = store.meta().clone();
     let moved = |member: &Member| match urls.get(&member.id) {

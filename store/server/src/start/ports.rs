@@ -12,7 +12,7 @@ use super::tls;
 
 pub struct Ports {
     pub runtime: Runtime,
-    /// The ports of each listener of each service.
+    /// The client ports, indexed first by service and then by listener. A listener can have several ports.
     pub clients: Vec<Vec<Vec<Port>>>,
     pub peers: Vec<TcpListener>,
     /// Kept to bind the ports that are opened later.
@@ -20,10 +20,11 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// Binds all ports. `listeners` has the listeners of each service.
+    /// Binds all ports. `listeners` holds one list of listeners for each service.
     ///
     /// # Errors
-    /// A port is in use, or needs permissions that the process lacks; or a certificate cannot be used.
+    /// Fails if a port is in use, if the process lacks the permission to bind it, or if a certificate cannot
+    /// be used.
     pub fn bind(config: &Config, listeners: &[Vec<Listener>]) -> Result<Ports, StartError> {
         let all = listeners.concat();
         let tls = tls::for_clients(config, &all)?;

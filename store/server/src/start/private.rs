@@ -1,8 +1,8 @@
-//! Only the member's own user may read the data that clients store.
+//! Only the operating system user that runs the member may read the data that clients store.
 //!
-//! Files and directories are created with such permissions, whatever the umask. Earlier releases relied on
-//! the umask, and an operator may have created a directory, so each start also restricts the directories that
-//! other users can access. A directory that is shared with other programs is left alone.
+//! Files and directories are created with permissions for that user only, whatever the umask. A directory may
+//! still be open to other users, if an operator created it or an earlier release relied on the umask. So each
+//! start also restricts such directories. A directory that is shared with other programs is left alone.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -20,7 +20,7 @@ pub fn create(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// Makes the directories of the log and of the states accessible to their owner only. This includes a log
+/// Lets only their owner access the directories that hold the log and the groups' states. This includes a log
 /// in `--wal-dir`.
 pub fn close_data(data_dir: &Path) {
     close(&data_dir.join("wal"));

@@ -1,8 +1,8 @@
-//! The one place that turns a protocol's name into its core.
+//! The only place that maps a protocol's name to its consensus core.
 //!
-//! Everything else is generic over the core. The names are the cores' own. They also appear in the log and
-//! in the peers' handshakes, so that one protocol never reads what another wrote, and a cluster never mixes
-//! two protocols.
+//! Everything else is generic over the core. Each core defines its own name. The names also appear in the log
+//! and in the peers' handshakes, so that one protocol never reads what another wrote, and a cluster never
+//! mixes two protocols.
 
 use quorate_paxos::Paxos;
 use quorate_protocol::{Caps, Consensus};
@@ -16,7 +16,7 @@ use super::services::Table;
 use quorate_config::{Config, Protocol};
 
 impl Node {
-    /// Starts a member with the services of this table.
+    /// Starts a member. `table` says which service runs each kind of group.
     pub(crate) fn start_with(config: Config, table: Table) -> Result<Node, StartError> {
         match config.has_run() {
             true => config.validate_again()?,

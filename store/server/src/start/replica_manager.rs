@@ -1,8 +1,8 @@
 //! Carries out the actions that [`Replicas`] and the [`Balancer`] derive from the directory. It starts and
 //! stops replicas, using the service that runs each replica's kind.
 //!
-//! A replica's state is deleted only when the replicated directory says that its group is deleted, or that
-//! a move of the group's replicas has settled and left none on this member.
+//! A replica's state is deleted only if the replicated directory says so: either the group has been deleted,
+//! or a move has settled and the group no longer has a replica on this member.
 //!
 //! The state file of an idle group stays open. That takes 0.2 MB of memory, but reopening it would make the
 //! first request slow.
@@ -33,11 +33,11 @@ use quorate_node::replica::consensus::run_clock;
 use quorate_node::replica::ticks::TICK;
 use quorate_node::{ManagerInput, Shortage};
 
-/// The interval at which the services may retry what has failed, such as opening a port that was in use.
+/// The interval at which the services may retry failed actions, such as opening a port that was in use.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The delay after a failed read of the directory. Also the interval between checks whether the member has
-/// failed, while the manager waits for an answer from the log thread.
+/// The delay after a failed read of the directory. While the manager waits for an answer from the log thread,
+/// it also checks at this interval whether the member has failed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub struct ReplicaManager {
@@ -223,7 +223,8 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Updates the count of open descriptors. Each state uses a file, and each port of a group uses a socket.
+    /// Updates the number of file descriptors that groups use: one for each replica's state file, and one for
+    /// each port of a group.
     fn count_descriptors(&self) {
         let listeners: usize = self.cluster.services().iter().map(|service| service.group_sockets()).sum();
         let states = self.cluster.first.others.read().len() + self.found.len();
@@ -292,7 +293,7 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Stops the replica of a group, whether it runs or was only opened.
+    /// Stops the replica of a group, whether it is running or has only been opened.
     fn end(&mut self, id: GroupId) {
         self.found.remove(&id);
         self.waiting.remove(id);
@@ -368,8 +369,8 @@ impl ReplicaManager {
     }
 }
 
-/// Returns true if the error is a lack of file descriptors. That can happen although the budget had room,
-/// because the system as a whole has a limit, too.
+/// Returns true if the error is a lack of file descriptors. That can happen even if the member is within its
+/// own budget of descriptors, because the system as a whole has a limit, too.
 fn is_out_of_descriptors(error: &StartError) -> bool {
     let (StartError::State(StorageError::Io { source: error, .. }) | StartError::Io { error, .. }) = error
     else {

@@ -18,8 +18,8 @@ use quorate_node::identity::InitialCluster;
 /// Creates `config.data_dir`. The member can then be started with the same configuration.
 ///
 /// # Errors
-/// The directory exists and is not empty, the configuration is not that of an initial member, or the snapshot
-/// cannot be read. No directory has been created then.
+/// Fails if the directory exists and is not empty, if the configuration is not that of an initial member, or
+/// if the snapshot cannot be read. In these cases no directory is created.
 pub fn restore(config: &Config, snapshot: &Snapshot) -> Result<(), StartError> {
     config.validate()?;
     let initial = InitialCluster::of(config).expect("a valid configuration lists this member");

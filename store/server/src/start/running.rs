@@ -92,7 +92,7 @@ impl Node {
     /// Creates a keyspace, unless it is there already.
     ///
     /// # Errors
-    /// The name is invalid, or the cluster does not answer.
+    /// Fails if the name is invalid, or if the cluster does not answer.
     pub fn create_keyspace(&self, name: &str) -> Result<(), ApiError> {
         let settings = GroupSettings::default();
         let (name, write_quorum) = (name.to_owned(), self.cluster.first.view.write_quorum());
@@ -134,9 +134,10 @@ impl Node {
             for (group, (has_led, asked)) in groups.iter().zip(&mut transfers) {
                 let is_leader = group.leadership.is_leader();
                 *has_led |= is_leader;
-                // CheckQuorum resets all followers to inactive, so `successor` is `None` until a follower
-                // answers again. Meanwhile, keep transferring to the previous target. Otherwise this leader
-                // could resume accepting writes, which would be lost if the target is already campaigning.
+                // The leader's periodic quorum check marks all followers as inactive, so `successor` is
+                // `None` until one answers again. Meanwhile, keep transferring to the previous target.
+                // Otherwise this leader could resume accepting writes, which would be lost if the target is
+                // already campaigning.
                 if let Some(target) = group.view.successor().or(*asked).filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {
                         tracing::info!(
@@ -144,7 +145,7 @@ impl Node {
                             self.node.peers.name_of(target)
                         );
                     }
-                    // Repeat the request: a core abandons a transfer after an election timeout.
+                    // Repeat the request: the consensus core abandons a transfer after an election timeout.
                     group.orderer().transfer_leadership(target);
                 }
                 let has_successor = !is_leader && group.leadership.leader().is_some();
@@ -157,7 +158,8 @@ impl Node {
         }
     }
 
-    /// Returns true if enough of a group's voters are connected to elect another leader.
+    /// Returns true if a group can elect another leader: this member is not a quorum by itself, but forms one
+    /// with the voters that are connected to it.
     fn can_elect_another(&self, group: &Replica) -> bool {
         let is_own = |voter: NodeId| voter.0 == self.id();
         !group.view.has_election_quorum(is_own)

@@ -16,8 +16,10 @@ pub type Table = fn(GroupKind, &Config) -> Result<Option<Box<dyn ServiceBuilder>
 pub struct Services(Vec<(GroupKind, Box<dyn ServiceBuilder>)>);
 
 impl Services {
+    /// Creates a builder for the service of each group kind that has consensus.
+    ///
     /// # Errors
-    /// A service cannot use its configuration.
+    /// Fails if a service cannot use its configuration.
     pub fn new(table: Table, config: &Config) -> Result<Self, StartError> {
         let mut services = Vec::new();
         for kind in GroupKind::ALL {

@@ -1,8 +1,8 @@
 //! Checks that `--force-new-cluster` does not needlessly discard data that other members still have.
 //!
 //! The members in `--surviving-members` are asked how far their logs have advanced. The member that is
-//! started with `--force-new-cluster` must be the most advanced: the others adopt its directory of groups,
-//! and would remove the replicas that an outdated directory does not list.
+//! started with `--force-new-cluster` must be the most advanced, because the others adopt its directory of
+//! groups. If that directory were outdated, they would remove the replicas that it does not list.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -70,7 +70,8 @@ impl<'a> Own<'a> {
 /// has been applied.
 ///
 /// # Errors
-/// The flags do not fit the state of the cluster.
+/// Fails if `--force-new-cluster` and `--surviving-members` do not fit the state of the cluster, for example
+/// because data would be lost needlessly.
 pub fn find(own: &Own<'_>, meta: &Meta) -> Result<BTreeSet<u64>, StartError> {
     let refuse = |why| StartError::NotForced { why };
     if own.config.surviving_members.is_empty() {

@@ -7,7 +7,7 @@ use super::error::StartError;
 use quorate_config::{Config, Tls, Url};
 use quorate_node::peers::stream::PeerTls;
 
-/// Application protocols for clients. Go clients refuse a server that does not name `h2`.
+/// The protocols that are offered to clients in ALPN. Go clients refuse a server that does not offer `h2`.
 const CLIENT_PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 
 /// The TLS servers for the [listeners](Listener) that ask clients for certificates, and for those that do
@@ -21,7 +21,7 @@ pub struct ClientTls {
 /// Returns the TLS servers for the client ports; none if no client URL has TLS.
 ///
 /// # Errors
-/// A file cannot be read or used.
+/// Fails if a TLS file cannot be read or used.
 pub fn for_clients(config: &Config, listeners: &[Listener]) -> Result<ClientTls, StartError> {
     let urls: Vec<Url> = listeners.iter().flat_map(|listener| &listener.urls).cloned().collect();
     if !urls.iter().any(Url::is_secure) {
@@ -54,7 +54,7 @@ pub fn for_clients(config: &Config, listeners: &[Listener]) -> Result<ClientTls,
 /// and no TLS flag for peers is set.
 ///
 /// # Errors
-/// A file cannot be read or used.
+/// Fails if a TLS file cannot be read or used.
 pub fn for_peers(config: &Config) -> Result<PeerTls, StartError> {
     let (tls, policy) = (&config.peer_tls, &config.tls_policy);
     let is_listening = config.listen_peer_urls.iter().any(Url::is_secure);

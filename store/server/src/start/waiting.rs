@@ -1,4 +1,4 @@
-//! The replicas that wait to start until the member has a descriptor and threads for each.
+//! The replicas that cannot start until the member has a file descriptor and threads for each of them.
 //!
 //! To its group, a waiting replica looks like a member that is down. None of its data is removed, and it
 //! starts as soon as descriptors and threads are free.
@@ -46,7 +46,7 @@ impl Waiting {
         awake.map(|(id, (origin, _))| (*id, origin.clone())).collect()
     }
 
-    /// Logs why replicas wait, if their number has changed.
+    /// Logs why replicas are waiting to start, if the number of such replicas has changed.
     pub fn log(&mut self, shortage: Option<Shortage>) {
         let replicas = if shortage.is_some() { self.count() } else { 0 };
         match (std::mem::replace(&mut self.logged, replicas), shortage) {

@@ -32,7 +32,7 @@ const UNFINISHED: &str = ".part";
 /// The form of a run's name, with zeros for digits. Names sort by time.
 const RUN_PATTERN: &str = "00000000T000000.000Z";
 
-/// An open folder. It holds the lock.
+/// An open backup folder. The folder stays locked until this value is dropped.
 pub struct Folder {
     pub path: PathBuf,
     _lock: File,
@@ -72,7 +72,8 @@ fn is_run_name(name: &str) -> bool {
 }
 
 impl Folder {
-    /// Opens a folder for a new run. Creates it if necessary, and makes it private.
+    /// Opens a backup folder for a new run. Creates the folder if necessary, and makes it accessible to its
+    /// owner only.
     pub fn create(path: &Path) -> Result<Folder> {
         create_dir(path)?;
         let lock = path.join(LOCK);
@@ -141,7 +142,7 @@ impl Folder {
         Ok(runs)
     }
 
-    /// Returns the run with this name, or the newest for `latest`.
+    /// Returns the run named `wanted`, or the newest run if `wanted` is `latest`.
     pub fn find(&self, wanted: &str) -> Result<String> {
         let found = self.runs()?.into_iter().rfind(|run| run == wanted || wanted == "latest");
         found.ok_or_else(|| {

@@ -39,8 +39,8 @@ const BATCH_BYTES: u64 = 256 << 20;
 pub struct Name(pub u128);
 
 impl Name {
-    /// Computes a file's name: a hash of the bucket's name and of the blob's identity or, for a small object
-    /// without a blob, of its bytes.
+    /// Computes a file's name by hashing the bucket's name and the blob's identity. A small object has no
+    /// blob, so its bytes are hashed instead.
     pub fn new(bucket: &str, content: &pb::SavedContent) -> Name {
         let mut hash = Sha256::new();
         for part in [bucket.as_bytes(), &content.blob, &content.data] {
@@ -209,8 +209,8 @@ impl Adder {
         self.publish(&names).inspect_err(|error| *locked(&self.failure) = Some(error.to_string()))
     }
 
-    /// Moves this run's remaining files to the pool, and makes the pool durable. That includes files that
-    /// other runs have added, because this run may refer to them.
+    /// Moves this run's remaining files to the pool, and makes the pool durable. Files that other runs have
+    /// added are made durable too, because this run may refer to them.
     pub fn finish(self) -> Result<()> {
         if let Some(failure) = locked(&self.failure).take() {
             return Err(ClientError::Input(failure));

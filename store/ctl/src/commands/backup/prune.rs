@@ -1,7 +1,8 @@
-//! `quorate backup prune DIR`: deletes old runs, and the files of the pool that no remaining run refers to.
+//! `quorate backup prune DIR`: deletes old runs, and then every file in the pool that the remaining runs do
+//! not need.
 //!
-//! Nothing is deleted unless all manifests, and the files of all runs that stay, can be read: without them it
-//! is unknown what is still needed.
+//! To know what is still needed, the command must read all manifests, and the files of all remaining runs. If
+//! any of these cannot be read, nothing is deleted.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs;
@@ -21,7 +22,8 @@ use crate::commands::files::{bytes, counted};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
-/// The approximate limit on file names in memory. A larger pool is swept in several passes over the records.
+/// The approximate limit on the number of file names in memory. A pool with more files is swept in several
+/// passes over the records.
 const NAMES_PER_PASS: u64 = 1_500_000;
 
 /// Delete old runs, and the objects that only they have
@@ -145,7 +147,8 @@ fn check_pool(pool: &Pool, records: &Path) -> Result<()> {
     .map(drop)
 }
 
-/// Deletes the files of the pool to which none of these record files refers. Returns the bytes freed.
+/// Deletes every file in the pool that is not referenced by these record files. Returns the number of bytes
+/// freed.
 fn sweep(session: &Session, pool: &Pool, records: &[PathBuf]) -> Result<u64> {
     let mut files: u64 = 0;
     pool.for_each(0..=u8::MAX, |_| {
@@ -183,7 +186,8 @@ fn sweep(session: &Session, pool: &Pool, records: &[PathBuf]) -> Result<u64> {
 mod tests {
     use super::*;
 
-    /// `runs` has one letter per daily run, ending with today's: `c` stands for a complete run.
+    /// Returns how many backup runs would be pruned. `runs` has one letter per daily run, ending with
+    /// today's: `c` stands for a complete run, and any other letter for an incomplete one.
     fn expired(runs: &str, keep: Option<usize>, keep_days: Option<u64>) -> usize {
         let run = |(letter, day): (char, u64)| {
             let failure = if letter == 'c' { "" } else { "no quorum" }.into();

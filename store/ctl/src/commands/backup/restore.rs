@@ -1,8 +1,8 @@
 //! `quorate restore DIR`: restores a backup run into a running cluster.
 //!
-//! The members decide what may be written: a keyspace that has never been written, and a bucket that is empty
-//! and has no settings, or that was partly restored from the same content. They also track the progress, so
-//! this command keeps no state of its own, and can be repeated.
+//! The members decide what may be written. A keyspace must never have been written before. A bucket must
+//! either be empty and without settings, or have been partly restored from the same content. The members also
+//! track the progress, so this command keeps no state of its own, and can be repeated.
 //!
 //! The default keyspace is restored first. It holds the cluster's users, so authentication then protects
 //! everything that is restored later. If that keyspace cannot be restored, the other groups are restored only

@@ -26,8 +26,9 @@ use crate::commands::files::{bytes, counted};
 /// swept. Without a renewal, a hold lasts for about an hour.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// If the folder has a run that is dated more than this much after the start of the current run, a clock is
-/// probably wrong, and a warning is printed. A smaller difference may come from a concurrent run.
+/// The tolerated clock difference. If the folder has a run whose date is later than the current run's start
+/// by more than this, a clock is probably wrong, and a warning is printed. A smaller difference may come from
+/// a concurrent run.
 const CLOCK_SLACK_MS: u64 = 60_000;
 
 /// How long a run waits at its end for groups without a majority. That is enough for a member to restart.
@@ -85,8 +86,9 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
     Err(ClientError::Input(format!("run {name} is incomplete; all is saved but {}", incomplete.join(", "))))
 }
 
-/// Returns the kinds and names of the groups that have no majority. Trying to save one would hold up all
-/// others for a minute. If the status is not available, every group is tried.
+/// Returns the kinds and names of the groups that have no majority. Trying to save such a group would delay
+/// all others for a minute. If the cluster's status is not available, returns no groups, so that all are
+/// tried.
 fn without_majority(session: &Session) -> BTreeSet<(String, String)> {
     let groups = session.call(&pb::ClusterStatusRequest::default()).unwrap_or_default().groups.into_iter();
     let stuck = groups.filter(|group| matches!(group.state(), State::NoQuorum | State::NoCopy));
@@ -104,7 +106,8 @@ fn show(session: &Session, name: &str, manifest: &pb::BackupManifest, copied: u6
 
 impl Run<'_> {
     /// Saves the groups, and returns the result of [`Self::save`] for each, in their order. Groups without a
-    /// majority are put off until all others are saved, and then get `OUTAGE_GRACE` to regain their majority.
+    /// majority are postponed until all others are saved. They then have the time `OUTAGE_GRACE` to regain
+    /// their majority.
     fn save_all(&self, groups: &[pb::SavedGroup]) -> Result<Vec<Option<pb::BackupEntry>>> {
         let no_majority = pb::BackupEntry { failure: NO_MAJORITY.into(), ..Default::default() };
         let mut entries = vec![Some(no_majority); groups.len()];
@@ -136,7 +139,8 @@ impl Run<'_> {
         }
     }
 
-    /// Saves a group, or returns an entry with the failure. Returns `None` if the group has been deleted.
+    /// Saves a group, and returns its entry for the backup's manifest. If saving fails, the entry records the
+    /// failure. Returns `None` if the group has been deleted.
     fn save(&self, group: Group<'_>) -> Result<Option<pb::BackupEntry>> {
         let file = group.file(&self.dir);
         let saved = match group.kind {
@@ -180,7 +184,8 @@ impl Run<'_> {
         Ok(pb::BackupEntry { sha256: sealed::check(path, drop)?, bytes: size, ..Default::default() })
     }
 
-    /// Saves a bucket at one revision. Takes a hold on that revision, which a thread renews meanwhile.
+    /// Saves a bucket at one revision. Takes a *hold*, which keeps that revision and its blobs from being
+    /// swept. A thread renews the hold until the bucket is saved.
     fn bucket(&self, name: &str, path: &Path) -> Result<pb::BackupEntry> {
         let hold = |revision, release| {
             self.session.call(&pb::BucketHoldRequest { bucket: name.into(), revision, release })
@@ -190,13 +195,14 @@ impl Run<'_> {
             let (_running, ended) = mpsc::channel::<()>();
             scope.spawn(move || {
                 while ended.recv_timeout(RENEWAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                    // Ignore an error: if the hold expires, reading the bucket fails and reports that.
+                    // Ignore an error. If the hold on the revision expires as a result, reading the bucket
+                    // will fail and report it.
                     _ = hold(revision, false);
                 }
             });
             self.held_bucket(name, revision, path)
         });
-        // Ignore an error: a hold that is not released expires by itself.
+        // Ignore an error: if the hold on the revision is not released, it expires by itself.
         _ = hold(revision, true);
         saved
     }
@@ -219,7 +225,8 @@ impl Run<'_> {
         Ok(entry)
     }
 
-    /// Writes the bucket's records at the held revision, and submits jobs to copy the objects' data.
+    /// Writes the bucket's records as of `revision`, which the backup protects from compaction. Submits jobs
+    /// to copy the objects' data.
     fn records(
         &self,
         bucket: &str,

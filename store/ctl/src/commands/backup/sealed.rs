@@ -56,14 +56,15 @@ impl Writer {
     }
 }
 
-/// Opens a file for reading its content, without the checksum at its end.
+/// Opens a file, and returns a reader that stops before the checksum at the end of the file.
 fn content(path: &Path) -> Result<Take<BufReader<File>>> {
     let file = File::open(path).map_err(failed(path))?;
     let length = file.metadata().map_err(failed(path))?.len().checked_sub(SUM_BYTES);
     Ok(BufReader::new(file).take(length.ok_or_else(|| damaged(path))?))
 }
 
-/// Reads a whole file, verifies its checksum, and returns the checksum. `on_read` gets the size of each part.
+/// Reads a whole file, verifies its checksum, and returns the checksum. `on_read` is called with the number
+/// of bytes after each read.
 pub fn check(path: &Path, mut on_read: impl FnMut(u64)) -> Result<Bytes> {
     let mut content = content(path)?;
     let mut sum = Sha256::new();
@@ -82,7 +83,7 @@ pub fn check_against(path: &Path, expected: &[u8], on_read: impl FnMut(u64)) -> 
     if check(path, on_read)? == expected { Ok(()) } else { Err(damaged(path)) }
 }
 
-/// Checks and decodes a file of one message.
+/// Verifies the checksum of a file that holds one protobuf message, and decodes the message.
 pub fn read<M: Message + Default>(path: &Path) -> Result<M> {
     check(path, drop)?;
     let mut bytes = Vec::new();
@@ -90,7 +91,8 @@ pub fn read<M: Message + Default>(path: &Path) -> Result<M> {
     M::decode(&bytes[..]).map_err(|_| damaged(path))
 }
 
-/// Visits the pages of a file that has been checked, each with its number. Returns how many there are.
+/// Calls `visit` with the number and content of each page in a file. The file's checksum must have been
+/// verified. Returns the number of pages.
 pub fn for_each_page(path: &Path, mut visit: impl FnMut(u64, pb::SavedPage) -> Result<()>) -> Result<u64> {
     let mut content = content(path)?;
     let mut count = 0;

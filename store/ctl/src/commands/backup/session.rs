@@ -1,4 +1,4 @@
-//! What the commands of a backup share: calls that are retried, transfers in parallel, and progress.
+//! What the backup commands share: retries of calls, parallel transfers, and the display of progress.
 
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
@@ -158,7 +158,7 @@ impl Session {
         work.progress.show(text);
     }
 
-    /// Removes the line of progress, before something else is printed.
+    /// Removes the progress line from the terminal, so that something else can be printed.
     pub fn clear(&self) {
         locked(&self.work).progress.clear();
     }
@@ -170,7 +170,7 @@ impl Session {
     }
 }
 
-/// Runs `work` in several threads on the jobs that `produce` submits. The first error stops both the workers
+/// Runs `work` on each job that `produce` submits, in several threads. The first error stops both the workers
 /// and `produce`.
 pub fn in_parallel<T: Send, R>(
     produce: impl FnOnce(&mut dyn FnMut(T) -> Result<()>) -> Result<R>,

@@ -33,7 +33,8 @@ struct Check<'a> {
 pub fn run(session: &Session, path: &Path, only: Option<&str>) -> Result<()> {
     let folder = &Folder::open(path)?;
     let chosen = folder.find(only.unwrap_or("latest"))?;
-    // List the runs before reading the pool, so that the pool already has all files of the listed runs.
+    // List the runs before reading the pool. That way, every file of a listed run is already in the pool when
+    // the pool is read.
     let runs = if only.is_some() { vec![chosen] } else { folder.runs()? };
     let mut check =
         Check { session, folder, pool: Pool::of(folder), damaged: None, faults: 0.into(), read: 0.into() };

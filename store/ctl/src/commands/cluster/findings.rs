@@ -1,4 +1,4 @@
-//! Puts the assessment of a cluster into sentences, the worst first.
+//! Describes the health of a cluster in sentences, with the worst finding first.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -90,7 +90,7 @@ impl<'a> Findings<'a> {
         self.status.members.iter().filter(|member| member.state() == state).map(|member| member.id).collect()
     }
 
-    /// Returns one sentence for each unhealthy state, which lists the groups in that state.
+    /// Returns one sentence for each unhealthy state. Each sentence lists the groups in that state.
     pub(super) fn of_groups(&self, groups: &[pb::GroupHealth]) -> Vec<String> {
         let mut by_state: BTreeMap<_, Vec<&pb::GroupHealth>> = BTreeMap::new();
         for group in groups.iter().filter(|group| group.state() != State::Healthy) {

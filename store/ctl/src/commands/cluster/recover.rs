@@ -71,8 +71,8 @@ fn with_fate(plan: &pb::RecoverResponse, fate: Fate) -> impl Iterator<Item = &pb
     plan.groups.iter().filter(move |group| group.fate() == fate)
 }
 
-/// Finds the lost objects of all buckets that have a replica left. A bucket without a majority is read at the
-/// replica from which the plan would rebuild it.
+/// Finds the lost objects of all buckets that have a replica left. If a bucket has no majority, this reads
+/// the replica from which the plan would rebuild the bucket.
 async fn lost_objects(context: &Context, plan: &pb::RecoverResponse) -> Result<Losses, ClientError> {
     let with_replica =
         |name: String| match plan.groups.iter().find(|group| group.kind == "bucket" && group.name == name) {

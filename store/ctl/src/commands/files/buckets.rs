@@ -84,7 +84,8 @@ impl Action {
     }
 }
 
-/// If `replicas` differs from the cluster's number, warns that it does not apply to the bucket's blocks.
+/// Warns that `replicas` does not apply to the bucket's blocks, if it differs from the cluster's number of
+/// replicas.
 async fn explain_blocks(context: &Context, replicas: u32) {
     if replicas > 0
         && let Ok(status) = cluster::status(context).await

@@ -14,7 +14,7 @@ use crate::commands::Context;
 use crate::commands::output::with_commas;
 use crate::commands::progress::Progress;
 
-/// The longest wait for one page, unless `--command-timeout` is given.
+/// The longest wait for one page of results, unless `--command-timeout` is given.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the examination of buckets has found.

@@ -16,7 +16,8 @@ use crate::commands::output::with_commas;
 
 const COLUMNS: [&str; 8] = ["ID", "NAME", "VOLUMES", "BLOCKS", "SIZE", "MISSING", "DAMAGED", "STATE"];
 
-/// Returns the sum of a figure over the members that answer.
+/// Reads one number from each member's report with `figure`, and returns the sum. Members that do not answer
+/// are left out.
 pub(in crate::commands) fn total(
     status: &pb::FilesStatusResponse,
     figure: fn(&pb::FilesReport) -> u64,
@@ -25,25 +26,25 @@ pub(in crate::commands) fn total(
     reports.map(figure).fold(0, u64::saturating_add)
 }
 
-/// The status warns of a member whose clock is off by more than this. A synchronised clock is
+/// `quorate files status` warns about a member whose clock is off by more than this. A synchronised clock is
 /// far more accurate.
 const MAX_CLOCK_OFFSET_MS: u64 = 60_000;
 
-/// Returns the sum of a figure over the members that report their health.
+/// Reads one number from each member's health report with `figure`, and returns the sum.
 pub(super) fn health_total(status: &pb::FilesStatusResponse, figure: fn(&pb::FilesHealth) -> u64) -> u64 {
     let healths = status.members.iter().filter_map(|member| member.health.as_ref());
     healths.map(figure).fold(0, u64::saturating_add)
 }
 
-/// Returns the buckets that do not answer, according to any member.
+/// Returns the buckets that at least one member reports as not answering.
 pub(super) fn silent_buckets(status: &pb::FilesStatusResponse) -> Vec<&str> {
     let healths = status.members.iter().filter_map(|member| member.health.as_ref());
     let names = healths.flat_map(|health| &health.silent_buckets).map(String::as_str);
     BTreeSet::from_iter(names).into_iter().collect()
 }
 
-/// Returns true if a member answers, but has not fully counted its missing blocks, so it may lack more than
-/// it reports.
+/// Returns true if a member answers, but has not finished counting its missing blocks. Such a member may lack
+/// more blocks than it reports.
 fn is_uncounted(member: &pb::FilesMember) -> bool {
     member.report.is_some() && !member.health.as_ref().is_some_and(|health| health.counted)
 }

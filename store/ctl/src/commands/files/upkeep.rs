@@ -170,7 +170,7 @@ impl Run {
         failures
     }
 
-    /// Prints the summary, and then returns an error if the run has failed.
+    /// Prints the summary, and then returns an error if the scrub or sweep has failed.
     fn finish(&self, context: &Context, mut json: Value, text: &str) -> Result<(), ClientError> {
         json["missing"] = self.missing().into();
         json["absent"] = json!(self.absent);

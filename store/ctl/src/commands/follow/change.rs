@@ -108,9 +108,10 @@ impl Change {
         put.map(Operation::key)
     }
 
-    /// Returns a comparison that holds once this revision is applied, to guard the next one;
-    /// `None` if no such comparison exists. `is_fresh` tells whether a key was put by a revision
-    /// that may not be applied yet.
+    /// Returns a comparison that becomes true once this revision is applied. It serves as a guard in the next
+    /// revision's transaction. Returns `None` if no such comparison exists.
+    ///
+    /// `is_fresh` returns true for a key that was put by a revision that may still be in flight.
     pub(super) fn mark(&self, is_fresh: impl Fn(&Bytes) -> bool) -> Option<pb::Compare> {
         let (equal, revision) = (CompareResult::Equal, self.revision);
         if let Some(key) = self.put_key() {
@@ -148,8 +149,9 @@ impl Change {
     }
 }
 
-/// Nests operations in inner transactions if there are more than a server accepts in one. A nested
-/// transaction may use the part of the limit that the enclosing one leaves.
+/// Nests operations in inner transactions if there are more operations than a server accepts in one
+/// transaction. The server's limit is shared: a nested transaction may have only as many operations as the
+/// enclosing transactions leave unused.
 fn nested(requests: Vec<Request>) -> Vec<pb::RequestOp> {
     let depth = (1_u32..).find(|depth| (MAX_OPERATIONS / *depth as usize).pow(*depth) >= requests.len());
     let width = MAX_OPERATIONS / depth.unwrap_or(1) as usize;
@@ -181,8 +183,8 @@ mod tests {
         Change { revision, operations: operations.to_vec() }
     }
 
-    /// Appends the keys of the nested operations to `order`. Returns the largest sum of operation counts
-    /// along a path of nested transactions, which is what a server limits.
+    /// Appends the keys of the nested operations to `order`. Returns the number that a server compares with
+    /// its limit on operations: the largest sum of operation counts along any chain of nested transactions.
     fn flat(operations: &[pb::RequestOp], order: &mut Vec<Bytes>) -> usize {
         let depth = |operation: &pb::RequestOp| match operation.request.as_ref().expect("a request") {
             Request::RequestPut(put) => {
@@ -243,8 +245,9 @@ mod tests {
         }
     }
 
-    /// Checks every history of four revisions over two keys. A guarded transaction has no effect if it
-    /// arrives too early, or again right after it was applied. Later states of the target are not checked.
+    /// Checks every history of four revisions over two keys. A guarded transaction must have no effect if it
+    /// arrives too early, or if it is repeated right after it was applied. Later states of the target are not
+    /// checked.
     #[test]
     fn only_the_next_revision_can_be_applied() {
         let steps = [
@@ -284,8 +287,8 @@ mod tests {
                 for (reached, state) in states.iter().enumerate() {
                     let guards = change.transaction(Some(mark.clone())).compare;
                     let applied = state.clone().apply(change, &guards);
-                    // The check leaves out the states after `at + 1`. The guards may hold again there, but
-                    // this transaction is no longer sent once its revision is applied.
+                    // Skip the states after `at + 1`. The guards may be true again in those states, but that
+                    // is harmless: the transaction is never sent again once its revision is applied.
                     assert!(
                         reached > at + 1 || applied == (reached == at),
                         "{changes:?} {change:?} in state {reached}"

@@ -65,7 +65,7 @@ async fn is_compacted(client: &Client, revision: i64) -> Result<bool, ClientErro
     }
 }
 
-/// Returns the error for a target that stays full. The usual remedy, to delete keys, would break the copy.
+/// Returns the error for a target that stays full. The usual remedy of deleting keys would break the copy.
 pub(super) fn full(target: &Client) -> ClientError {
     ClientError::Input(format!(
         "the quota of the target {} is used up ({FULL}), although it is compacted like the source. Delete no keys \

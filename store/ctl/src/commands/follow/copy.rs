@@ -1,5 +1,5 @@
-//! Writes the source's revisions to the target, several at a time. Guards keep their order: see
-//! [`change`](super::change).
+//! Writes the source's revisions to the target, several at a time. Each is a transaction with *guards*:
+//! comparisons that let it take effect only in the right order (see [`change`](super::change)).
 //!
 //! A batch is sent in order, and Quorate executes it in that order. etcd handles calls concurrently, so a
 //! call may run before its predecessor. Its guard then fails, as do the guards of all later calls, and these
@@ -23,11 +23,12 @@ use super::revision_of;
 /// The maximum number of revisions in flight.
 const WINDOW: usize = 64;
 
-/// The minimum number of deletions for which it pays to check whether one range deletion can replace them.
+/// The writer tries to replace consecutive deletions by one range deletion only if there are at least this
+/// many.
 const MANY: usize = 100;
 
-/// A revision larger than this is sent alone, and without guards if possible, because the guards might make
-/// the request too large for a server.
+/// A revision larger than this is sent alone. If possible, it is also sent without the comparisons that guard
+/// the order of revisions, because they might make the request too large for a server.
 const LARGE_BYTES: usize = 512 << 10;
 
 /// Writes changes to the target, in order.
@@ -197,8 +198,8 @@ impl Writer {
         answers
     }
 
-    /// Executes the only operation of a change directly, without guards. Call it only after the target has
-    /// applied all earlier changes.
+    /// Executes the only operation of a change directly, without the comparisons that guard the order of
+    /// revisions. Call it only after the target has applied all earlier changes.
     async fn plain(&self, change: &Change) -> Result<Option<i64>, Status> {
         let header = match change.operations.first().map(Operation::request) {
             Some(pb::request_op::Request::RequestPut(put)) => self.connection.call(&put).await?.header,
@@ -210,9 +211,9 @@ impl Writer {
         Ok(Some(revision_of(header.as_ref())))
     }
 
-    /// Drops the waiting revisions that the target already has. Called when the first one's guard has failed
-    /// although all earlier revisions are applied: the target must then have that revision, for example from
-    /// a request whose answer was lost.
+    /// Drops the waiting revisions that the target already has. Called when the transaction of the first
+    /// waiting revision has had no effect, although all earlier revisions are applied. The target must then
+    /// have that revision already, for example from a request whose answer was lost.
     async fn skip(&mut self) -> Result<(), ClientError> {
         let request = pb::RangeRequest { key: super::ZERO, limit: 1, keys_only: true, ..Default::default() };
         let answer = self.connection.call(&request).await;

@@ -14,8 +14,9 @@ pub(super) const EMPTY: i64 = 1;
 /// The number of keys that are compared at a time.
 const PAGE: i64 = 5000;
 
-/// Waits until the target answers. This lets the operator start this command before an etcd target. The
-/// command then renews the target's leases as soon as the target is up, before they can expire.
+/// Waits until the target answers. So the operator can start this command first, and an etcd target
+/// afterwards. The command then renews the target's leases as soon as the target is up, before they can
+/// expire.
 pub(super) async fn wait_for(target: &Client) -> Result<(), ClientError> {
     let mut was_said = false;
     loop {
@@ -49,8 +50,8 @@ pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientE
     Ok(())
 }
 
-/// If the target is an etcd, which cannot load a snapshot through its API, replaces the error with
-/// instructions for restoring one by hand.
+/// If the target is an etcd, replaces the error with instructions for restoring a snapshot by hand. An etcd
+/// cannot load a snapshot through its API.
 fn restored(error: ClientError, source: &Client) -> ClientError {
     match error {
         ClientError::Refused { code: Code::Unimplemented, endpoint, .. } => {

@@ -103,7 +103,7 @@ impl Leases {
     }
 
     /// Makes sure that the target has all leases of the source, and revokes those that have ended at the
-    /// source. The target has all changes up to `applied`.
+    /// source. `applied` is the revision up to which changes have been copied to the target.
     pub(super) async fn align(&self, applied: i64) -> Result<(), ClientError> {
         let (ids, revision) = list(&self.source).await?;
         for id in &ids {

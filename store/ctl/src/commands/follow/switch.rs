@@ -23,11 +23,12 @@ use super::{Changes, Following, Move, endpoints, next, revision, say};
 /// The member id that the alarm carries. No member has this id: it is the word "moved" in ASCII.
 const MOVED: u64 = 0x6d_6f76_6564;
 
-/// The longest time for which a move may close the source to writes. If the move takes longer, it is
-/// abandoned, and the source accepts writes again.
+/// The longest time that the source cluster may be closed to writes while its clients are moved to the
+/// target. After that, the attempt is abandoned, and the source accepts writes again.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The longest wait for the members to confirm the alarm, since a member that hangs never does.
+/// The longest wait for the members to confirm the alarm. The limit is needed because a hung member never
+/// confirms it.
 const MEMBERS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// How long the source's revision must stay unchanged to count as final.
@@ -38,14 +39,14 @@ async fn alarm(client: &Client, action: AlarmAction) -> Result<pb::AlarmResponse
     client.write(&pb::AlarmRequest { action: action as i32, member_id: MOVED, alarm }).await
 }
 
-/// Returns true if the cluster has the alarm with which a move closes it to writes.
+/// Returns true if the cluster has the alarm that closes it to writes while its clients are moved.
 pub(super) async fn is_closed(client: &Client) -> Result<bool, ClientError> {
     let alarms = alarm(client, AlarmAction::Get).await?.alarms;
     Ok(alarms.iter().any(|alarm| alarm.member_id == MOVED))
 }
 
-/// Disarms the alarm of a move, so that the cluster accepts writes again. Returns false if the cluster had no
-/// such alarm.
+/// Disarms the alarm that closed the cluster to writes while its clients were being moved. The cluster then
+/// accepts writes again. Returns false if it had no such alarm.
 pub(super) async fn open(client: &Client) -> Result<bool, ClientError> {
     let is_closed = is_closed(client).await?;
     if is_closed {
@@ -54,8 +55,8 @@ pub(super) async fn open(client: &Client) -> Result<bool, ClientError> {
     Ok(is_closed)
 }
 
-/// Lets the source accept writes again after a move that was not completed. Returns a message for the
-/// operator that says whether this succeeded, and what to do if it did not.
+/// Lets the source accept writes again after a failed attempt to move its clients to the target. Returns a
+/// message for the operator, which says whether the source is open again, and what to do if it is not.
 pub(super) async fn reopen(source: &Client) -> String {
     match open(source).await {
         Ok(_) => "the clients are still at the source, which takes writes again; nothing was lost".to_owned(),

@@ -139,7 +139,7 @@ impl KindHost for RecordLog {
     }
 }
 
-// The service, with its call between members, its worker, its metric and its port.
+// The service of the new kind. It has a call between members, a background worker, a metric and a port.
 
 /// Asks a member to append a record to its replica. The error is a `bool`, which is true if the record has
 /// certainly not been appended.
@@ -179,7 +179,8 @@ impl ServiceBuilder for RecordsBuilder {
 struct RecordsService {
     cluster: Arc<Cluster>,
     connections: Arc<Connections>,
-    /// The number of records in the local replica, as the worker has last counted them; -1 without a replica.
+    /// The number of records in the local replica at the worker's last count, or -1 if there is no local
+    /// replica.
     counted: AtomicI64,
 }
 
@@ -264,7 +265,7 @@ impl Frontend for RecordsService {
     }
 }
 
-// The test.
+// The test itself and its helpers.
 
 /// Appends a record through a member's port, and retries as long as the answer says that the record was
 /// certainly not appended. Returns the answer.

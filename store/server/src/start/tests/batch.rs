@@ -1,4 +1,4 @@
-//! Tests of the `Batch` in which a connection's thread collects KV calls, without a socket.
+//! Tests of `Batch`, in which a connection's thread collects KV calls. The tests use no socket.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -281,8 +281,9 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     let group = &node.first();
     let mut client = Client::new(group);
     let message: Bytes = put("a", 1).encode_to_vec().into();
-    // The test fakes the number of unsaved bytes, which any applied entry or checkpoint would overwrite. So
-    // wait until the entries that raise the level are applied, and then block checkpoints.
+    // The test fakes the number of unsaved bytes, but any applied entry or checkpoint would overwrite that
+    // number. So wait until the entries that raise the cluster's level are applied, and then block
+    // checkpoints.
     wait_until("the level rises", || node.node.level.get() == node.cluster.levels().max);
     let no_checkpoint = group.replica.files_lock.lock();
     group.replica.unsaved.set(1 << 40);
@@ -294,7 +295,7 @@ fn writes_wait_for_a_checkpoint_that_is_behind() {
     std::thread::sleep(Duration::from_millis(100));
     client.batch.run();
     assert!(client.answers.try_recv().is_err() && !served.is_finished());
-    // End the back pressure, as the installation of a snapshot does: it leaves no unsaved bytes.
+    // End the back pressure in the way that installing a snapshot does: by leaving no unsaved bytes.
     group.replica.unsaved.set(0);
     drop(no_checkpoint);
     assert_eq!(client.answer().0, 0);
@@ -313,8 +314,8 @@ fn a_batch_that_ends_answers_its_calls() {
     let group = &node.first();
     let mut client = Client::new(group);
     let calls = [(Method::Range, range("a", "").encode_to_vec()), (Method::Put, put("a", 1).encode_to_vec())];
-    // Run the batch after the second of four calls. So two calls are in flight when the batch is dropped, and
-    // two are only queued.
+    // Run the batch only once, after the second of four calls. When the batch is dropped, two calls are then
+    // in flight, and two are only queued.
     for number in 0..4 {
         let (method, message) = &calls[number % 2];
         client.call(number, *method, &HeaderMap::new(), message.clone().into());

@@ -42,7 +42,7 @@ fn cluster(directory: &Path, is_damaged: bool, adapt: impl Fn(Config) -> Config)
     nodes
 }
 
-/// Changes a value in the state of a member that does not run.
+/// Changes a value in the stored state of a stopped member.
 fn damage(config: &Config) {
     let found = bootstrap(config, "raft").expect("it has run");
     let mut opened = data_dir::open(config, "raft", found).expect("a directory");

@@ -157,7 +157,7 @@ fn a_killed_node_recovers_both() {
     let mut nodes: Vec<Process> = (0..3).map(|own| Process::start(own, directory.path(), &ports)).collect();
 
     nodes[1].ask_until_ok("create b");
-    // The keyspaces share nothing: the same key has a value in each.
+    // The keyspaces share nothing: the same key has a separate value in each.
     nodes[0].ask_until_ok("put default k first");
     nodes[1].ask_until_ok("put b k second");
     assert_eq!(nodes[2].ask_until_ok("get default k"), "first");

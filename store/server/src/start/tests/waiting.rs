@@ -82,7 +82,7 @@ fn a_login_waits_for_its_turn() {
     change(AuthChange::UserAdd { name: "root".into(), password: Some(hash) });
     change(AuthChange::UserGrantRole { user: "root".into(), role: "root".into() });
     change(AuthChange::Enable);
-    // Take all permits for hashing passwords, as other callers would.
+    // Take all of the semaphore's permits for hashing passwords, as other callers would.
     let other = || async {
         tokio::time::timeout(Duration::from_millis(50), group.authenticator.passwords.turns.wait("other"))
             .await

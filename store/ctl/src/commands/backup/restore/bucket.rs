@@ -1,5 +1,5 @@
-//! Restores a bucket, in two passes over its records: the first uploads the blobs that the bucket lacks, in
-//! parallel, and the second sends the pages in order.
+//! Restores a bucket in two passes over its saved records. The first pass uploads the missing blobs in
+//! parallel. The second pass sends the pages of records in order.
 
 use std::collections::HashSet;
 
@@ -28,8 +28,8 @@ fn explain(error: ClientError, key: &str) -> ClientError {
 impl Task<'_> {
     pub(super) fn bucket(&self) -> Result<()> {
         let begun = self.step(Step::Begin, 0, None)?;
-        // The bucket may be restored already. Report that as an error if `--only` names it, because the user
-        // may expect to get back objects that were deleted since.
+        // The bucket may already have been restored. Report an error if `--only` names this bucket, because
+        // the user may expect to get back objects that were deleted after that restore.
         if begun.finished && !self.options.only.is_empty() {
             return Err(ClientError::Input(format!(
                 "bucket {} was restored from this run before, and is left as it is, with all changes since: \
@@ -43,7 +43,8 @@ impl Task<'_> {
         }
         let upload = |(key, content): (String, pb::SavedContent)| {
             match self.session.retry(|connection| self.upload(connection, &content)) {
-                // Skip the blob. The second pass finds it missing, and leaves its version out.
+                // Skip the blob. The second pass finds it missing, and leaves out the object version that
+                // uses it.
                 Err(error) if is_local(&error) && self.options.skip_damaged => Ok(()),
                 Err(error) if is_local(&error) => Err(explain(error, &key)),
                 result => result,
@@ -71,7 +72,7 @@ impl Task<'_> {
         })
     }
 
-    /// Returns the blobs of a page that the bucket lacks.
+    /// Returns the blobs that `page` refers to and that are missing from the bucket.
     fn missing(&self, page: &pb::SavedPage) -> Result<HashSet<Bytes>> {
         let contents = page.items.iter().flat_map(|item| &item.contents);
         let blobs: Vec<Bytes> =

@@ -25,7 +25,7 @@ const FOR_ALL: [(&str, &str); 2] = [
     ("AuthStatus", "a client must be able to find out whether it has to"),
 ];
 
-/// The RPCs served to users without any right, and why.
+/// The RPCs that are served even to a user who has no permissions, each with the reason.
 const FOR_USERS: [(&str, &str); 4] = [
     ("LeaseGrant", "a lease alone touches no key"),
     ("MemberList", "clients find the members by it"),

@@ -55,8 +55,8 @@ const NEWER: [(&str, &str, &str); 23] = [
     ("authstatus after", "18 off 15", ""),
 ];
 
-/// The put that etcd 3.5.1 refused and Quorate accepts. From there on the store is one revision ahead of the
-/// recorded one.
+/// The label of a put that etcd 3.5.1 refused and Quorate accepts. After this put, Quorate's revision is one
+/// higher than the revision in the recording.
 const ONE_MORE: &str = "u1 put bearer authorization";
 
 struct Replay<'a> {
