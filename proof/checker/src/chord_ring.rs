@@ -40,15 +40,15 @@ fn between(place: u64, from: u64, upto: u64) -> bool {
     place != from && place != upto && (from == upto || to(place) < to(upto))
 }
 
-/// Checks the invariant and its consequences. `principals` is the minimum number of principals: one more than
-/// the length of a successor list.
+/// Checks the ring invariant and its consequences. `principals` is the minimum number of members that no
+/// successor list skips. It is one more than the length of a successor list.
 pub fn check(nodes: &[Node], principals: usize) -> Result<(), Violation> {
     let members = members(nodes);
     wrong(&members, principals).map_or(Ok(()), |what| Err(Violation::new(PROPERTY, what)))
 }
 
-/// Returns true if the member `gone` may fail or leave within the theorem's assumptions. `principals` is the
-/// number of principals that must remain.
+/// Returns true if the member `gone` may fail or leave without breaking the assumptions of Zave's theorem.
+/// `principals` is the number of principals (members that no successor list skips) that must remain.
 pub fn may_go(nodes: &[Node], gone: u64, principals: usize) -> bool {
     let mut members = members(nodes);
     members.remove(&gone);
@@ -88,7 +88,7 @@ fn wrong(members: &Members, principals: usize) -> Option<String> {
     ring_wrong(&next)
 }
 
-/// Describes the fault in a successor list that is unsorted, has duplicates or contains its owner.
+/// Describes the fault if a node's successor list is unsorted, has duplicates or contains the node itself.
 fn list_wrong(node: &Node) -> Option<String> {
     let mut after = node.id;
     for place in &node.successors {
@@ -100,7 +100,7 @@ fn list_wrong(node: &Node) -> Option<String> {
     None
 }
 
-/// Returns each member's first live successor, which must exist.
+/// Returns each member's first live successor. Fails if a member has none.
 fn best_successors(members: &Members) -> Result<BTreeMap<u64, u64>, String> {
     let best = |(id, node): (&u64, &&Node)| {
         let live = node.successors.iter().copied().find(|id| members.contains_key(id));
@@ -112,12 +112,14 @@ fn best_successors(members: &Members) -> Result<BTreeMap<u64, u64>, String> {
     members.iter().map(best).collect()
 }
 
-/// Counts the members that no extended successor list (a member and its list) skips.
+/// Counts the principals: the members that are not skipped by any member's successor list. Each list is taken
+/// to begin with the member that holds it.
 fn count_principals(members: &Members) -> usize {
     members.keys().filter(|id| !members.values().any(|node| skips(node, **id))).count()
 }
 
-/// Returns true if a member's extended successor list skips this position.
+/// Returns true if position `id` lies in a gap of `node`'s successor list, or between `node` and its first
+/// successor.
 fn skips(node: &Node, id: u64) -> bool {
     let mut after = node.id;
     node.successors.iter().any(|place| {

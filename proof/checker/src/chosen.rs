@@ -1,14 +1,15 @@
-//! Property **ChosenStays**: once a value is chosen in a slot, no node accepts another one there under a
-//! later ballot.
+//! Property **ChosenStays**: once a value is chosen in a slot, no node accepts a different value there under
+//! a later ballot.
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001), §2.2, P2a: "if a proposal with value v is chosen, then every
-//! higher-numbered proposal accepted by any acceptor has value v". For Raft and Zab it follows from
+//! higher-numbered proposal accepted by any acceptor has value v". For Raft and Zab the property follows from
 //! LeaderCompleteness; for Paxos it is the purpose of phase 1. This checker looks at what acceptors write,
 //! not at what leaders believe.
 //!
-//! Fed with every entry that any node writes to its log, and with every commit, in any order. The ballot of a
-//! commit is the ballot that the committing node had promised when it learned of the commit. That is at or
-//! after the ballot under which the value was chosen, which makes the check weaker, but never wrong.
+//! The checker is given every entry that any node writes to its log, and every commit, in any order. Each
+//! commit comes with the ballot that the committing node had promised when it learned of the commit. The
+//! value may have been chosen under an earlier ballot than that. This makes the check weaker, but never
+//! wrong.
 
 use crate::Violation;
 use crate::log::{Ballot, Entry};
@@ -21,7 +22,7 @@ const PROPERTY: &str = "ChosenStays";
 /// Everything that any node has accepted or committed in one slot.
 #[derive(Clone, Debug, Default)]
 struct Slot {
-    /// The lowest ballot at or before which a value is known to have been chosen, and the value's digest.
+    /// The lowest ballot by which a value is known to have been chosen, and the digest of that value.
     chosen: Option<(Ballot, u64)>,
     /// Each accepted value, with the first node that accepted it.
     accepted: Vec<(u64, Entry)>,
@@ -47,7 +48,8 @@ impl ChosenStays {
         agrees(slot, node, entry)
     }
 
-    /// Records that a node that had promised `ballot` learned that this entry is chosen.
+    /// Records that a node has learned that `entry` is chosen. `ballot` is the ballot that the node had
+    /// promised at that time.
     pub fn observe_commit(&mut self, ballot: impl Into<Ballot>, entry: &Entry) -> Result<(), Violation> {
         let ballot = ballot.into();
         let slot = self.slots.entry(entry.index).or_default();

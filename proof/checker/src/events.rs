@@ -20,8 +20,8 @@ use core::fmt;
 
 const PROPERTY: &str = "EventHistory";
 
-/// A change of a key. A history is a slice of these ordered by revision, and by execution within one
-/// revision.
+/// A change of a key. A history is a slice of events, ordered by revision. Within one revision, events are in
+/// the order of execution.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     pub revision: u64,

@@ -5,7 +5,7 @@
 //! before (v', z')". The property also holds for Raft: terms never decrease along a log. It does not apply to
 //! Multi-Paxos, where a later leader proposes an entry again under its own ballot.
 //!
-//! Fed with every commit, of any node, in any order.
+//! The checker is given every commit of every node, in any order.
 
 use crate::Violation;
 use crate::log::Entry;

@@ -76,8 +76,8 @@ impl Call {
     }
 }
 
-/// The result of a call. `revision` is that of the response header: the store's revision when the operation
-/// took effect. For a write, that is the revision that the write created.
+/// The result of a call. `revision` comes from the response header: it is the store's revision when the
+/// operation took effect. For a write, that is the revision that the write created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Return {
     Put {
@@ -254,8 +254,8 @@ impl Recorder {
         Ticket(self.operations.len() - 1)
     }
 
-    /// Records the end of an operation. It is ignored if the operation has ended already, or if `outcome` is
-    /// `Ambiguous`, which is the initial state.
+    /// Records the end of an operation. Does nothing if the operation has ended already, or if `outcome` is
+    /// `Ambiguous`, which is the initial outcome of every operation.
     pub fn end(&mut self, ticket: Ticket, outcome: Completion) {
         let answered = self.now();
         if outcome == Completion::Ambiguous {

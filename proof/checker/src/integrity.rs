@@ -1,12 +1,12 @@
-//! Property **Integrity**: every delivered entry was proposed by a leader, under the ballot with which it is
-//! delivered.
+//! Property **Integrity**: every committed entry was proposed by a leader, under the same ballot with which
+//! it is committed.
 //!
 //! Source: Junqueira and others, "Zab" (DSN 2011), §III: "if some process delivers (v, z), then some process
 //! has broadcast (v, z)". It holds for Raft as well. It is not checked for Paxos, where a later leader
 //! proposes an old value again under its own ballot.
 //!
-//! Fed with every commit (a delivery), and with the entries that each leader writes under its own ballot (its
-//! broadcasts).
+//! The checker is given every commit (Zab's *delivery*), and the entries that each leader writes under its
+//! own ballot (Zab's *broadcasts*).
 
 use crate::Violation;
 use crate::log::Entry;

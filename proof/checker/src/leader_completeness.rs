@@ -40,7 +40,8 @@ impl LeaderCompleteness {
         Self::default()
     }
 
-    /// Creates a checker that compares only contents (Paxos).
+    /// Creates a checker that compares only the contents of entries and ignores their ballots, as Paxos
+    /// requires.
     pub fn ignoring_ballots() -> Self {
         Self { ignore_ballots: true, ..Self::default() }
     }
@@ -57,7 +58,7 @@ impl LeaderCompleteness {
         Ok(())
     }
 
-    /// Records that the node of `log` became leader of `round` with this log.
+    /// Records that a node became the leader of `round`. `log` is its log at that moment, and names the node.
     pub fn observe_leader(&mut self, round: impl Into<Ballot>, log: Log) -> Result<(), Violation> {
         let round = round.into();
         for (committed, entry) in self.committed.values().filter(|(committed, _)| *committed < round) {

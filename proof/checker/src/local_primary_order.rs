@@ -2,11 +2,12 @@
 //! them, and without gaps.
 //!
 //! Source: Junqueira and others, "Zab" (DSN 2011), §III: "if a primary broadcasts (v, z) before it broadcasts
-//! (v', z'), then a process that delivers (v', z') must also deliver (v, z) before (v', z')". Raft has it,
-//! too. Multi-Paxos does not: of two values in flight, a later leader may find only the second (§II of that
-//! paper). This is the main difference between Zab and Paxos.
+//! (v', z'), then a process that delivers (v', z') must also deliver (v, z) before (v', z')". Raft has this
+//! property, too. Multi-Paxos does not: of two values in flight, a later leader may find only the second (§II
+//! of that paper). This is the main difference between Zab and Paxos.
 //!
-//! Fed with what each leader writes under its own ballot, in that order, and with every commit.
+//! The checker must be given every commit, and the entries that each leader writes under its own ballot, in
+//! the order of writing.
 
 use crate::Violation;
 use crate::log::{Ballot, Entry};

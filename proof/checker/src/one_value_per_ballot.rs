@@ -2,11 +2,11 @@
 //! the same value.
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001), §2.2: a proposal is a number and a value, and "different
-//! proposals have different numbers"; so all acceptors of number n accept the same value. For Raft and Zab it
-//! is the part of LogMatching about an entry's index and ballot; LogMatching as a whole does not hold for
-//! Paxos.
+//! proposals have different numbers"; so all acceptors of number n accept the same value. For Raft and Zab,
+//! this is the part of LogMatching which says that an index and a ballot identify one entry. LogMatching as a
+//! whole does not hold for Paxos.
 //!
-//! Fed with every entry that any node writes to its log. The check catches, for example, a proposer that
+//! The check sees every entry that any node writes to its log. It catches, for example, a proposer that
 //! reuses a ballot for another value after a restart.
 
 use crate::Violation;
@@ -19,7 +19,8 @@ const PROPERTY: &str = "OneValuePerBallot";
 /// The value written under each ballot, with the first node that wrote it.
 #[derive(Clone, Debug, Default)]
 pub struct OneValuePerBallot {
-    /// The digest of the contents and the first writer, by index and by the round and node of the ballot.
+    /// Maps (index, the ballot's round, the ballot's node) to the digest of the entry and the first node that
+    /// wrote it.
     values: BTreeMap<(u64, u64, u64), (u64, u64)>,
 }
 

@@ -6,8 +6,8 @@
 //! acceptedEpoch and currentEpoch. currentEpoch never exceeds acceptedEpoch, because a node adopts a leader's
 //! history only after it has made a promise to that leader.
 //!
-//! Fed with each node's writes, and with its durable state at every start: writes that were not durable
-//! before a crash may be lost, and do not count as promises.
+//! The checker is given each node's writes, and the node's durable state at every start. Writes that were not
+//! durable before a crash may be lost, and do not count as promises.
 
 use crate::Violation;
 use crate::log::Ballot;
@@ -22,7 +22,7 @@ pub struct Promise {
     /// The promised ballot. Its `node` is the node to which the promise was made, or 0 if no promise has been
     /// made to any node in this round.
     pub promised: Ballot,
-    /// Zab's currentEpoch. In other protocols its round is 0.
+    /// Zab's currentEpoch. In other protocols, the round of this ballot is 0.
     pub joined: Ballot,
 }
 

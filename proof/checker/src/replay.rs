@@ -1,11 +1,11 @@
 //! Property **Replay**: a read at a revision returns the result of the history up to that revision.
 //!
-//! Source: the state machine approach (Schneider 1990): state is a function of the sequence of commands. A
-//! response has its revision, so with the full event history each response can be recomputed exactly, without
-//! a search: a read (also a serializable, stale one) at header revision `h` returns the newest change of the
-//! key with revision `<= h`; a compare-and-swap and a delete depend on the state just before their own
-//! revision. Together with [`crate::revision_order`] this proves linearizability. Unlike
-//! [`crate::linearizable`] it trusts the store's history, so both are useful.
+//! Source: the state machine approach (Schneider 1990), in which state is a function of the sequence of
+//! commands. Each response carries its revision. So, given the full history of events, each response can be
+//! recomputed exactly, without a search. A read at header revision `h`, even a serializable (stale) one,
+//! returns the newest change of the key with revision `<= h`. A compare-and-swap and a delete depend on the
+//! state just before their own revision. Together with [`crate::revision_order`], this check proves
+//! linearizability. Unlike [`crate::linearizable`], it trusts the store's history, so both checks are useful.
 
 use crate::Violation;
 use crate::events::Event;
@@ -47,7 +47,8 @@ pub fn check(operations: &[Operation], events: &[Event]) -> Result<(), Violation
     Ok(())
 }
 
-/// Checks that `map`, a node's complete key-value state at `revision`, is the result of the history.
+/// Checks that replaying `events` up to `revision` results in `map`. `map` is a node's complete key-value
+/// state at that revision.
 pub fn check_map(revision: u64, map: &BTreeMap<Bytes, Record>, events: &[Event]) -> Result<(), Violation> {
     let changes = changes(events);
     for (key, record) in map {

@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 
 const PROPERTY: &str = "RevisionOrder";
 
-/// Checks the three rules over the operations on all keys.
+/// Checks the module's three rules of revision order, over the operations on all keys.
 pub fn check(operations: &[Operation]) -> Result<(), Violation> {
     let answered: Vec<(&Operation, &Return)> =
         operations.iter().filter_map(|operation| Some((operation, operation.answer()?))).collect();
@@ -48,7 +48,7 @@ fn unique(answered: &[(&Operation, &Return)]) -> Result<(), Violation> {
     let mut writers: BTreeMap<u64, &Operation> = BTreeMap::new();
     for (operation, answer) in answered.iter().filter(|(_, answer)| answer.wrote()) {
         let Some(other) = writers.insert(answer.revision(), operation) else { continue };
-        // Operations on different keys with one client and equal times are parts of one transaction.
+        // Operations on different keys are parts of one transaction if they have the same client and times.
         let together = other.client == operation.client
             && other.invoked == operation.invoked
             && other.answered == operation.answered

@@ -1,4 +1,4 @@
-//! Violations, and the digest with which hosts identify contents.
+//! The type for violated properties, and a digest by which the checks compare the contents of entries.
 
 use alloc::string::String;
 use core::fmt;

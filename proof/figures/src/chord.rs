@@ -1,9 +1,9 @@
 //! The five experiments of the Chord paper (SIGCOMM 2001, §6), and the cost of two common mistakes.
 //!
-//! The tolerances are ours: 0.15 nodes for mean path lengths, and for the load 5 % at the 99th percentile and
-//! 15 % at the maximum. After a share of the nodes has failed, the same share of lookups must fail, within
-//! the sampling error. Under churn only the shape of the curve is compared, since the paper does not say how
-//! often its simulator refreshed which finger.
+//! The tolerances are ours, not the paper's. Mean path lengths may deviate by 0.15 nodes. The load may
+//! deviate by 5 % at the 99th percentile, and by 15 % at the maximum. After a fraction of the nodes has
+//! failed, the same fraction of lookups must fail, within the sampling error. Under churn only the shape of
+//! the curve is compared, since the paper does not say how often its simulator refreshed each finger.
 
 mod measure;
 #[cfg(test)]
@@ -19,8 +19,8 @@ use measure::{Churn, Loads, Paper, Predecessor, Walking, churn, failures, loads,
 /// The ring sizes in nodes, each with the mean path length that the paper reports.
 const RINGS: [(usize, f64); 4] = [(256, 3.9), (1_024, 4.9), (4_096, 5.9), (16_384, 6.9)];
 
-/// The number of random rings per load measurement. Their mean is shown, since the maximum load varies widely
-/// between rings.
+/// The number of random rings per load measurement. The report shows the mean over these rings, since the
+/// maximum load varies widely between rings.
 const DRAWS: u64 = 5;
 
 pub(crate) fn measure(effort: Effort, report: &mut Report) {

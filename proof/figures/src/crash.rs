@@ -50,8 +50,8 @@ const BROADCAST: Time = 15 * MS;
 /// The one-way delay of a request. The charts and the comparison with the paper both use this value.
 const ARRIVAL: Time = 3 * MS;
 
-/// The time after which a trial without a leader is given up. It is a little more than the time axis of the
-/// paper's upper chart covers.
+/// The time after which a trial without a leader is given up. It lies just beyond the end of the time axis in
+/// the paper's upper chart.
 const TIME_LIMIT: Time = 11_000 * MS;
 
 /// The size of a batch of trials. The paper reports the worst trial of one batch.
@@ -121,8 +121,8 @@ fn downtimes(timeouts: Timeouts, variant: Variant, arrival: Time, n: u64) -> Tim
     Times::new(trials(n, trial))
 }
 
-/// Returns the median of the maximum downtime in a batch of a thousand trials. For a batch of n trials, this
-/// median equals the quantile 0.5^(1/n) of the downtimes of single trials.
+/// Returns the median, over batches of a thousand trials, of a batch's worst downtime. For batches of n
+/// trials, this median equals the quantile 0.5^(1/n) of the downtimes of single trials.
 fn worst_of_a_batch(times: &Times) -> Option<f64> {
     times.quantile(0.5_f64.powf(1.0 / BATCH as f64))
 }
@@ -131,8 +131,8 @@ fn shown(value: Option<f64>) -> String {
     value.map_or("over 10 s".into(), |value| format!("{value:.0} ms"))
 }
 
-/// The downtimes for the four ranges of timeouts for which the paper gives numbers, measured with one assumed
-/// arrival time of requests.
+/// The downtimes for the four ranges of timeouts that the paper gives numbers for. All four are measured with
+/// the same assumed one-way delay of requests.
 struct Four {
     none: Times,
     five: Times,
@@ -156,9 +156,9 @@ impl Four {
         ]
     }
 
-    /// Returns, for each range, whether it roughly agrees with the paper: without random timeouts no leader
-    /// may be elected, medians and means must be within 25 %, and the worst of a thousand trials must be
-    /// within 50 %.
+    /// Returns, for each range of timeouts, whether the results roughly agree with the paper. Without random
+    /// timeouts, no leader must ever be elected. Otherwise, medians and means must be within 25 % of the
+    /// paper's, and the worst of a thousand trials within 50 %.
     fn agrees(&self) -> [bool; 4] {
         let near = |value: Option<f64>, published: f64, by: f64| {
             value.is_some_and(|value| (1.0 - by..=1.0 + by).contains(&(value / published)))

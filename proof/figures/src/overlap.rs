@@ -19,11 +19,11 @@ const DELAY: Time = 6_500;
 /// The time that it takes to switch to the thread of the log and back.
 const HANDOVER: Time = 7 * US;
 
-/// The duration of a sync: [`HANDOVER`] plus the time of the disk, which is at least 80 µs, and
-/// 92 µs in the median.
+/// The duration of a sync: [`HANDOVER`] plus the disk's latency. That latency is at least 80 µs, with a
+/// median of 92 µs.
 const SYNC: Delay = Delay::Tail(80 * US + HANDOVER, 12 * US);
 
-/// Measures the speedup of operations if the leader syncs while it sends.
+/// Returns how many times faster an operation is if the leader syncs while it sends, instead of before.
 pub(crate) fn gain(network: Delay, sync: Delay, ops: u64) -> f64 {
     let time = |syncs_before_sending| time_per_op(&Timing { network, sync, syncs_before_sending }, ops, 7);
     time(true) / time(false)

@@ -12,10 +12,11 @@ pub struct Row {
     pub published: String,
     /// The allowed deviation.
     pub tolerance: &'static str,
-    /// The result with the algorithm of the paper: no PreVote; lookups use fingers only.
+    /// The result with the algorithm exactly as in the paper: Raft runs without PreVote, and Chord's lookups
+    /// use only the finger table.
     pub measured: String,
     /// The result with the core as shipped: Raft uses PreVote, and Chord's lookups use successor lists and
-    /// retry. Empty if this does not apply.
+    /// are retried. Empty if this does not apply to the experiment.
     pub as_shipped: String,
     /// Whether `measured` is within the tolerance. `None` if there is no published number.
     pub agrees: Option<bool>,
@@ -39,8 +40,8 @@ impl Report {
         self.drawings.push(Drawing { file, svg: chart.to_svg() });
     }
 
-    /// Returns true if all numbers are within their tolerances. Rows with the tolerance "shape" are shown but
-    /// do not count.
+    /// Returns true if all numbers are within their tolerances. Rows whose tolerance is the word "shape" are
+    /// shown, but ignored here.
     pub fn agrees(&self) -> bool {
         self.rows.iter().all(|row| row.agrees != Some(false) || row.tolerance == "shape")
     }

@@ -1,4 +1,4 @@
-//! The frequency of split votes (dissertation §9.3).
+//! The frequency of split votes (Ongaro's dissertation, §9.3).
 //!
 //! The timers of all followers start when the last heartbeat arrives, and messages take a constant time. A
 //! vote is split if the term has no leader, because other nodes became candidates before they received the
@@ -8,23 +8,23 @@
 //! # Calculation
 //!
 //! Let s followers draw timeouts that are uniform over a range of 1, and let a message take λ. A follower
-//! that times out within λ after the first candidate votes for itself, so that candidate misses this vote. If
-//! a candidate can miss m votes, the vote is split when the gap between the first and the (m+2)-th of the s
-//! timeouts is less than λ. That gap has a Beta distribution, so a split vote is as likely as more than m
-//! successes in s trials that each succeed with probability λ ([`expected`]). This gives the published
-//! numbers to the last digit.
+//! that times out within λ after the first candidate votes for itself, so the first candidate misses this
+//! vote. If a candidate can miss m votes, the vote is split when the gap between the first and the (m+2)-th
+//! of the s timeouts is less than λ. That gap has a Beta distribution. So the probability of a split vote
+//! equals the probability of more than m successes in s trials, where each trial succeeds with probability λ
+//! ([`expected`]). This gives the published numbers to the last digit.
 //!
 //! # As shipped
 //!
-//! PreVote makes no difference here: a follower starts its term one round trip after its timeout. A second
-//! follower splits the vote only if its own PreVote replies arrive before the first candidate's request. That
-//! happens if its timeout expires within λ of the first candidate's, which is the same condition as without
-//! PreVote. If the delays vary, this is only approximately true.
+//! Quorate's core uses PreVote, which makes no difference here: a follower starts its term one round trip
+//! after its timeout. A second follower splits the vote only if its own PreVote replies arrive before the
+//! first candidate's request. That happens if its timeout expires within λ of the first candidate's, which is
+//! the same condition as without PreVote. If the delays vary, this is only approximately true.
 //!
-//! But the shipped core also staggers its followers: each has a fixed *turn*, and campaigns at its turn or at
+//! But Quorate's core also staggers its followers: each has a fixed *turn*, and campaigns at its turn or at
 //! its random timeout, whichever comes first. That avoids split votes if turns are more than λ apart and come
-//! before the random timeouts. In this experiment the turns are half of the range of timeouts apart, so
-//! random timeouts fall between them, and slightly more votes are split.
+//! before the random timeouts. In this experiment the distance between turns is half the range of timeouts,
+//! so random timeouts fall between the turns, and slightly more votes are split.
 
 use crate::Effort;
 use crate::core::{Variant, election};
@@ -38,11 +38,12 @@ use crate::world::{Delay, Time};
 /// of ticks, but the ticks of each node have a random phase, so timeouts are uniform over the range.
 const RANGE: u32 = 100;
 
-/// The length of a tick. Its value does not affect the result, except that it sets how finely the random
-/// phases of the ticks are drawn.
+/// The length of a tick. Its value does not affect the result. It only sets the resolution of the random
+/// offset (phase) of each node's ticks.
 const TICK: Time = 100_000;
 
-/// Measures the share of split votes with five voters, of which `down` are down.
+/// Measures the fraction of elections that end in a split vote. There are five voters, of which `down` are
+/// not running.
 pub(crate) fn measured(variant: Variant, down: u64, ratio: f64, n: u64) -> f64 {
     let delay = Delay::Fixed((ratio * f64::from(RANGE) * TICK as f64) as Time);
     let setup = Election {
@@ -68,8 +69,8 @@ pub(crate) fn expected(up: u64, missable: u64, ratio: f64) -> f64 {
     (missable + 1..=up).map(exactly).sum()
 }
 
-/// Returns the number of followers that are up if `down` of five voters are down, and the number of votes
-/// that a candidate can miss.
+/// Given that `down` of five voters have failed, returns two numbers: how many followers are running, and how
+/// many of their votes a candidate can miss and still win.
 fn left(down: u64) -> (u64, u64) {
     (5 - down, 5 - down - 3)
 }
@@ -132,14 +133,15 @@ mod tests {
         }
     }
 
-    /// Estimates the share of split votes for the shipped core, in which each follower campaigns at its
-    /// random timeout or at its fixed turn, whichever comes first. It only draws timeouts, and runs no nodes.
+    /// Estimates the fraction of split votes for Quorate's own Raft core. There, each follower campaigns at
+    /// its random timeout or at a fixed time (its *turn*), whichever comes first. This function only draws
+    /// timeouts, and runs no nodes.
     fn expected_in_turn(up: u64, missable: u64, ratio: f64) -> f64 {
         const DRAWS: u64 = 50_000;
         let mut random = Random::new(1);
         let mut is_split = || {
-            // The first turn is half a heartbeat interval after the shortest timeout; the others follow one
-            // interval apart.
+            // A follower's turn is the fixed time at which it campaigns at the latest. The first turn is half
+            // a heartbeat interval after the shortest timeout; the others follow one interval apart.
             let timeout = |turn: u64| (random.below(10_000) as f64 / 10_000.0).min(0.25 + 0.5 * turn as f64);
             let timeouts: Vec<f64> = (0..up).map(timeout).collect();
             let first = timeouts.iter().copied().fold(f64::INFINITY, f64::min);
@@ -148,9 +150,10 @@ mod tests {
         (0..DRAWS).filter(|_| is_split()).count() as f64 / DRAWS as f64
     }
 
-    /// With 2,000 trials, a share of 18 % has a standard deviation of 0.9 percentage points, and a share of
-    /// 49 % has one of 1.1. The tolerances are five standard deviations. They still catch a wrong range of
-    /// timeouts: twice the range would give shares of 5 % and 27 %, and half the range 52 % and 78 %.
+    /// Compares the measured rate of split votes with the calculated rate. With 2,000 trials, the standard
+    /// deviation is 0.9 percentage points at a rate of 18 %, and 1.1 points at a rate of 49 %. The tolerances
+    /// are five standard deviations. They still catch a wrong range of timeouts: twice the range would give
+    /// rates of 5 % and 27 %, and half the range would give 52 % and 78 %.
     #[test]
     fn votes_are_split_as_often_as_calculated() {
         for variant in [Variant::Basic, Variant::PreVote] {

@@ -32,10 +32,10 @@ pub fn read_script(name: &str) -> String {
 }
 
 /// Defines the enum `Bug` and the type `Broken`. `Broken` implements the protocol's published rules, except
-/// for one rule, which is broken by the `Bug` that the current thread has selected.
+/// for one rule. The `Bug` that the current thread has selected decides which rule is broken.
 ///
-/// The bug is chosen at run time, with `BUG.set(…)`. A type for each bug would compile the whole core once
-/// per bug. The macro needs the core's `Rules`, `Paper` and `Adapter` in scope.
+/// The bug is chosen at run time, with `BUG.set(…)`, because a separate type for each bug would compile the
+/// whole core once per bug. The macro needs the core's `Rules`, `Paper` and `Adapter` in scope.
 #[macro_export]
 macro_rules! broken_rules {
     ($(fn $rule:ident($($argument:ident: $type:ty),*) -> $answer:ty {

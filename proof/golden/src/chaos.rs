@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, Planted, Settings};
 use crate::node::ReadState;
 use crate::{CoreAdapter, Detail};
 
-/// The number of steps of a run with faults.
+/// The number of steps during which a run injects faults.
 const STEPS: usize = 2_000;
 
 /// The number of ticks within which the cluster must recover.
@@ -54,7 +54,7 @@ struct Faults {
     changes: u64,
     transfers: u64,
     damage: u64,
-    /// A node with a slow clock, and how often it misses a tick.
+    /// A node with a slow clock, and the percentage of ticks that it misses.
     slow: (NodeId, u64),
 }
 
@@ -62,7 +62,7 @@ struct Run<D: CoreAdapter> {
     cluster: Cluster<D>,
     random: Random,
     faults: Faults,
-    /// The number of commands and reads so far. It gives each of them a unique number.
+    /// The number of commands and reads so far. This counter gives each of them a unique number.
     asked: u64,
     /// The node whose log was damaged last.
     damaged: Option<NodeId>,
@@ -74,7 +74,7 @@ struct Run<D: CoreAdapter> {
 /// that: for example, `RAFT_SEEDS=n` runs n seeds, and `RAFT_SEED=n` runs only seed n, with a transcript.
 ///
 /// # Panics
-/// If a property is violated, or too little happened for the result to be meaningful.
+/// Panics if a property is violated, or if too little happened for the result to be meaningful.
 pub fn check_seeds<D: CoreAdapter>(seeds: u64) {
     let given = |name| std::env::var(format!("{}_{name}", D::Core::NAME.to_uppercase())).ok()?.parse().ok();
     let run = |seed, detail| chaos::<D>(seed, detail, None).unwrap_or_else(|what| panic!("{what}"));
@@ -325,7 +325,7 @@ impl<D: CoreAdapter> Run<D> {
                 _ => voters.push(id),
             }
         }
-        // A group of two voters needs both for a quorum, so avoid it in runs that damage logs.
+        // Runs that damage logs need at least three voters, so that a quorum remains without the damaged one.
         if self.faults.damage == 0 || voters.len() > 2 {
             self.cluster.step(leader, Event::Change(Membership::new(voters, learners)));
         }

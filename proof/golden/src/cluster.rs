@@ -26,9 +26,9 @@ const CAMPAIGN_WITHIN: usize = 10_000;
 /// A bug planted in the host, to prove that the checks notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
-    /// Messages are sent before the writes they wait for.
+    /// Messages are sent without waiting until the writes that they depend on are durable.
     SendsEarly,
-    /// A restart forgets the promise.
+    /// A restarted replica forgets its vote or promise.
     ForgetsPromise,
 }
 
@@ -205,7 +205,8 @@ impl<D: CoreAdapter> Cluster<D> {
     }
 
     /// Delivers a packet. Returns false if there is no such packet. If the receiver has crashed, the packet
-    /// is lost with the snapshot it carries, but its sender is still told that the snapshot was delivered.
+    /// is lost, along with any snapshot in it. The sender is nevertheless told that the snapshot was
+    /// delivered.
     pub fn deliver(&mut self, from: NodeId, to: NodeId, at: usize) -> bool {
         let Some(packet) = self.network.take(from, to, at) else { return false };
         let shown = self.shown(&packet.message);
@@ -220,7 +221,7 @@ impl<D: CoreAdapter> Cluster<D> {
         true
     }
 
-    /// Loses a packet. Returns false if there is no such packet.
+    /// Drops a packet in flight. Returns false if there is no such packet.
     pub fn lose(&mut self, from: NodeId, to: NodeId, at: usize) -> bool {
         let Some(packet) = self.network.take(from, to, at) else { return false };
         let shown = self.shown(&packet.message);
@@ -363,7 +364,8 @@ impl<D: CoreAdapter> Cluster<D> {
         }
     }
 
-    /// Adds `neutral`, `full` or neither to the transcript, depending on its level of detail.
+    /// Adds a line to the transcript. The configured level of detail decides whether that line is `neutral`
+    /// or `full`, or is omitted.
     pub(crate) fn say(&mut self, neutral: Option<String>, full: Option<String>) {
         match self.settings.detail {
             Detail::Silent => {}
@@ -372,7 +374,7 @@ impl<D: CoreAdapter> Cluster<D> {
         }
     }
 
-    /// Shows an effect's writes if they do not become durable at once.
+    /// Adds an effect's writes to the transcript, unless they become durable at once.
     pub(crate) fn say_write(&mut self, id: NodeId, effect: &Effect<MessageOf<D>>) {
         if let Effect::Write { seq, ops } = effect
             && !self.nodes[&id].autosync

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_protocol::{Ballot, Entry, EntryKind, Index, LogId, Membership, Recovered, WriteOp};
 
-/// A promise and a log, as the result of a sequence of writes.
+/// A replica's promised ballot and its log, as they result from a sequence of writes.
 #[derive(Clone, Debug, Default)]
 pub struct LogView {
     pub promised: Ballot,
@@ -12,15 +12,15 @@ pub struct LogView {
     pub joined: Ballot,
     /// The id of the entry just before the first one in `entries`.
     pub base: LogId,
-    /// The entries after `base`, in ascending order; dense unless `sparse`.
+    /// The entries after `base`, in ascending order. There are no holes unless `sparse` is set.
     pub entries: Vec<Entry>,
-    /// Whether the log is written slot by slot ([`WriteOp::Put`]): it has holes, and entries are compared by
-    /// kind and content.
+    /// True if the log is written slot by slot ([`WriteOp::Put`]), as in Paxos. Such a log may have holes,
+    /// and its entries are compared by kind and content, not by ballot.
     pub sparse: bool,
 }
 
 impl LogView {
-    /// Returns the id of the last entry, or the base.
+    /// Returns the id of the last entry, or `base` if the log is empty.
     pub fn last(&self) -> LogId {
         self.entries.last().map_or(self.base, |entry| entry.id)
     }
@@ -31,7 +31,8 @@ impl LogView {
         self.entries.get(at)
     }
 
-    /// Returns the id of the entry at `index`, if the log holds it or it is the base.
+    /// Returns the id of the entry at `index`, if that entry is in the log or is `base`, the entry just
+    /// before the log's start.
     pub fn id_at(&self, index: Index) -> Option<LogId> {
         match index == self.base.index {
             true => Some(self.base),
@@ -48,7 +49,7 @@ impl LogView {
         }
     }
 
-    /// Applies a write. The error says what is wrong with it.
+    /// Applies a write. Fails with an explanation if the write is not valid for this log.
     pub fn apply(&mut self, op: &WriteOp) -> Result<(), String> {
         match op {
             WriteOp::Meta { promised, joined } => self.promise(*promised, *joined)?,
@@ -77,9 +78,9 @@ impl LogView {
         Ok(())
     }
 
-    /// Stores a promise and the joined ballot. Fails if either is lower than its stored value, or if the
-    /// joined round is later than the promised one. Sparse logs compare promises by whole ballot, and dense
-    /// logs by round only.
+    /// Stores the promised ballot, and the ballot of the last leader whose history was adopted (`joined`).
+    /// Fails if either is lower than its stored value, or if the round of `joined` is later than the promised
+    /// round. Sparse logs (Paxos) compare promises by whole ballot, and dense logs by round only.
     fn promise(&mut self, promised: Ballot, joined: Ballot) -> Result<(), String> {
         let back = if self.sparse { promised < self.promised } else { promised.round < self.promised.round };
         if back {
@@ -140,7 +141,7 @@ pub struct Image {
 }
 
 impl Image {
-    /// Applies the next entry. The error says why the entry does not follow the last one.
+    /// Applies the next entry. Fails if the entry does not directly follow the last applied entry.
     pub fn apply(&mut self, entry: &Entry) -> Result<(), String> {
         if entry.id.index != self.id.index.next() {
             return Err(format!("{} is applied after {}", entry.id, self.id));
@@ -185,8 +186,9 @@ impl Disk {
         }
     }
 
-    /// Returns the id of the last entry that the disk is known to have held. For a sparse log, this id is
-    /// recorded only when the log is damaged; until then the result is `LogId::default()`.
+    /// Returns the id of the last entry that the disk is known to have held. For a sparse log (one with
+    /// holes, as in Paxos), this id is recorded only when the log is damaged; until then the result is
+    /// `LogId::default()`.
     fn last_held(&self) -> LogId {
         let (last, held) = (self.log.last(), self.held);
         let later = (last.ballot.round, last.index) > (held.ballot.round, held.index);

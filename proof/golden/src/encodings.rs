@@ -12,14 +12,14 @@ use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
 
 /// How values are written and read.
 pub struct Form<T> {
-    /// Returns the kind of a value, usually a [`variant`].
+    /// Returns the name of a value's category, usually its [`variant`].
     pub kind: fn(&T) -> String,
     pub encode: fn(&T) -> Bytes,
     pub decode: fn(Bytes) -> T,
 }
 
 impl<T: Encode + Decode> Form<T> {
-    /// Returns the form of a type that implements `Encode` and `Decode`.
+    /// Returns a `Form` that uses the type's own `Encode` and `Decode`.
     pub fn of(kind: fn(&T) -> String) -> Self {
         Form { kind, encode: Writer::whole, decode: |bytes| Reader::whole(bytes).expect("recorded bytes") }
     }
@@ -45,12 +45,12 @@ macro_rules! strategy {
     }};
 }
 
-/// Checks that recorded bytes still decode to the same values, and that these still encode to the same bytes.
-/// `samples` must have values of each kind. For a kind that is not recorded yet, `UPDATE_GOLDENFILES=1`
-/// records the longest sample of at most 250 bytes, or the shortest if all are longer.
+/// Checks that recorded bytes still decode to the same values, and that these values still encode to the same
+/// bytes. `samples` must have values of each kind (see `Form::kind`). For a kind that is not recorded yet,
+/// `UPDATE_GOLDENFILES=1` records the longest sample of at most 250 bytes, or the shortest if all are longer.
 ///
 /// # Panics
-/// If an encoding has changed, or a kind of value is not recorded.
+/// Panics if an encoding has changed, or a kind of value is not recorded.
 pub fn check<T: Debug>(file: &str, form: &Form<T>, samples: impl IntoIterator<Item = T>) {
     let path = Path::new(file);
     let mut recorded = std::fs::read_to_string(path).unwrap_or_default();
@@ -81,7 +81,8 @@ pub fn check<T: Debug>(file: &str, form: &Form<T>, samples: impl IntoIterator<It
     std::fs::write(path, recorded).expect("a file");
 }
 
-/// Returns a value's `Debug` text as the files record it: renamed types appear under their original names.
+/// Returns a value's `Debug` text in the form that the golden files use: types that have been renamed appear
+/// under their original names.
 fn describe(value: &impl Debug) -> String {
     let renamed =
         [("DirectoryEntry", "Keyspace"), ("GroupSettings", "KeyspaceSettings"), ("Placement", "Placed")];

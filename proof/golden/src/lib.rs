@@ -72,10 +72,11 @@ use std::path::Path;
 
 use quorate_protocol::{Ballot, Consensus, Index, LogId, NodeId};
 
-/// A message's claims about its sender's disk; checked when the message is sent.
+/// What a message implies about its sender's disk. These claims are checked when the message is sent.
 #[derive(Clone, Debug, Default)]
 pub struct Claims {
-    /// The sender's disk holds this promise, or one of a later round (for sparse logs: any later one).
+    /// The sender's disk holds this promise, or a promise of a later round. With a sparse log (Paxos), any
+    /// higher ballot counts, even in the same round.
     pub promised: Option<Ballot>,
     /// Whether the promise is a vote. If so, the sender must never vote for another node in the same round.
     pub vote: bool,
@@ -135,7 +136,7 @@ pub trait CoreAdapter {
 /// transcript shows only what all cores have in common: the leader, the applied commands, the reads served.
 ///
 /// # Errors
-/// If the transcript differs, or a property is violated.
+/// Fails if the transcript differs, or if a property is violated.
 pub fn conform<D: CoreAdapter>(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
     run::<D>(path, Detail::Neutral)
 }
@@ -143,7 +144,7 @@ pub fn conform<D: CoreAdapter>(path: &Path) -> Result<(), Box<dyn std::error::Er
 /// Runs every script (`*.txt`) of a folder.
 ///
 /// # Panics
-/// If the folder has no script, or if a script fails. All scripts are run before the panic.
+/// Panics if the folder has no script, or if a script fails. All scripts are run before the panic.
 pub fn each_script(folder: impl AsRef<Path>, run: impl Fn(&Path) -> Result<(), Box<dyn std::error::Error>>) {
     let files = std::fs::read_dir(folder.as_ref()).expect("the folder can be read");
     let mut scripts: Vec<_> = files.map(|file| file.expect("the folder can be read").path()).collect();
@@ -151,7 +152,7 @@ pub fn each_script(folder: impl AsRef<Path>, run: impl Fn(&Path) -> Result<(), B
     scripts.sort();
     assert!(!scripts.is_empty(), "no scripts in {}", folder.as_ref().display());
     scripts.retain(|path| {
-        // A difference from the recorded output panics, which prints the difference.
+        // If the output differs from the recorded one, `run` panics, and the panic prints the difference.
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(path)));
         if let Ok(Err(error)) = &result {
             eprintln!("{}: {error}", path.display());

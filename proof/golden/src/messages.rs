@@ -51,8 +51,8 @@ pub fn client_message(random: &mut Random) -> ClientMessage {
 }
 
 /// Checks that messages survive encoding and decoding, that truncated ones are refused, that damaged ones
-/// cause no panic, and that the recorded encodings have not changed. `message` makes a random message, and
-/// cycles through the kinds as its first argument grows.
+/// cause no panic, and that the recorded encodings have not changed. The function `message` generates a
+/// random message. Its first argument is a counter, which selects each kind of message in turn.
 pub fn check<M: Encode + Decode + Debug + PartialEq>(
     message: fn(u64, &mut Random) -> M,
     kind: fn(&M) -> String,

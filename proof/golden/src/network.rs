@@ -11,7 +11,7 @@ pub struct Packet<M> {
     pub message: M,
     /// The snapshot, if the message carries one.
     pub image: Option<Image>,
-    /// The sender's incarnation, which changes with each restart, at the time when the packet was sent.
+    /// The sender's incarnation at the time of sending. The incarnation changes with each restart.
     pub life: u64,
 }
 

@@ -23,20 +23,20 @@ use crate::slots::Slots;
 pub struct Committed {
     pub entry: Entry,
     /// When the entry was committed. In a dense log, this is the round of the first node that reported the
-    /// commit. In a sparse log, it is the ballot at which the entry was chosen.
+    /// commit. In a sparse log (Paxos), it is the ballot at which the entry was chosen.
     pub at: Ballot,
 }
 
 #[derive(Debug, Default)]
 pub struct Observer {
     sparse: bool,
-    /// The leader of each round; in sparse logs, of each ballot.
+    /// The leader of each round. In sparse logs (Paxos), the leader of each ballot.
     pub leaders: BTreeMap<Ballot, NodeId>,
     /// The committed log, from index 1.
     pub committed: Vec<Committed>,
     /// Every entry ever written to a dense log, with the id of its predecessor.
     written: BTreeMap<LogId, (LogId, Entry)>,
-    /// The entries written to sparse logs.
+    /// The entries written to sparse logs (those of Paxos, which may have holes).
     slots: Slots,
     /// The candidate of each vote that was sent, by voter and round.
     votes: BTreeMap<(NodeId, u64), NodeId>,
@@ -54,8 +54,8 @@ impl Observer {
         Index(self.committed.len() as u64)
     }
 
-    /// Returns the part of a ballot that identifies one leader's period: the whole ballot for sparse logs,
-    /// and only its round for dense logs.
+    /// Returns the part of a ballot that identifies one leader's period: the whole ballot for sparse logs
+    /// (Paxos), and only its round for dense logs.
     pub(crate) fn rank(&self, ballot: Ballot) -> Ballot {
         if self.sparse { ballot } else { Ballot { round: ballot.round, node: NodeId(0) } }
     }

@@ -5,10 +5,10 @@ use quorate_protocol::{Ballot, ClientMessage, Entry, EntryKind, ForwardId, Membe
 /// The level of detail of a transcript.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
-    /// Nothing.
+    /// The transcript stays empty.
     Silent,
-    /// Only what all cores have in common: the leader, the applied commands, the reads served. The output of
-    /// each script command is sorted by node.
+    /// Shows only what all cores have in common: the leader, the applied commands, and the reads served. The
+    /// output of each script command is sorted by node.
     Neutral,
     /// Also shows rounds, indexes, writes and messages.
     Full,

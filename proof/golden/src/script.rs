@@ -58,8 +58,8 @@ impl<D: CoreAdapter> goldenscript::Runner for Script<D> {
         }
     }
 
-    /// Fails the script after a violation or a panic, so that a command that is expected to fail cannot mask
-    /// them.
+    /// Fails the script if there was a violation or a panic. Otherwise a command that is expected to fail
+    /// could hide either.
     fn end_script(&mut self) -> Result<(), Failure> {
         if self.running {
             return Err("a command panicked".into());
@@ -218,7 +218,8 @@ fn picked<D: CoreAdapter>(
     }
 }
 
-/// Adjusts queue positions for taking the packets one after the other: each removal shifts those behind it.
+/// Adjusts the queue positions so that the packets can be removed one after the other: each removal shifts
+/// the later packets of its queue.
 fn shifted(picked: Vec<(NodeId, NodeId, usize)>) -> Vec<(NodeId, NodeId, usize)> {
     let before = |i: usize, link: (NodeId, NodeId)| {
         picked[..i].iter().filter(|(from, to, _)| (*from, *to) == link).count()
@@ -347,7 +348,7 @@ fn hosts<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(), Fa
     Ok(())
 }
 
-/// Executes the operator's commands: changes of the membership, transfers and damage.
+/// Executes the operator's commands, which change the membership, transfer the leadership or damage a disk.
 fn operator<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(), Failure> {
     match verb {
         Verb::Change { node: id, voters, learners } => {

@@ -18,7 +18,7 @@ use crate::disk::same_value;
 
 #[derive(Debug, Default)]
 struct Slot {
-    /// The value each ballot wrote.
+    /// The value that was written under each ballot.
     written: BTreeMap<Ballot, Entry>,
     /// The nodes that have had the value on disk at each ballot.
     durable: BTreeMap<Ballot, BTreeSet<NodeId>>,

@@ -26,26 +26,26 @@ pub enum Verb {
         priority: Option<u64>,
         #[arg(key)]
         seed: Option<u64>,
-        /// As in `Config`.
+        /// Sets `Config::election_ticks`.
         #[arg(key)]
         election_ticks: Option<u32>,
-        /// As in `Config`.
+        /// Sets `Config::heartbeat_ticks`.
         #[arg(key)]
         heartbeat_ticks: Option<u32>,
-        /// As in `Config`.
+        /// Sets `Config::max_message_bytes`.
         #[arg(key)]
         message_bytes: Option<usize>,
-        /// As in `Config`.
+        /// Sets `Config::max_inflight`.
         #[arg(key)]
         inflight: Option<usize>,
-        /// As in `Config`.
+        /// Sets `Config::max_uncommitted_bytes`.
         #[arg(key)]
         uncommitted_bytes: Option<usize>,
     },
-    /// Restart a node from a disk with this promise and a log of entries of these terms.
+    /// Restart a node from a prepared disk, which holds the given promised round and log entries.
     Preset {
         node: u64,
-        /// The entries' rounds, from index 1.
+        /// The round of each log entry, starting with the entry at index 1.
         #[arg(pos, many, optional)]
         log: Vec<u64>,
         /// The promised round; by default the last entry's.
@@ -54,11 +54,11 @@ pub enum Verb {
         /// The node that was voted for in the promised round.
         #[arg(key)]
         vote: Option<u64>,
-        /// The round of the leader whose history was taken over (Zab's currentEpoch).
+        /// The round of the last leader whose history this node has adopted (Zab's `currentEpoch`).
         #[arg(key)]
         joined: Option<u64>,
     },
-    /// Restart a node with this round promised on its disk.
+    /// Set the promised round on a node's disk, and restart the node: `promise 1 5` sets round 5 on node 1.
     Promise(u64, u64),
     /// Ask a node to change the membership: `change 1 1 2 3 4 learners=5,6` asks node 1 for the voters 1 to 4
     /// and the learners 5 and 6.
@@ -86,7 +86,7 @@ pub enum Verb {
     Elect(u64),
     /// Deliver the messages in flight, oldest first.
     Deliver(#[arg(key, many, optional)] Pick),
-    /// Lose the messages in flight, if any.
+    /// Drop the messages in flight, if any.
     Drop(#[arg(key, many, optional)] Pick),
     /// Duplicate the messages in flight.
     Dup(#[arg(key, many, optional)] Pick),
@@ -116,7 +116,8 @@ pub enum Verb {
     Autosync(String, #[arg(pos, many, optional)] Vec<u64>),
     /// Set whether snapshots are made at once: `autoimage off 1`.
     Autoimage(String, #[arg(pos, many, optional)] Vec<u64>),
-    /// Make a requested snapshot: `image 1 2` makes the one that node 1 is to send to node 2.
+    /// Make a snapshot that a node's core has requested: `image 1 2` makes the snapshot that node 1 wants to
+    /// send to node 2.
     Image(u64, u64),
     /// Crash nodes, which lose what is not durable.
     Crash(#[arg(pos, many)] Vec<u64>),

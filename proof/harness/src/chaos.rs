@@ -51,10 +51,10 @@ pub struct Report {
     pub memory_bytes: Vec<u64>,
 }
 
-/// Runs the load and the kills, and checks the result.
+/// Runs the load while members are killed and restarted, and checks the result.
 ///
 /// # Errors
-/// The first violation.
+/// Returns the first violation that the checks find.
 pub fn run(cluster: &mut Cluster, records: Vec<records::Record>, writers: u64) -> Result<Report, Violation> {
     run_while(cluster, records, writers, break_things)
 }
@@ -66,7 +66,7 @@ pub struct Progress<'a> {
 }
 
 impl Progress<'_> {
-    /// Waits until this share of the records, in percent, has been taken by a writer.
+    /// Waits until the writers have taken `share` percent of the records.
     pub fn reaches(&self, share: usize) {
         let goal = self.records - self.records * share / 100;
         let begun = Instant::now();
@@ -79,7 +79,7 @@ impl Progress<'_> {
 /// Runs the load while `disturb` does something to the cluster, and checks the result.
 ///
 /// # Errors
-/// The first violation.
+/// Returns the first violation that the checks find.
 pub fn run_while(
     cluster: &mut Cluster,
     records: Vec<records::Record>,

@@ -36,7 +36,7 @@ pub struct Setup {
 
 impl Setup {
     pub fn new(binary: impl Into<PathBuf>, members: usize) -> Setup {
-        // Small log segments, since each member preallocates them.
+        // Use small log segments, since each member preallocates them.
         let mut flags = vec!["--wal-segment-bytes=8388608".into(), "--log-format=console".into()];
         flags.extend(crate::protocol_flag());
         Setup {
@@ -80,7 +80,7 @@ pub struct Cluster {
     home: tempfile::TempDir,
     port: u16,
     members: Vec<Option<Process>>,
-    /// For each member, the output of its ended processes, which is shown if a test fails.
+    /// For each member, the output of its earlier processes. This output is shown if a test fails.
     past: Vec<String>,
 }
 
@@ -109,7 +109,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts all members that do not run, and waits until all serve.
+    /// Starts all members that are not running, and waits until every member serves clients.
     pub fn start_all(&mut self) {
         for at in 0..self.members.len() {
             if self.members[at].is_none() {
@@ -224,13 +224,14 @@ impl Cluster {
         members.iter().map(|&at| self.endpoint(at)).collect::<Vec<_>>().join(",")
     }
 
-    /// Returns an unused URL for a member, such as for its metrics or as a new peer URL. It has the proxy's
-    /// port, so it is free only in a cluster without proxies.
+    /// Returns an unused URL for a member, for example to serve its metrics or as a new peer URL. The URL
+    /// uses the port reserved for the member's proxy, so it is free only in a cluster without proxies.
     pub fn spare_url(&self, at: usize) -> String {
         format!("http://127.0.0.1:{}", self.proxy_port(at))
     }
 
-    /// Returns true if a member was started and the test has not ended it. It may have exited by itself.
+    /// Returns true if a member was started and the test has not ended it. The process may still have exited
+    /// by itself.
     pub fn runs(&self, at: usize) -> bool {
         self.members[at].is_some()
     }
@@ -248,7 +249,7 @@ impl Cluster {
         self.bury(at);
     }
 
-    /// Chooses the program of a member, from its next start on.
+    /// Sets the binary that a member runs from its next start on.
     pub fn set_binary(&mut self, at: usize, binary: &Path) {
         self.binaries[at] = binary.to_owned();
     }
@@ -377,7 +378,7 @@ impl Cluster {
     }
 }
 
-/// A test that fails shows the end of each member's log, whichever assertion has failed.
+/// If any assertion of a test fails, this prints the end of each member's log.
 impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::{Process, cluster, ports};
 
-/// A single etcd member; ended on drop.
+/// A single etcd member. Dropping this value ends its process.
 pub struct Etcd {
     _process: Process,
     port: u16,
@@ -14,9 +14,9 @@ pub struct Etcd {
     _home: tempfile::TempDir,
 }
 
-/// Finds etcd binaries: `$ETCD_BIN` (paths separated by colons), then `etcd` on PATH. These must not be
-/// wrapper scripts that start etcd as a child, since the harness would kill only the script. Prints a message
-/// if no etcd is found.
+/// Finds etcd binaries: first in `$ETCD_BIN` (paths separated by colons), then as `etcd` on `PATH`. Prints a
+/// message if none is found. A binary must not be a wrapper script that starts etcd as a child, since the
+/// harness would kill only the script.
 pub fn find() -> Vec<PathBuf> {
     let named = std::env::var_os("ETCD_BIN");
     let named = named.iter().flat_map(std::env::split_paths).collect::<Vec<_>>();
@@ -36,8 +36,8 @@ pub fn find() -> Vec<PathBuf> {
     found
 }
 
-/// Returns the version of a genuine etcd, or `None` for anything else, such as this project's binary under
-/// that name.
+/// Returns the version of a genuine etcd. Returns `None` for any other binary, such as Quorate installed
+/// under the name `etcd`.
 fn version(binary: &Path) -> Option<String> {
     let output = Command::new(binary).arg("--version").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;

@@ -72,7 +72,7 @@ impl Watcher {
     }
 }
 
-/// Reads the whole history up to a revision by a new watch, starting at `endpoints[first]`.
+/// Reads the whole history up to `revision` with a new watch, which connects to `endpoints[first]` first.
 pub async fn history(endpoints: Vec<String>, first: usize, revision: u64) -> Result<Vec<Event>, Violation> {
     Ok(events(&Watcher::start(&Handle::current(), endpoints, first, 1).finish(revision).await?))
 }

@@ -34,13 +34,13 @@ const ANSWER: Duration = Duration::from_secs(4);
 #[derive(Debug, Default)]
 pub struct Load {
     todo: Mutex<VecDeque<records::Record>>,
-    /// Records whose put has an unknown outcome; checked when the kills are over.
+    /// Records whose put has an unknown outcome. They are checked once the test has stopped killing members.
     later: Mutex<VecDeque<records::Record>>,
     recorder: Mutex<Recorder>,
     pub answered: AtomicUsize,
     /// Number of attempts with an unknown outcome.
     pub unknown: AtomicUsize,
-    /// Set when the kills are over. Writers then end once all records are written.
+    /// Set once the test has stopped killing members. Writers then end when all records are written.
     pub over: AtomicBool,
 }
 
@@ -68,6 +68,8 @@ pub struct Writer {
 }
 
 impl Writer {
+    /// Creates a writer with a client of these endpoints.
+    ///
     /// # Errors
     /// Fails if an endpoint is invalid.
     pub async fn new(load: Arc<Load>, number: u64, endpoints: &[String]) -> Result<Writer, Error> {
@@ -75,7 +77,7 @@ impl Writer {
         Ok(Writer { load, number, client, random: Random::new(number + 1), made: 0 })
     }
 
-    /// Writes until all records are written and the kills are over.
+    /// Writes until all records are written and the test has stopped killing members.
     pub async fn run(mut self) {
         loop {
             let over = self.load.over.load(Ordering::SeqCst);
@@ -189,7 +191,7 @@ impl Writer {
     }
 
     /// Pauses after an error. Panics unless a lost or unavailable server explains the error, since any other
-    /// is a bug of the test or of the server.
+    /// error is a bug of the test or of the server.
     async fn back_off(&mut self, error: &Error) {
         use tonic::Code;
         match error {

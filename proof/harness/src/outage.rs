@@ -54,8 +54,8 @@ pub struct Outages {
 }
 
 impl Outages {
-    /// Returns a percentile of the outages, by the nearest-rank method. With fewer than a hundred rounds, the
-    /// 99th percentile is the longest outage.
+    /// Returns a percentile of the outages' durations, by the nearest-rank method. With fewer than a hundred
+    /// outages, the 99th percentile is the longest one.
     pub fn percentile(&self, percent: usize) -> Duration {
         rank(self.rounds.iter().map(|round| round.writes_back), percent)
     }
@@ -88,11 +88,12 @@ impl fmt::Display for Outages {
     }
 }
 
-/// State shared by writers and observer. Times are nanoseconds since `begun`; 0 means not yet.
+/// The state that the writers and the observer share. Times are nanoseconds since `begun`; 0 means that the
+/// event has not happened yet.
 struct Board {
     begun: Instant,
     over: AtomicBool,
-    /// When the signal was delivered; `u64::MAX` between rounds.
+    /// When the signal was delivered to the leader; `u64::MAX` between outages.
     struck: AtomicU64,
     acknowledged: AtomicU64,
     /// The member id of the lost leader. Once a survivor reports a different leader, the time is stored in
@@ -165,8 +166,8 @@ fn round(cluster: &mut Cluster, runtime: &Runtime, board: &Board, how: How, rand
     Round { elected, writes_back }
 }
 
-/// Waits until all members agree on the leader and none lags by 500 applied entries or more. Returns the
-/// leader.
+/// Waits until all members agree on the leader, and their applied indexes differ by less than 500. Returns
+/// the leader.
 async fn settled(cluster: &Cluster) -> usize {
     let begun = Instant::now();
     loop {

@@ -68,11 +68,11 @@ pub struct Proxies {
 }
 
 impl Proxies {
-    /// Starts a proxy for every member of a cluster that was prepared with
-    /// [`Setup::proxied`](crate::Setup::proxied) and whose members have not been started.
+    /// Starts a proxy for every member of a cluster. The cluster must have been prepared with
+    /// [`Setup::proxied`](crate::Setup::proxied), and its members must not have been started.
     ///
     /// # Errors
-    /// A port is taken.
+    /// Fails if a proxy's port is already in use.
     pub fn start(cluster: &Cluster) -> io::Result<Proxies> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let (rules, _) = watch::channel(Rules::new());

@@ -39,7 +39,7 @@ pub async fn hash_kv(endpoint: &str, revision: i64) -> Option<(u32, i64, i64)> {
 /// empty.
 ///
 /// # Errors
-/// The server's error.
+/// Fails if the call fails or the file cannot be written.
 pub async fn save_snapshot(endpoint: &str, token: &str, path: &std::path::Path) -> Result<(), Status> {
     use std::io::Write;
     let mut file = std::fs::File::create(path)?;
@@ -57,7 +57,7 @@ impl Watching {
     /// server holds back its response headers while it waits for that request.
     ///
     /// # Errors
-    /// The server's error.
+    /// Returns the call's status if the call fails.
     pub async fn open(raw: &Raw, first: pb::WatchCreateRequest) -> Result<Watching, Status> {
         raw.converse(&create(first)).await.map(Watching)
     }
@@ -83,7 +83,7 @@ impl Watching {
     /// Returns the next message.
     ///
     /// # Errors
-    /// The status with which the server ended the stream.
+    /// Returns the server's status if the server ends the stream. Also fails if no message arrives in time.
     pub async fn next(&mut self) -> Result<pb::WatchResponse, Status> {
         let silence = || Err(Status::deadline_exceeded("nothing came on the watch stream"));
         self.within(CALL).await.unwrap_or_else(silence)

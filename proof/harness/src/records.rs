@@ -1,4 +1,5 @@
-//! Records made of this machine's own files: real keys of uneven length, in arbitrary order.
+//! Generates test records from this machine's own files. Their paths give realistic keys of uneven length, in
+//! arbitrary order.
 
 use std::fs;
 use std::io::Read;

@@ -62,7 +62,8 @@ pub struct Options {
     pub flips: usize,
     /// The number of keys written before the first phase. Each later phase adds a seventh of that number.
     pub keys: u64,
-    /// Selects the bits to flip. Runs with the same seed flip different bits only if their files differ.
+    /// The seed for choosing the bits to flip. Runs with the same seed flip the same bits, unless their files
+    /// differ.
     pub seed: u64,
     /// Additional flags for the members.
     pub flags: Vec<String>,
@@ -93,7 +94,7 @@ pub fn run(options: &Options, progress: &dyn Fn(&Flip, &FlipResult)) -> Rot {
     rot
 }
 
-/// A cluster, and its member with the damaged disk.
+/// A cluster, and the member whose disk is damaged (`victim`).
 struct Field {
     runtime: Runtime,
     cluster: Cluster,
@@ -268,7 +269,7 @@ impl Field {
         FlipResult::Stuck(format!("{last}: {}", tail(&self.cluster.member(self.victim).said())))
     }
 
-    /// Reads all keys from the member, then its hash. Returns true if it has recovered.
+    /// Reads all keys from the member, then its hash. Returns true if the member has recovered.
     async fn look(&self, member: &Raw) -> Result<bool, Looked> {
         self.read_all(member).await?;
         let hash = member.call(pb::HashKvRequest { revision: 0 });

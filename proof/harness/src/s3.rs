@@ -106,7 +106,7 @@ impl fmt::Debug for Response {
     }
 }
 
-/// Returns the texts of all elements with this name, which must have no attributes.
+/// Returns the texts of all XML elements with this name. The elements must have no attributes.
 pub fn elements(xml: &str, name: &str) -> Vec<String> {
     const ENTITIES: [(&str, &str); 7] = [
         ("&lt;", "<"),

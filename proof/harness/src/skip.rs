@@ -6,8 +6,8 @@
 use std::fs::OpenOptions;
 use std::io::Write;
 
-/// The environment variable that names the file in which skipped tests are recorded. Each line has a test's
-/// name, a tab and a reason.
+/// The environment variable that holds the path of the list of skipped tests. Each line of that file has a
+/// test's name, a tab and a reason.
 const SKIPS_FILE: &str = "QUORATE_TEST_SKIPS";
 
 /// Reports that the calling test, or a part of it, does not run. The caller then leaves that part out.

@@ -94,10 +94,10 @@ struct Storm {
     watchers: Vec<Watcher>,
 }
 
-/// Runs the storm and checks the recording.
+/// Runs the fault test, and checks the recorded history.
 ///
 /// # Errors
-/// The first violation.
+/// Returns the first violation, if a check fails.
 pub fn run(options: &Options) -> Result<Report, Box<Broken>> {
     let mut storm = Storm::prepare(options);
     let mut report = Report { disk_skipped: storm.disk.is_none(), ..Report::default() };

@@ -28,11 +28,11 @@ struct Upgrade<'a> {
     steps: usize,
 }
 
-/// Takes a cluster that runs the release `old` to `new`, back to `old`, and to `new` again, one member at a
+/// Upgrades a cluster from the release `old` to `new`, downgrades it, and upgrades it again, one member at a
 /// time. Then checks everything that was written meanwhile.
 ///
 /// # Errors
-/// The first violation.
+/// Returns the first violation that the checks find.
 pub fn run(
     cluster: &mut Cluster,
     old: &Path,
@@ -44,7 +44,8 @@ pub fn run(
         let mut upgrade =
             Upgrade { cluster, runtime, progress, old, releases, keyspaces: Vec::new(), steps: 0 };
         upgrade.hold(true);
-        // An old release that does not report its levels shows 0 here; its level is 3.
+        // An old release that does not report its highest supported level shows 0 here. Such a release is at
+        // level 3.
         let old_level = upgrade.levels()[0].1.max(3);
         for at in [2, 0, 1] {
             upgrade.exchange(at, new);
@@ -65,7 +66,7 @@ pub fn run(
 }
 
 impl Upgrade<'_> {
-    /// Waits until the writers have taken another 5% of the records, up to 95%.
+    /// Waits until the load has advanced by another 5% of the records that it has to write, up to 95%.
     fn advance_load(&mut self) {
         self.steps += 1;
         self.progress.reaches((self.steps * 5).min(95));
@@ -159,8 +160,8 @@ impl Upgrade<'_> {
     }
 
     /// Pauses each member of the old release in turn, so that the others elect a leader without it. This
-    /// works around a bug of release 0.1, which restarts the election of a new keyspace's leader at every
-    /// tick, so that on a slow disk no election ever finishes.
+    /// works around a bug: in a new keyspace, release 0.1 restarts the first election at every tick, so on a
+    /// slow disk no election ever finishes.
     fn pause_old_members(&self) {
         for at in (0..self.cluster.len()).filter(|&at| self.releases[at] == self.old) {
             self.cluster.hang(at, true);

@@ -17,10 +17,10 @@ pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 const REPLACE: &str = "--replace-lost-disk";
 
-/// Wipes one member per round. Returns the time each took to recover.
+/// Wipes one member per round. Returns the time that each member took to recover.
 ///
 /// # Errors
-/// The failed expectation, with its round.
+/// Fails if an expectation is not met. The error names the expectation and the round.
 pub fn run(cluster: &mut Cluster, rounds: usize, keys: u64) -> Result<Vec<Duration>, String> {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let mut took = Vec::new();
@@ -52,8 +52,8 @@ pub fn run(cluster: &mut Cluster, rounds: usize, keys: u64) -> Result<Vec<Durati
     Ok(took)
 }
 
-/// Checks that a start without the flag fails, as it must because the member has forgotten its votes and its
-/// log.
+/// Checks that a start without `--replace-lost-disk` fails. It must fail, because the member has forgotten
+/// its votes and its log.
 fn empty_handed(cluster: &mut Cluster, lost: usize) -> Result<(), String> {
     cluster.launch(lost);
     let status = cluster.member_mut(lost).ends();

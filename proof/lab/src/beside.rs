@@ -1,4 +1,4 @@
-//! The `quorate` binary that runs the members of real clusters.
+//! Finds the `quorate` binary, which is needed to start real clusters.
 
 use std::path::PathBuf;
 

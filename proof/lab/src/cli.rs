@@ -39,7 +39,7 @@ pub(crate) fn main() -> ExitCode {
     run(&Cli::parse().verb).into()
 }
 
-/// Returns the exit code.
+/// Runs a subcommand, and returns its exit code.
 fn run(verb: &Verb) -> u8 {
     match verb {
         Verb::Sim(args) => sim::main(args),

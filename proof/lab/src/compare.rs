@@ -1,4 +1,4 @@
-//! `quorate-lab compare`: the protocols side by side, in the same small worlds and optionally as real
+//! `quorate-lab compare`: compares the protocols in the same small simulated worlds, and optionally as real
 //! processes.
 
 mod processes;
@@ -29,7 +29,7 @@ pub(crate) struct Compare {
 }
 
 impl Compare {
-    /// Returns the exit code.
+    /// Runs the comparison. Returns the exit code.
     pub(crate) fn run(&self) -> u8 {
         let comparison = compare(effort(self.brief), |name| eprintln!("{name}"));
         print!("{comparison}");

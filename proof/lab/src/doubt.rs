@@ -1,6 +1,6 @@
-//! `quorate-lab doubt`: how long a site of atomic commit stays in doubt after a crash, under two-phase and
-//! under three-phase commit, and how many transactions the simulated worlds carry out per second of real
-//! time.
+//! `quorate-lab doubt`: measures how long a site stays in doubt about a transaction's outcome after a crash,
+//! under two-phase and under three-phase commit. It also measures how many transactions the simulated worlds
+//! carry out per second of real time.
 //!
 //! The worlds have five sites, ticks of 10 ms, and election timeouts of 10 to 20 ticks. Processes crash about
 //! once a second and are down for up to 5 s; nothing else fails. Sites are single processes, or groups of
@@ -26,7 +26,7 @@ pub(crate) struct Doubt {
 }
 
 impl Doubt {
-    /// Returns the exit code.
+    /// Runs the measurement. Returns the exit code: 1 if a property was violated, and 0 otherwise.
     pub(crate) fn run(&self) -> u8 {
         u8::from(measure(self.seeds) > 0)
     }

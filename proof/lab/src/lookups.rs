@@ -2,9 +2,10 @@
 //! those of public crates.
 //!
 //! There are a hundred nodes. Each function looks up a million random keys, or fewer if it is slow. The
-//! public crates hash keys themselves, which costs some of them more than the lookup. Quorate's functions
-//! take a hashed key, so they have two columns: "placed" without hashing, and "hashed" with the hashing of
-//! eight bytes. The command takes about two seconds.
+//! public crates hash the keys themselves, and for some of them the hashing costs more than the lookup.
+//! Quorate's functions take a key that is already hashed, so they have two columns in the table: "placed"
+//! excludes the hashing, and "hashed" includes the hashing of eight bytes. The command takes about two
+//! seconds.
 
 use std::hash::Hash;
 use std::hint::black_box;

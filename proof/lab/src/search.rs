@@ -61,8 +61,9 @@ impl Search {
             .fold(0, |code, (protocol, (scenario, plant))| code | self.search(protocol, scenario, *plant))
     }
 
-    /// Returns the scenarios to search for a protocol: the named one, the one in which the planted bug causes
-    /// a violation, or all small ones.
+    /// Returns the scenarios to search for a protocol. If the user has named a scenario, only that one is
+    /// searched. Otherwise it is the scenario that exposes the planted bug or, without a bug, all small
+    /// scenarios.
     fn scenarios(&self, protocol: &Searched) -> Result<Vec<(Scenario, Option<Plant>)>, u8> {
         let plant = match self.plant.as_deref().map(|name| (name, protocol.plant(name))) {
             None => None,

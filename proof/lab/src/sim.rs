@@ -60,8 +60,8 @@ fn plants(protocols: &[Protocol]) -> String {
     Plant::ALL.iter().filter(wanted).map(line).collect()
 }
 
-/// Lists the fault classes, by group. With `is_files`, uses the names that they have under `--protocol
-/// files`.
+/// Lists the fault classes, by group. If `is_files` is true, the classes have the names that they go by under
+/// `--protocol files`.
 fn classes(is_files: bool) -> String {
     let mut list =
         "all                          every class below\nnone                         no faults\n".to_owned();

@@ -22,20 +22,21 @@ use std::collections::BTreeSet;
 
 pub(crate) type EntryNumber = u32;
 
-/// A node as the properties see it.
+/// The part of a node's state that the property checks examine.
 #[derive(Clone, Debug)]
 pub(crate) struct View {
     pub id: u64,
     /// The log in memory, from index 1, as the interned numbers of its entries.
     pub log: Vec<EntryNumber>,
-    /// For sparse logs, each entry with its ballot: index, rank of the ballot, entry.
+    /// For a Paxos log, the accepted entries. Each is a tuple of its index, its ballot as a number, and the
+    /// entry.
     pub accepted: Vec<(u64, u64, EntryNumber)>,
     /// The log on disk.
     pub disk: Vec<EntryNumber>,
     /// If the node is a leader, the [rank](crate::node::rank) of its ballot, which for dense
     /// logs is the round.
     pub leads: Option<u64>,
-    /// Whether the node acts as a leader, although its own vote may not be durable yet.
+    /// Whether the node acts as a leader. It may do so before its vote for itself is durable.
     pub acts_as_leader: bool,
     /// The [rank](crate::node::rank) of the node's current ballot, which for dense logs is the round.
     pub round: u64,
@@ -139,8 +140,9 @@ impl History {
     }
 }
 
-/// Returns true if two logs that share an entry are equal up to it (LogMatching). Entries count as shared if
-/// their numbers are equal, or if `same_name` says that they have the same id despite different values.
+/// Checks Raft's LogMatching property: if the two logs share an entry, they must be equal up to that entry.
+/// Two entries count as shared if their `EntryNumber`s are equal, or if `same_name` says that they have the
+/// same id despite different values.
 pub(crate) fn logs_match(
     a: &[EntryNumber],
     b: &[EntryNumber],

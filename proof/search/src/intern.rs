@@ -22,7 +22,8 @@ impl<K: Eq + Hash, V> Interner<K, V> {
         Interner { numbers: HashMap::default(), values: Vec::new() }
     }
 
-    /// Returns the number of a key. `value` is called if the key is new.
+    /// Returns the number assigned to a key. If the key is new, assigns a number and stores the result of
+    /// `value`.
     pub fn number(&mut self, key: K, value: impl FnOnce() -> V) -> u32 {
         let next = u32::try_from(self.values.len()).expect("fewer parts than 2^32");
         let number = *self.numbers.entry(key).or_insert(next);

@@ -20,18 +20,19 @@ use quorate_protocol::{
     Recovered, Role, Seq, WriteOp,
 };
 
-/// A core that can be searched.
+/// A consensus core whose states the exhaustive search can explore.
 pub trait Core: Consensus + Clone + Hash {
-    /// Whether swapping node ids turns a state into an equivalent one. This holds if no rule of the
+    /// True if swapping node ids turns a state into an equivalent state. This holds if no rule of the
     /// protocol compares ids.
     const SYMMETRIC: bool;
 
-    /// Returns the round that a message belongs to or requests votes for.
+    /// Returns the round of a message. For a request for votes, that is the round in which the sender wants
+    /// to lead.
     fn round(message: &Self::Message) -> u64;
 
-    /// Returns a counter in the message that a node could raise without bound, such as the number of Zab's
-    /// synchronization session. The search skips steps in which it exceeds a small limit, to keep the
-    /// state space finite.
+    /// Returns the value of any counter in the message that could grow without bound, such as the number of
+    /// Zab's synchronization session. To keep the state space finite, the search skips steps in which this
+    /// value exceeds a small limit.
     fn repetitions(_message: &Self::Message) -> u64 {
         0
     }
@@ -49,8 +50,8 @@ pub(crate) fn describe_entry(entry: &Entry) -> String {
     }
 }
 
-/// Returns a number by which ballots are ordered. For a dense log it is the round. For a sparse log, where a
-/// round may have several leaders, it combines the round and the node id.
+/// Returns a number by which ballots are ordered. For a dense log it is the round. With a log that may have
+/// holes (Paxos), a round may have several leaders, so the number combines the round and the node id.
 pub(crate) fn rank<C: Consensus>(ballot: Ballot) -> u64 {
     if C::CAPS.sparse_log { ballot.round << 4 | ballot.node.0 } else { ballot.round }
 }
@@ -73,7 +74,7 @@ impl HostBugs {
 pub(crate) struct Disk {
     pub promised: Ballot,
     pub joined: Ballot,
-    /// The entries from index 1 on, in ascending order: these small worlds never compact a log.
+    /// The entries from index 1 on, in ascending order. The search never compacts a log.
     pub entries: Vec<Entry>,
 }
 
@@ -109,7 +110,7 @@ impl Disk {
             promised: self.promised,
             joined: self.joined,
             entries: self.entries.clone(),
-            // `held` is the last entry that the log is known to have held. In a sparse log it is set only
+            // `held` is the last entry that the log is known to have held. In a log with holes it is set only
             // after damage, which the search does not model.
             held: if sparse { LogId::default() } else { last },
             ..Recovered::default()
@@ -131,11 +132,11 @@ pub(crate) enum Input<M> {
     Crash(usize),
 }
 
-/// The result of an input, besides the next state of the node.
+/// An output that a node produces when it handles an input.
 #[derive(Clone, Debug)]
 pub(crate) enum Output<M> {
     Sent(NodeId, M),
-    /// The node has become the leader of the ballot with this rank.
+    /// The node has become a leader. The number is the `rank` of its ballot, by which ballots are ordered.
     Leads(u64),
     Committed(Entry),
     Violation(String),
@@ -148,15 +149,15 @@ pub(crate) struct Node<C: Consensus> {
     pub disk: Disk,
     pending: Vec<(Seq, Vec<WriteOp>)>,
     durable: Seq,
-    /// The messages that wait for a write. They are ordered and without duplicates, since the network is a
-    /// set.
+    /// The messages that wait for a write. They are kept sorted and without duplicates, because the search
+    /// models the network as a set of messages.
     waiting: BTreeMap<(Seq, NodeId, Bytes), C::Message>,
     applied: Index,
 }
 
 impl<C: Core> Node<C> {
     pub fn start(config: Config, disk: Disk) -> Self {
-        // Every start uses the same seed, because the searched rules use no randomness.
+        // Every start uses the same seed, because the protocol rules under test use no randomness.
         let core = C::recover(config.clone(), disk.holds(C::CAPS.sparse_log), Random::new(1));
         Node {
             config,
@@ -173,7 +174,8 @@ impl<C: Core> Node<C> {
         self.pending.len()
     }
 
-    /// Returns the rank of the node's ballot if the node is a leader, and `None` otherwise.
+    /// Returns the `rank` of the node's ballot (a number that orders ballots) if the node is a leader, and
+    /// `None` otherwise.
     pub fn leads(&self) -> Option<u64> {
         let status = self.core.status();
         (status.role == Role::Leader).then_some(rank::<C>(status.promised))
@@ -193,8 +195,8 @@ impl<C: Core> Node<C> {
         (self.config.id, &self.core, self.disk.promised, self.disk.joined, self.applied).hash(hasher);
         let mut out = Writer::new();
         out.list(&self.disk.entries);
-        // Hash the order of the writes, and how many of them each message waits for, but not their sequence
-        // numbers: those would make equivalent states differ.
+        // Hash the pending writes in order, and for each message the number of writes that it waits for.
+        // Leave out the writes' sequence numbers, which would make equivalent states differ.
         for (_, ops) in &self.pending {
             out.list(ops);
         }

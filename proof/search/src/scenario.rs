@@ -22,7 +22,7 @@ pub struct Scenario {
     pub(crate) pre_vote: bool,
 }
 
-/// Two campaigns in two rounds among three voters, without PreVote.
+/// The limits on which the scenarios build: two campaigns in two rounds among three voters, without PreVote.
 const BASE: Limits = Limits {
     rounds: 2,
     proposals: 0,
@@ -37,8 +37,8 @@ const BASE: Limits = Limits {
     past: None,
 };
 
-/// Figure 8 (b) of the Raft paper, with three nodes: node 1 has written an entry in round 1, and node 3 one
-/// in round 2. Neither entry is on any other node, and the log of node 2 is empty.
+/// Figure 8 (b) of the Raft paper, with three nodes: node 1 has written an entry in round 1, and node 3 has
+/// written a different entry in round 2. Neither entry is on any other node, and the log of node 2 is empty.
 const FIGURE_8: [Past; NODES] = [
     Past { round: 2, vote: 0, log: &[(1, 1)] },
     Past { round: 2, vote: 3, log: &[] },
@@ -133,5 +133,5 @@ impl Scenario {
     }
 }
 
-/// All voters are replaced, which is safe only with a joint membership.
+/// A scenario that replaces all voters at once, which is safe only with joint consensus.
 const CHANGE: Limits = Limits { changes: 1, voters: &[1, 2], targets: &[&[3]], ..BASE };

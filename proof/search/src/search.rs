@@ -44,7 +44,7 @@ pub struct Bounds {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counterexample {
     pub what: String,
-    /// A shortest path, with a text for each step.
+    /// A shortest path to the violation, with a description of each step.
     pub steps: Vec<String>,
 }
 
@@ -141,7 +141,7 @@ fn is_violated<S: System>(system: &mut S, known: &Visited<S::State>, outcome: &m
     true
 }
 
-/// The parent of an initial state.
+/// The placeholder for the parent of an initial state, which has none.
 const NO_PARENT: u32 = u32::MAX;
 
 /// The states found so far, numbered in the order of discovery. A hash table maps each state to its number.
@@ -158,7 +158,7 @@ impl<T: Eq + Hash> Visited<T> {
         Visited { states: Vec::new(), parents: Vec::new(), table: vec![0; 1024] }
     }
 
-    /// Returns the slot of a state in the table, or the free slot for it.
+    /// Returns the table slot that holds `state`, or else the free slot in which it belongs.
     fn slot(&self, state: &T) -> usize {
         let mask = self.table.len() - 1;
         let mut at = hash(state) as usize & mask;

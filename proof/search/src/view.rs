@@ -1,4 +1,5 @@
-//! Builds the view of a node on which properties are checked. Entries are replaced by interned numbers.
+//! Builds a node's *view*: the part of its state on which properties are checked. In the view, entries are
+//! replaced by interned numbers.
 
 use bytes::Bytes;
 use quorate_protocol::codec::Writer;
@@ -9,7 +10,8 @@ use crate::intern::Interner;
 use crate::node::{Core, Node, describe_entry, rank};
 use crate::world::NODES;
 
-/// Interns an entry, and returns its number. In a sparse log the entry's ballot is ignored.
+/// Interns an entry, and returns its number. If the log may have holes, as in Paxos, the entry's ballot is
+/// ignored.
 pub(crate) fn entry_number<C: Core>(entries: &mut Interner<Bytes, Entry>, entry: &Entry) -> u32 {
     let mut entry = entry.clone();
     if C::CAPS.sparse_log {

@@ -54,7 +54,7 @@ pub(crate) struct Limits {
     pub rounds: u64,
     pub proposals: u32,
     pub crashes: u32,
-    /// The maximum number of ticks of leaders. Ticks of other nodes are limited by the rounds.
+    /// The maximum number of ticks of leaders. Ticks of other nodes are limited indirectly, by `rounds`.
     pub leader_ticks: u32,
     /// The maximum number of membership changes.
     pub changes: u32,
@@ -98,7 +98,8 @@ impl Past {
     }
 }
 
-/// A state of the world. The nodes, the set of sent messages and the history are interned numbers.
+/// A state of the world. The nodes, the set of sent messages and the history are interned, so the fields hold
+/// only their numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct State {
     nodes: [u32; NODES],
@@ -143,7 +144,8 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// Returns the key under which the reaction of the node state `node` to this action is cached.
+    /// Returns the cache key for the reaction to this action. `node` is the interned state of the reacting
+    /// node.
     fn key(self, node: u32) -> u64 {
         let (kind, which) = match self {
             Action::Tick => (0, 0),
@@ -178,7 +180,8 @@ struct Reaction {
     campaigns: bool,
 }
 
-/// An interned output.
+/// An output of a node, in the compact form in which it is cached: an entry is replaced by its interned
+/// number.
 #[derive(Clone, Debug)]
 enum Noted {
     Leads(u64),
@@ -244,8 +247,8 @@ impl<C: Core> World<C> {
         })
     }
 
-    /// Returns the number of the reaction with which the node state `number` responds to `action`. The
-    /// reaction is computed on first use, and then cached.
+    /// Returns the interned number of a node's reaction to `action`. `number` is the interned state of the
+    /// node. The reaction is computed on first use, and then cached.
     fn reaction(&mut self, number: u32, action: Action) -> u32 {
         if let Some(known) = self.reactions.find(&action.key(number)) {
             return known;
@@ -325,7 +328,8 @@ impl<C: Core> World<C> {
         (next != *state).then_some(next)
     }
 
-    /// Returns the history after a reaction of the node at `at`.
+    /// Adds the outputs of a reaction of node `at` to the history, and returns the new history's interned
+    /// number.
     fn extend_history(&mut self, next: &State, at: usize, reaction: u32) -> u32 {
         let mut history = self.histories.get(next.history).clone();
         let nodes = next.nodes.map(|number| &self.nodes.get(number).view);

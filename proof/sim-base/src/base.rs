@@ -43,7 +43,7 @@ pub struct Stall {
     pub frozen_until: u64,
 }
 
-/// A node of any kind, as the event loop and the nemesis see it.
+/// A node of any kind, as the event loop and the nemesis (the fault injector) see it.
 pub trait SimNode {
     /// Returns the node's incarnation, which counts its restarts. An event for an earlier incarnation is
     /// dropped.
@@ -51,7 +51,7 @@ pub trait SimNode {
 
     fn is_up(&self) -> bool;
 
-    /// Returns true if the node is up and believes that it is the leader. The nemesis targets such nodes.
+    /// Returns true if the node is up and believes that it is the leader. Some faults target such nodes.
     fn is_leader(&self) -> bool;
 
     fn stall(&mut self) -> &mut Stall;

@@ -1,9 +1,9 @@
-//! Drawing settings from a source of randomness.
+//! Helpers that choose random values for the simulator's settings.
 
 use quorate_protocol::Random;
 
-/// Draws 0 with a probability of `100 - percent` percent, otherwise a value in `1..=most` that is more often
-/// small than large.
+/// With a probability of `percent` percent, returns a value in `1..=most`, with small values more likely than
+/// large ones. Otherwise returns 0.
 pub fn intensity(random: &mut Random, percent: u64, most: u64) -> u64 {
     if !random.percent(percent) {
         return 0;

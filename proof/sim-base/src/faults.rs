@@ -197,7 +197,7 @@ pub enum Group {
     Disk,
     Time,
     Operator,
-    /// The object store. Only the world of files (`--protocol files`) has these classes.
+    /// The object store. Only the simulation of the object store (`--protocol files`) has these classes.
     Files,
 }
 
@@ -244,10 +244,10 @@ macro_rules! define {
             pub const ALL: &[FaultClass] =
                 &[$(FaultClass::$rate,)* $(FaultClass::$action,)* $(FaultClass::$setting),*];
 
-            /// The classes that the nemesis chooses from.
+            /// The classes of faults that the nemesis (the simulator's fault injector) chooses from.
             pub(crate) const ACTIONS: &[FaultClass] = &[$(FaultClass::$action),*];
 
-            /// The classes whose level is a probability.
+            /// The classes whose level (their strength in a run) is a probability.
             pub(crate) const RATES: &[FaultClass] = &[$(FaultClass::$rate),*];
 
             /// Returns the class's name in `--faults`.
@@ -285,8 +285,8 @@ macro_rules! define {
                 }
             }
 
-            /// Returns how the class's level is drawn. Returns `None` for a class of the kind *setting*,
-            /// which is drawn with the run's other settings.
+            /// Returns how the class's level (its strength in a run) is drawn. Returns `None` for a class of
+            /// the kind *setting*, which is drawn with the run's other settings.
             pub(crate) fn chance(self) -> Option<Chance> {
                 match self {
                     $(FaultClass::$rate => Some(Chance { percent: $rate_percent, most: $rate_most }),)*

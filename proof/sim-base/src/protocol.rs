@@ -91,7 +91,7 @@ impl Sites {
         Sites::ALL.into_iter().find(|sites| sites.name() == name)
     }
 
-    /// Draws the kind of sites. In half of the worlds, each site is a single process.
+    /// Chooses at random what the sites consist of. In half of the worlds, each site is a single process.
     pub fn draw(random: &mut Random) -> Self {
         let group = random.between(1, 4) as usize;
         if random.percent(50) { Sites::Processes } else { Sites::ALL[group] }

@@ -29,8 +29,9 @@ const REQUEST_MS: u64 = 600_000;
 /// After this time, the other members must have noticed that a member hangs.
 const NOTICED_MS: u64 = 2_000;
 
-/// The time within which an upload must finish although another member hangs. It is longer than the upload's
-/// messages and syncs take, and shorter than any timeout. So an upload that waits for a timeout exceeds it.
+/// The time within which an upload must finish even though another member hangs. It is longer than the time
+/// that the upload needs for its messages and disk syncs, and shorter than any timeout. So an upload that
+/// waits for a timeout exceeds it.
 const PROMPT_MS: u64 = 450;
 
 /// Sends requests until the faults end.
@@ -240,7 +241,7 @@ impl Request {
         self.execute(bucket, command, changes).await
     }
 
-    /// Waits for up to five sweep intervals if the fault `stall` hits this transfer.
+    /// Waits for up to five sweep intervals if `Fault::Stall` hits this transfer.
     async fn stall(&self) {
         if self.sim.with(|world| world.strikes(Fault::Stall, world.settings.stall_percent)) {
             self.sim.idle(5 * self.sim.settings.files.sweep_ms).await;
@@ -433,12 +434,13 @@ fn translate(condition: objects::Condition) -> Condition {
 }
 
 impl World {
-    /// Checks the property Prompt, after a member has stored the last blocks of an upload.
+    /// Checks the property Prompt: an upload must not wait for a member that is known to hang. Called after
+    /// `member` has stored the last blocks of an upload.
     fn check_prompt(&mut self, member: u64, began_ms: u64) {
         let (now, victim) = (self.runtime.now(), self.settings.victim.filter(|victim| *victim != member));
         let Some(hang) = victim.map(|victim| self.members[&victim].hang.clone()) else { return };
-        // Members notice a hang by a heartbeat that stays unanswered. If the timeout of calls is below
-        // `NOTICED_MS`, the heartbeat may time out before the hang is noticed, so Prompt is not checked.
+        // Members notice a hang when a heartbeat stays unanswered. If the timeout of calls is below
+        // `NOTICED_MS`, the heartbeat may time out before the hang is noticed, so this check is skipped.
         let is_noticeable = self.settings.store.timeout_ms >= NOTICED_MS && self.settings.founders >= 3;
         if is_noticeable && hang.start + NOTICED_MS <= began_ms && began_ms < hang.end {
             self.count("uploads beside a hang");
@@ -448,9 +450,9 @@ impl World {
         }
     }
 
-    /// Returns true if no request may fail, because the store must tolerate all faults so far. An unreadable,
-    /// read-only or full disk must be tolerated only if no other disk has had such a fault, no copy of a
-    /// block has been lost, and the cluster began with at least three members.
+    /// Returns true if no request may fail, because all faults so far are ones that the store must tolerate.
+    /// An unreadable, read-only or full disk must be tolerated only if no other disk has had such a fault, no
+    /// copy of a block has been lost, and the cluster began with at least three members.
     fn must_be_available(&self) -> bool {
         let is_one_of_three =
             self.troubled_disks.len() <= 1 && self.losses.is_empty() && self.settings.founders >= 3;

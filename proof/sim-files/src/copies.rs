@@ -1,8 +1,9 @@
-//! The copies of blocks: how many there are and must be, and which of them a fault may destroy.
+//! Counts the copies of each block, checks that there are enough, and decides which copies a fault may
+//! destroy.
 //!
-//! Copies are counted on the disks themselves, including the disks of members that are down. The blocks that
-//! must exist are taken from the records of objects and parts, not from the bucket's list of blobs: that list
-//! is itself checked against the records.
+//! Copies are counted on the disks themselves, including the disks of members that are down. The records of
+//! objects and parts determine which blocks must exist. The bucket's list of blobs is not used for that,
+//! because it is itself checked against the records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +21,8 @@ impl World {
         self.view().directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume)
     }
 
-    /// Returns the blocks that the records of objects and parts refer to, each with the moment of the first
-    /// such reference.
+    /// Returns every block that the record of an object or part refers to, with the moment when a record
+    /// first referred to the block.
     pub fn named(&self) -> impl Iterator<Item = (BlockId, Moment)> {
         self.buckets.values().flat_map(|bucket| bucket.named.iter().map(|(block, since)| (*block, *since)))
     }
@@ -44,8 +45,8 @@ impl World {
         self.losses.get(&block).copied().unwrap_or(0)
     }
 
-    /// Returns the number of copies that make a majority of the block's volume, at the smallest size that the
-    /// volume has had. No volume has more than three replicas.
+    /// Returns the number of copies that make a majority of the block's volume. It uses the lowest number of
+    /// replicas that the volume has ever had. No volume has more than three replicas.
     fn majority(&self, block: BlockId) -> usize {
         self.fewest_replicas.get(&block.volume).map_or(1, |replicas| 2.min(*replicas))
     }
@@ -85,8 +86,8 @@ impl World {
         self.check_copies("Durable", new);
     }
 
-    /// Tracks a volume's move after its directory entry has changed, and checks MoveComplete once the move
-    /// has settled.
+    /// Tracks a volume's move after its directory entry has changed. Once the move has settled, checks the
+    /// property `MoveComplete`.
     pub fn check_move(&mut self, before: &DirectoryEntry, after: &DirectoryEntry) {
         let stamp = self.stamp();
         if before.replicas != after.replicas {
@@ -117,8 +118,8 @@ impl World {
         }
     }
 
-    /// Ends a member's object store permanently, and returns the blocks that it had. The blocks in `lost`
-    /// count as destroyed by a fault.
+    /// Permanently shuts down a member's object store, and returns the blocks that it had. The blocks in
+    /// `lost` count as destroyed by a fault.
     pub fn discard(&mut self, id: u64, lost: &[BlockId]) -> Option<Vec<BlockId>> {
         let blocks = self.members.remove(&id)?.block_ids();
         note!(self, "member {id} is gone with {blocks:?}, of which {} count as lost", lost.len());
@@ -129,8 +130,8 @@ impl World {
         Some(blocks)
     }
 
-    /// Returns true if a fault may destroy one more copy of the block. That is allowed only if the loss is
-    /// one that a volume with three replicas must tolerate.
+    /// Returns true if a fault may destroy one more copy of the block. That is allowed only if a volume with
+    /// three replicas must tolerate the loss.
     pub fn can_lose_copy(&self, block: BlockId) -> bool {
         let is_first_of_upload = self.losses_of(block) == 0 && !self.is_named(block);
         let has_spare = self.holders(block).len() >= 2

@@ -34,18 +34,19 @@ use crate::base::{Base, SimNode};
 use crate::faults::{FaultClass, Faults};
 use crate::story::trace::{Trace, log};
 
-/// The event kind with which the trace hash records that a task was polled.
+/// The code of the event "a task was polled" in the hash of the run's trace.
 const POLL: u8 = 70;
 
 /// How long a process stays down during an immediate restart.
 const RESTART_US: u64 = 1_000;
 
-/// The world of `--protocol files`.
+/// The simulated world of the object store, which `--protocol files` selects.
 pub struct FilesWorld<C: Consensus> {
     cluster: Cluster<C>,
     sim: Sim,
     executor: Executor,
-    /// The task that directs the run. It is held here until the first member has started, and then spawned.
+    /// The main task, which directs the run. It is held here until the first member has started, and then
+    /// spawned.
     director: Option<Task<'static, ()>>,
     /// The times in milliseconds for which an [`Event::Timer`] is scheduled.
     timers: BTreeSet<u64>,
@@ -108,8 +109,8 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Calls `act` with the run's fault counters copied into the tasks' shared state, and copies them back
-    /// afterwards. Tasks both read and increment them.
+    /// Copies the run's fault counters into the tasks' shared state, calls `act`, and copies the counters
+    /// back. The tasks both read and increment them.
     fn with_faults<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
         self.sim.world().faults = self.cluster.base.env.stats.faults;
         let result = act(self);
@@ -149,8 +150,8 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Passes the first group's state, as a node has applied it, to that node's object store. Starts the
-    /// object store once the node is a member.
+    /// Passes a node's `view` of the first group's state to the object store on that node. Starts the object
+    /// store once the node is a member.
     fn follow(&mut self, id: u64, view: &View) {
         let mut world = self.sim.world();
         world.observe_view(view);
@@ -166,8 +167,8 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Injects a fault of the object store. Its random choices come from `random`, which belongs to this
-    /// action of the nemesis.
+    /// Injects a fault into the object store. All random choices come from `random`, a generator that belongs
+    /// to this fault alone.
     fn inject(&mut self, class: FaultClass, id: u64, mut random: Random) {
         let sim = self.sim.clone();
         let id = sim.settings.victim.unwrap_or(id);
@@ -185,8 +186,9 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Starts a member in a separate world, with its own blocks but with another data directory. Checks that
-    /// it loses none of these blocks. Returns `None` if the member has no blocks or cannot be crashed now.
+    /// Restarts a member in a separate simulated world, where it has its existing blocks but a new data
+    /// directory. Checks that it loses none of these blocks. Returns `None` if the member has no blocks or
+    /// cannot be crashed now.
     fn refound(&mut self, id: u64) -> Option<()> {
         let place = place_of(NodeId(id));
         let Base { env, nodes } = &mut self.cluster.base;
@@ -271,8 +273,8 @@ impl<C: Consensus> FilesWorld<C> {
         is_here
     }
 
-    /// Applies the nemesis's pauses and cut links to the object store. In a random 60 % of the partitions,
-    /// the members at both ends of a cut link know that it is down.
+    /// Applies the simulator's process pauses and network partitions to the object store. In a random 60 % of
+    /// the partitions, the members at both ends of a cut link know that it is down.
     fn follow_nemesis(&mut self) {
         let Base { env, nodes } = &mut self.cluster.base;
         let mut world = self.sim.world();
@@ -336,7 +338,7 @@ impl<C: Consensus> World for FilesWorld<C> {
         self.has_recovered
     }
 
-    /// Compares the logs and the states of all replicas. The task that directs the run has already checked
+    /// Compares the logs and the states of all replicas. The run's main task, `director`, has already checked
     /// the clients' history.
     fn check_history(&mut self) {
         self.cluster.base.env.directory = self.sim.world().view().directory.clone();

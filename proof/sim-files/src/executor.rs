@@ -1,7 +1,7 @@
-//! Tasks in virtual time, on one thread.
+//! Runs tasks in virtual time, on one thread.
 //!
-//! The seed picks which of the woken tasks is polled next; the event loop advances the time. A task is polled
-//! only if it was woken, so a lost wake-up shows as a task that never ends.
+//! The seed decides which of the woken tasks is polled next; the event loop advances the time. A task is
+//! polled only if it was woken, so a lost wake-up shows as a task that never ends.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -15,7 +15,8 @@ use quorate_protocol::Random;
 /// The member that owns a task, if any. The task pauses and ends together with that member's process.
 pub type Owner = Option<u64>;
 
-/// Locks a mutex even if it is poisoned: a panic is a violation, and the run must still be reported.
+/// Locks a mutex even if it is poisoned. A panic counts as a failed check, and the simulator must still be
+/// able to report the run.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -67,7 +68,7 @@ impl Runtime {
         lock(&self.0).orders.push(Order::Spawn(owner, Box::pin(task)));
     }
 
-    /// Spawns a task and waits for its result; `None` if it is killed.
+    /// Spawns a task and waits for its result. The future yields `None` if the task is killed.
     pub fn run<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         owner: Owner,
@@ -97,7 +98,7 @@ impl Runtime {
         lock(&self.0).paused_until.get(&member).copied().unwrap_or(0)
     }
 
-    /// Sleeps for `ms`, counted from this call.
+    /// Sleeps for `ms` milliseconds, counted from this call rather than from the first poll.
     pub fn sleep(&self, ms: u64) -> impl Future<Output = ()> + use<> {
         let (runtime, until, mut registered) = (self.clone(), self.now().saturating_add(ms), None::<Waker>);
         poll_fn(move |context| {
@@ -113,7 +114,8 @@ impl Runtime {
         })
     }
 
-    /// Awaits a future with a timeout. Returns `None` if it has not ended `ms` after this call.
+    /// Awaits a future with a timeout. Returns `None` if the future has not completed `ms` milliseconds after
+    /// this call.
     pub fn within<F: Future>(&self, ms: u64, future: F) -> impl Future<Output = Option<F::Output>> + use<F> {
         let timeout = self.sleep(ms);
         async move {
@@ -133,7 +135,8 @@ struct Slot<T> {
     waker: Option<Waker>,
 }
 
-/// Creates a channel for one value. The future yields `None` if the sender is dropped.
+/// Creates a channel for one value. The future yields `None` if the sender is dropped without sending a
+/// value.
 pub fn channel<T>() -> (End<T>, impl Future<Output = Option<T>>) {
     let slot = Arc::new(Mutex::new(Slot { result: None, has_ended: false, waker: None }));
     let end = End(slot.clone());
@@ -243,7 +246,8 @@ impl Executor {
         }
     }
 
-    /// Drops all tasks and timers. This breaks a reference cycle: they refer to the runtime that holds them.
+    /// Drops all tasks and timers. This breaks a reference cycle: they refer to the runtime, and the runtime
+    /// holds them.
     pub fn clear(&mut self) {
         self.follow_orders();
         self.tasks.clear();

@@ -18,7 +18,7 @@ pub const DAY_MS: u64 = 24 * 3_600_000;
 
 pub const LEAP_MS: u64 = 25 * 3_600_000;
 
-/// How much earlier than its due time something may expire. This covers the skew of healthy clocks.
+/// How long before its due time a version or upload may expire. This allows for the skew of healthy clocks.
 const TOLERANCE_MS: u64 = 60_000;
 
 /// The number of days after which an upload expires if no rule applies to it.
@@ -30,8 +30,8 @@ fn earliest(versions: &[Version]) -> u64 {
     versions.iter().map(|version| version.written_ms).min().unwrap_or(u64::MAX)
 }
 
-/// Returns the write time of the last (oldest) version in the slice: its true time or its recorded time,
-/// whichever is later.
+/// Returns the write time of the last (oldest) version in the slice. That is the actual time of the write or
+/// the time in its record, whichever is later.
 fn latest(versions: &[Version]) -> u64 {
     versions.last().map_or(0, |version| version.written_ms.max(version.summary.modified_ms))
 }
@@ -59,9 +59,9 @@ impl Lifecycle<'_> {
     /// the newest first.
     ///
     /// The age of the current version counts from its own write. The age of an older version counts from the
-    /// write of the next newer version. `since` returns the time of that write: [`earliest`] gives a lower
-    /// bound, and [`latest`] an upper bound. `since` receives the prefix of `versions` that ends with the
-    /// version whose write time is needed.
+    /// write of the next newer version. To get the time of that write, `since` is called with `versions` up
+    /// to and including the version written. Pass [`earliest`] for a lower bound, or [`latest`] for an upper
+    /// bound.
     fn is_due(&self, key: &str, versions: &[Version], rank: usize, since: fn(&[Version]) -> u64) -> bool {
         let version = &versions[rank];
         let size = version.summary.size;
@@ -91,7 +91,8 @@ impl Lifecycle<'_> {
         self.is_aged(days.or(Some(UPLOAD_DAYS)), began_ms)
     }
 
-    /// Returns the numbers of versions and of uploads that a command has expired.
+    /// Compares the records before and after a command. Returns how many versions and how many uploads the
+    /// command has expired.
     ///
     /// # Errors
     /// Returns the evidence if a version or upload expired before it was due.
@@ -103,8 +104,9 @@ impl Lifecycle<'_> {
                 after.of(key).first().filter(|new| before.version(key, new.summary.sequence).is_none());
             for (rank, version) in versions.iter().enumerate() {
                 let is_gone = after.version(key, version.summary.sequence).is_none();
-                // While versioning is suspended, a new delete marker overwrites the key's null version. If
-                // that version is not the current one, its disappearance does not count as an expiry.
+                // While versioning is suspended, a new delete marker overwrites the key's null version (the
+                // one with the id `null`). If that version is not the current one, its disappearance is no
+                // expiry.
                 let is_replaced = version.summary.is_null && added.is_some_and(|new| new.summary.is_null);
                 let has_expired =
                     if rank == 0 { is_gone || added.is_some() } else { is_gone && !is_replaced };
@@ -123,8 +125,8 @@ impl Lifecycle<'_> {
         Ok((expired, aborted))
     }
 
-    /// Describes a version or upload that should have expired, if there is one. It must be due both by the
-    /// true time of its write and by the time in its record.
+    /// Describes a version or upload that should have expired, if there is one. It must be due whether its
+    /// age counts from the actual time of its write or from the time in its record.
     pub fn overdue(&self, records: &Records) -> Option<String> {
         let version = records.versions.iter().find_map(|(key, versions)| {
             let rank = (0..versions.len()).find(|rank| self.is_due(key, versions, *rank, latest))?;

@@ -1,6 +1,6 @@
-//! The folder of a member's blocks, handled as in the server. The folder is validated at startup and labelled
-//! before the first write. After a failure, or while some pack files could not be loaded, it is checked again
-//! once a second.
+//! Simulates how the server handles a member's folder of blocks. The folder is validated at startup and
+//! labelled before the first write. After a failure, or while some pack files (the files that hold the
+//! blocks) could not be loaded, the folder is checked again once a second.
 
 use quorate_blocks::BlockError;
 use quorate_files::Request;
@@ -28,8 +28,8 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// Raises the generation in the folder's label and in the data directory's copy. This happens only before
-    /// the first write of each process.
+    /// Increments the `generation` counter in the folder's label, and in the data directory's copy of the
+    /// label. Each process does this only once, before its first write.
     pub fn begin_write(&mut self, store: Option<u64>) {
         if let Some(label) = self.unrecorded.take() {
             let label = Label { generation: label.generation + 1, store: label.store.or(store), ..label };
@@ -64,7 +64,8 @@ impl World {
         })
     }
 
-    /// Retries the pack files that could not be loaded so far. Returns true if all are loaded now.
+    /// Tries again to load the pack files (the files that hold the blocks) that have failed to load so far.
+    /// Returns true if all are loaded now.
     fn load(&mut self, id: u64) -> bool {
         let member = self.member(id);
         let held = member.block_ids();
@@ -80,7 +81,7 @@ impl Sim {
     /// Performs the part of startup that concerns the disk, with the planted bug if there is one.
     ///
     /// # Errors
-    /// Returns the reason why the member does not start.
+    /// Fails if the member cannot start. The error gives the reason.
     pub fn open_folder(&self, world: &mut World, id: u64) -> Result<(), String> {
         let label = match world.judge_folder(id) {
             Verdict::Own(label) | Verdict::Unused(label) => label,

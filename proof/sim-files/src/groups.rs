@@ -18,8 +18,8 @@ use crate::base::event::{Reply, Request};
 use crate::base::notice::View;
 use crate::plant::Plant;
 
-/// Returns an operation without effect that tags a command with the number of its request, so that the checks
-/// can recognize the command when it is committed.
+/// Returns an operation that has no effect and serves as a tag: it carries the number of a request. The
+/// checks use the tag to recognize the request's command when it is committed.
 pub fn tag(request: u64) -> Operation {
     Operation::Check { key: request.to_string(), condition: Condition::Always }
 }

@@ -23,9 +23,9 @@ use crate::plant::Plant;
 /// The longest time that an operation of a slow disk takes.
 const SLOW_DISK_MS: u64 = 1_000;
 
-/// If a member refuses to start with its folder of blocks, the property Available is violated, and the
-/// violation's message contains this text. When `driver` starts a member with a wrong data directory, a
-/// refusal is correct, so it ignores violations with this text.
+/// Part of the message of the violation that is reported if a member refuses to start with its folder of
+/// blocks (the property `Available`). The module `driver` deliberately starts members with a wrong data
+/// directory. A refusal is then correct, so `driver` ignores violations with this text.
 pub const NO_START: &str = "does not start";
 
 type Reply = Result<Response, Error>;
@@ -35,8 +35,7 @@ struct Process {
     id: u64,
     started_ms: u64,
     shared: Mutex<MemberState>,
-    /// The blocks that the member, under [`Plant::AckBeforeSync`], claims to have although they are not
-    /// synced.
+    /// The unsynced blocks that the member claims to have stored because of [`Plant::AckBeforeSync`].
     unsynced: Arc<Mutex<BTreeSet<BlockId>>>,
 }
 

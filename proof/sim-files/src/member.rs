@@ -27,22 +27,24 @@ pub struct Member {
     pub agreed_at: u64,
     pub disk: MemoryDisk,
     pub folder: Folder,
-    /// Blocks that were durable and are still on the disk, but that the member's process does not list (or
-    /// the process is down), each with its bytes on the disk.
+    /// Blocks that were durable and are still on the disk, but are unknown to the member's process, for
+    /// example because it is down. Each maps to its bytes on the disk.
     dormant: BTreeMap<BlockId, Bytes>,
     pub room: FreeSpace,
     pub is_slow: bool,
     pub is_read_only: bool,
     /// True while operations of the member's disk may fail with an I/O error.
     pub has_io_errors: bool,
-    /// The period of the member's latest hang, in milliseconds: it stays connected but sends nothing.
+    /// The time span of the member's latest hang, in milliseconds. During a hang, the member stays connected
+    /// but sends nothing.
     pub hang: Range<u64>,
     /// How far the member's wall clock is ahead, within the skew of a healthy clock. `clock_error_ms` is the
     /// error beyond that.
     pub skew_ms: u64,
     pub clock_error_ms: i64,
-    /// The index in [`World::views`](super::world::World::views) of the directory that the member's object
-    /// store sees. It lags behind `node_applied`, the index that the member's node has applied.
+    /// The version of the directory that the member's object store sees, as an index into
+    /// [`World::views`](super::world::World::views). It lags behind `node_applied`, the version that the
+    /// member's node has applied.
     pub applied: usize,
     pub node_applied: usize,
     /// The time at which `applied` last changed.
@@ -122,8 +124,8 @@ impl Member {
         self.lists(block) || self.dormant.contains_key(&block)
     }
 
-    /// Returns true if the member has the block, but it is torn or has a flipped bit. A block that the
-    /// process [considers intact](Self::confirms) is never torn. So the bytes of such a block are compared
+    /// Returns true if the member has the block, but the block is torn or has a flipped bit. If the process
+    /// [considers the block intact](Self::confirms), it cannot be torn. In that case its bytes are compared
     /// with the correct ones only if a fault has flipped one of its bits.
     pub fn has_damaged(&self, block: BlockId) -> bool {
         let may_differ = self.flipped.contains(&block) || !self.confirms(block);
@@ -139,8 +141,8 @@ impl Member {
         !self.dormant.is_empty()
     }
 
-    /// Updates `dormant`: finds the blocks in `held` that are still on the disk, although the member's
-    /// process is down or does not list them.
+    /// Updates `dormant`: finds those blocks of `held` that are still on the disk but are unknown to the
+    /// member's process. While the process is down, it knows no blocks.
     pub fn survey(&mut self, held: &[BlockId]) {
         let unlisted: Vec<BlockId> = held.iter().copied().filter(|block| !self.lists(*block)).collect();
         self.dormant.clear();

@@ -119,8 +119,8 @@ impl Sim {
 }
 
 impl World {
-    /// Makes a member hang. Does nothing until every member has seen a directory with entries, because
-    /// members do not monitor each other before that.
+    /// Makes a member hang. Does nothing until every member has seen a non-empty directory, because members
+    /// do not monitor each other before that.
     fn hang(&mut self, id: u64) -> Option<()> {
         let (ms, now) = (self.random.between(LATE_MS / 2, 2 * LATE_MS), self.runtime.now());
         let are_watching = self.members.keys().all(|id| !self.view_of(*id).directory.is_empty());

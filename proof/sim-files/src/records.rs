@@ -1,4 +1,5 @@
-//! The records of a bucket as its queries show them, with the true time at which each was written.
+//! The records of a bucket, as queries return them. Each comes with the true time of its write, which does
+//! not depend on any member's clock.
 
 use std::collections::BTreeMap;
 

@@ -92,14 +92,14 @@ async fn recover(sim: &Sim) -> Verdict {
     read_everything(sim).await
 }
 
-/// Restarts the members that could not read some entries of a pack file. A member retries such entries only
-/// at its next start, and says so in its log.
+/// Restarts the members that could not read some entries of a file of blocks. A member retries such entries
+/// only at its next start, and says so in its log.
 async fn restart_incomplete(sim: &Sim) {
     let incomplete = |world: &mut World| {
         world.up().into_iter().filter(|id| world.members[id].has_dormant()).collect::<Vec<_>>()
     };
     if !sim.with(incomplete).is_empty() {
-        // Wait first: pack files that were unreadable as a whole are loaded again without a restart.
+        // Wait first: a file that was entirely unreadable is loaded again without a restart.
         sim.runtime.sleep(2 * folder::CHECK_MS).await;
     }
     for id in sim.with(incomplete) {
@@ -132,8 +132,8 @@ async fn administer<F: Future<Output = Result<(), Error>> + Send + 'static>(
     }
 }
 
-/// Sweeps twice, and checks that no garbage remains. Blobs that are still reserved at the start are exempt:
-/// the reservation of an abandoned upload takes two sweeps to run out, and only then is its blob garbage.
+/// Sweeps twice, and checks that no garbage remains. Blobs that are still reserved at the start are exempt.
+/// An abandoned upload's reservation expires only after two sweeps, and until then its blob is not garbage.
 async fn sweep_twice(sim: &Sim) -> Verdict {
     let reserved = sim.with(|world| {
         world.stored().map(|(_, block)| block).filter(|block| world.is_listed(*block)).collect()

@@ -14,7 +14,7 @@ use super::clients::BUCKETS;
 use super::folder::Folder;
 use super::world::{Sim, World};
 
-/// Returns the same folder, paired with a data directory that does not know its blocks.
+/// Returns the same folder of blocks, paired with a data directory that has no record of these blocks.
 pub fn beside(folder: Folder, random: &mut Random) -> Folder {
     let (origin, remembered) = match random.below(5) {
         0 => (Some(Origin::Founded), None),
@@ -28,8 +28,8 @@ pub fn beside(folder: Folder, random: &mut Random) -> Folder {
     Folder { origin, remembered, ..folder }
 }
 
-/// Runs the separate world in which a member has a different data directory. Its only member creates a
-/// bucket, and sweeps until everything that it takes for garbage is gone.
+/// Runs a separate world, with a single member that has its old blocks but a different data directory. The
+/// member creates a bucket, and sweeps until it has removed everything that it considers garbage.
 pub async fn direct(sim: Sim) {
     if let Some((id, files)) =
         sim.with(|world| world.up().first().and_then(|id| Some((*id, world.files(*id)?))))
@@ -46,8 +46,8 @@ pub async fn direct(sim: Sim) {
 }
 
 impl World {
-    /// Checks that a member still has the blocks that it `held` before it ran with a different data
-    /// directory.
+    /// Checks that a member still has all blocks in `held`. The member had them before it ran with a
+    /// different data directory.
     pub fn check_foreign(&mut self, id: u64, held: &[BlockId]) {
         let member = self.member(id);
         member.survey(held);

@@ -67,9 +67,9 @@ impl Sim {
         let blocks = world.discard(id, &lost)?;
         world.change_members(Order::Remove(id));
         world.count("members removed");
-        // `secure_blocks_of` may have counted the remaining replicas in any state that the directory has had
-        // since the removal was requested. So for each volume, assume the state with the fewest remaining
-        // replicas. The checks then require only a majority of that number.
+        // The check before the removal (`secure_blocks_of`) may have seen any version of the directory since
+        // the removal was requested. So for each volume, assume the version with the fewest remaining
+        // replicas. The simulator then requires copies on only a majority of that number.
         let World { views, fewest_replicas, .. } = &mut *world;
         for view in &views[began.view..] {
             for (_, volume) in view.directory.of_kind(GroupKind::Volume) {
@@ -83,8 +83,8 @@ impl Sim {
 }
 
 impl World {
-    /// Returns true if this member may be removed: every group keeps a quorum, another voter remains that is
-    /// not drained, and wrong clocks remain a minority.
+    /// Returns true if this member may be removed. Every group must keep a quorum, another voter that is not
+    /// drained must remain, and the members with wrong clocks must remain a minority.
     fn can_shrink(&self, id: u64) -> bool {
         let voters = self.view().members.voters().filter(|voter| *voter != id).count();
         self.is_faulty
@@ -93,16 +93,17 @@ impl World {
             && 2 * self.wrong_clocks.len() < voters
     }
 
-    /// Returns the member's blocks for which `secure_blocks_of` has not ensured copies on other replicas, or
-    /// `None` if their loss cannot be tolerated.
+    /// Returns the member's blocks that may have no copies on other replicas, despite the check before its
+    /// removal (`secure_blocks_of`). Returns `None` if the loss of these blocks cannot be tolerated.
     fn unsecured(&self, id: u64, began: u64) -> Option<Vec<BlockId>> {
         let member = self.members.get(&id)?;
         let has_answered = member.agreed_at > began.max(member.started_at)
             || self.faults_so_far().all(|fault| is_masked(fault) || fault == Fault::Remove);
         let mut blocks = member.block_ids();
         blocks.retain(|block| !has_answered || !member.lists(*block));
-        // A replica confirms that it has a block without reading it, so `secure_blocks_of` could rely on a
-        // damaged copy. Remove no member while any copy is damaged.
+        // A replica confirms that it has a block without reading it, so the check before a removal
+        // (`secure_blocks_of`) could count a damaged copy. Therefore remove no member while any copy is
+        // damaged.
         let has_damage = |member: &Member| member.flipped.iter().any(|block| member.has_damaged(*block));
         let can_lose =
             blocks.iter().all(|block| (has_answered && self.is_named(*block)) || self.can_lose_copy(*block));

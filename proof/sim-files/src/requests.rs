@@ -1,9 +1,9 @@
-//! Tracks the commands and blocks that a client's request has sent, and decides whether the outcome of its
-//! command may stay unknown.
+//! Tracks the commands and blocks that a client's request has sent, and decides whether the request may end
+//! with an unknown outcome.
 //!
-//! A request runs in one task, so the task that is being polled identifies the request that sends a command
-//! or a block. This matters because a request may end with an unknown outcome only if its own command is
-//! undecided, and not because of a command of another client or of a background task.
+//! A request may end that way only if the outcome of its own command is unknown. Commands of other clients or
+//! of background tasks do not count, so each command must be traced to its request. Each request runs in one
+//! task, so the task that is being polled identifies the sender of a command or block.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use super::world::World;
 pub struct Progress {
     /// The request's last command, if its outcome is unknown.
     pub undecided: Option<Sent>,
-    /// For each block, the generations that its volume had when the block was sent.
+    /// For each block, the generation of its volume at each time that the block was sent.
     generations: BTreeMap<BlockId, BTreeSet<u64>>,
 }
 
@@ -51,8 +51,8 @@ impl World {
         }
     }
 
-    /// Returns true if the replica that took a command may never learn its outcome. That is so if the replica
-    /// has since stopped or left its group, or if the bucket is closed.
+    /// Returns true if the replica that accepted a command may never learn the command's outcome. That is so
+    /// if the replica has since stopped or left its group, or if the bucket is closed.
     pub fn may_stay_undecided(&self, Sent { origin, group, stamp }: Sent) -> bool {
         let has_left = self.absent_until.get(&(group, origin)).is_some_and(|until| *until > stamp);
         let has_ended = self.ended_at.get(&(group, origin)).is_some_and(|at| *at > stamp);

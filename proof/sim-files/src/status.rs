@@ -1,8 +1,8 @@
 //! Compares the status that members report with what is on their disks.
 //!
 //! A member reports itself healthy if it has counted its missing blocks and found none. But if an upload
-//! skips a member, at first only the uploading member knows of the gap. So a member that reports itself
-//! healthy must have a block of its volumes only if one of these two conditions holds:
+//! skips a member, at first only the uploading member knows of the gap. So a healthy member may lack some
+//! blocks of its volumes. The check requires it to have a block only in these two cases:
 //!
 //! * A record referred to the block before the member started.
 //! * A record has referred to the block for some seconds, and the member must by now know whether it was
@@ -18,8 +18,8 @@ use crate::plant::Plant;
 /// The longest time between two comparisons of the members' reported status with their disks.
 const LOOK_MS: u64 = 800;
 
-/// How long a block may be in transit to its last replica before any member knows that it is late. Also how
-/// long a member may take to act on a move.
+/// The time allowed for a member to notice that a block is late at its last replica. It is also the time
+/// allowed for a member to act on a move.
 const UNNOTICED_MS: u64 = 2_100;
 
 pub async fn audit(sim: Sim) {

@@ -38,7 +38,7 @@ macro_rules! note {
 }
 pub(super) use note;
 
-/// An action that a task asks the simulated nodes to take. The driver (the main loop of this world) carries
+/// An action that a task requests from the simulated nodes. The driver (the main loop of this world) carries
 /// it out before polling the next task.
 pub enum Order {
     Note(String),
@@ -78,7 +78,7 @@ pub enum Order {
     Destroy(u64),
 }
 
-/// The tasks that wait for the nodes, by the number of their request.
+/// The tasks that are waiting for an answer from a simulated node, by request number.
 #[derive(Default)]
 pub struct Waiting {
     pub requests: BTreeMap<u64, End<Reply>>,
@@ -111,8 +111,8 @@ pub struct BucketGroup {
     pub hidden_sweeps: u32,
 }
 
-/// The history of the clients' requests. Each request has a number; a version is known by the number of the
-/// request that wrote it.
+/// The history of the clients' requests. Each request has a number, which also identifies the object version
+/// that the request writes.
 #[derive(Default)]
 pub struct History {
     /// The answered operations, by bucket name.
@@ -144,16 +144,18 @@ pub struct World {
     pub last_member: u64,
     /// True while a member is added, replaced or removed.
     pub is_changing: bool,
-    /// The cut links whose failure both ends have noticed. Each is a pair of member ids, the lower id first.
+    /// The network links that are cut and whose two ends have both noticed it. Each is a pair of member ids,
+    /// the lower id first.
     pub noticed_cuts: BTreeSet<(u64, u64)>,
     pub orders: Vec<Order>,
     pub waiting: Waiting,
-    /// The true time at which each command was proposed, by request number.
+    /// The time at which each command was proposed, by request number. This is the simulation's true time,
+    /// not that of a member's clock.
     pub proposed_ms: BTreeMap<u64, u64>,
     /// The clients' requests in progress, by the number of their task.
     pub requests: BTreeMap<usize, Progress>,
-    /// The logical timestamp at which a member that had lost its replica of a bucket got one again, by bucket
-    /// and member. It is `u64::MAX` while the member still has none.
+    /// When a member has lost its replica of a bucket: the logical timestamp at which it got a new replica,
+    /// by bucket and member. The value is `u64::MAX` while the member still has none.
     pub absent_until: BTreeMap<(u32, u64), u64>,
     /// The logical timestamp at which a replica last stopped with a command in progress, by bucket and
     /// member.
@@ -175,13 +177,13 @@ pub struct World {
     /// The logical timestamp at which a member last refused a block of one of its own volumes. This happens
     /// if a volume moves away and back while the member is still handing it over.
     pub refused_at: u64,
-    /// The sum of the leaps by which true time has been advanced, so that days pass in a short run.
+    /// The total of all forward jumps of the true time. The jumps let days pass in a short run.
     pub leapt_ms: u64,
     /// Members whose clocks have been wrong at some time.
     pub wrong_clocks: BTreeSet<u64>,
     /// Members whose disks have been full or read-only, or have failed reads, at some time.
     pub troubled_disks: BTreeSet<u64>,
-    /// The logical timestamp at which any member's process last ended.
+    /// The logical timestamp of the most recent exit of a member's process.
     pub crashed_at: u64,
     pub history: History,
     /// True until the fault phase ends.
@@ -212,7 +214,7 @@ impl World {
         self.stamp
     }
 
-    /// Returns the true time, in milliseconds since 1970.
+    /// Returns the true time (as opposed to a member's clock), in milliseconds since 1970.
     pub fn true_ms(&self) -> u64 {
         BEGIN_MS + self.leapt_ms + self.runtime.now()
     }
@@ -236,8 +238,8 @@ impl World {
         Fault::ALL.iter().copied().filter(|fault| self.faults[*fault as usize] > 0)
     }
 
-    /// Draws the duration of an operation: up to `usual_ms`, or up to [`LATE_MS`] if the fault `slow` hits
-    /// it.
+    /// Draws the duration of an operation: up to `usual_ms`, or up to [`LATE_MS`] if `Fault::Slow` is
+    /// injected.
     pub fn delay(&mut self, usual_ms: u64) -> u64 {
         let most = if self.strikes(Fault::Slow, self.settings.late_percent) { LATE_MS } else { usual_ms };
         let ms = self.random.below(most + 1);
@@ -277,7 +279,7 @@ impl World {
     }
 }
 
-/// Passes a result to the task that waits for it, if one still does.
+/// Passes a result to the task that is waiting for it, if there still is such a task.
 pub fn complete<T>(waiting: &mut BTreeMap<u64, End<T>>, number: u64, result: T) {
     if let Some(end) = waiting.remove(&number) {
         end.set(result);
@@ -358,7 +360,7 @@ impl Sim {
         self.plant == Some(plant)
     }
 
-    /// Waits for a [`World::delay`].
+    /// Sleeps for a duration that [`World::delay`] draws.
     pub fn delay(&self, usual_ms: u64) -> impl Future<Output = ()> + use<> {
         self.runtime.sleep(self.world().delay(usual_ms))
     }

@@ -48,7 +48,8 @@ use crate::story::trace::{Trace, log};
 use member::Member;
 use recovery::Recovery;
 
-/// The node whose address all other nodes know. In rough runs it does not fail.
+/// The node whose address all other nodes know. It never fails in rough runs (those with lost messages and
+/// cut links).
 const WELL_KNOWN: usize = 0;
 
 /// See the [module](self).
@@ -95,7 +96,8 @@ impl<R: Rules + Clone> ChordWorld<R> {
         world
     }
 
-    /// Checks Zave's invariant if this node has changed its pointers or has sent them to another node.
+    /// Checks Zave's invariant of the ring if this node has changed its pointers or has sent them to another
+    /// node.
     fn check_ring(&mut self, node: usize) {
         let Base { env, nodes } = &mut self.base;
         if nodes[node].take_changed() && env.swarm.ring.gentle {
@@ -136,9 +138,9 @@ impl<R: Rules + Clone> ChordWorld<R> {
         self.check_ring(node);
     }
 
-    /// Removes the keys that only the node `lost` holds from the set of keys that must survive. A key that
-    /// another node is offering to `lost` is removed too, because that node may still get the acknowledgement
-    /// and delete its copy.
+    /// Removes from the set of keys that must survive every key that only the node `lost` holds. If another
+    /// node is handing a key over to `lost`, its copy does not count: that node may still get the
+    /// acknowledgement and delete the copy.
     fn forget_keys_of(&mut self, lost: usize) {
         let others = self.base.nodes.iter().filter(|node| node.place() != lost);
         let others: BTreeSet<u64> = others.flat_map(|node| node.keys_not_offered_to(node_id(lost))).collect();

@@ -18,7 +18,7 @@ use crate::base::env::Env;
 use clients::Clients;
 use watchers::Watchers;
 
-/// The clients and watchers of a world, as the recovery phase sees them.
+/// The clients and watchers of a world, as seen by the recovery phase, which follows the end of all faults.
 pub trait Load {
     /// Ends the load: clients complete the requests in flight and send no others.
     fn stop(&mut self);

@@ -11,7 +11,8 @@ use alloc::format;
 
 const PROPERTY: &str = "AC4";
 
-/// The checker of AC4. It tracks the votes, and which transactions no failure has affected.
+/// The checker of AC4 (commit if all vote yes and nothing fails). It tracks the votes, and the transactions
+/// that have not been affected by any failure.
 #[derive(Clone, Debug, Default)]
 pub struct NonTriviality {
     polls: Polls,

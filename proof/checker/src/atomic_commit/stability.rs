@@ -1,8 +1,8 @@
 //! Property **AC2**: a site cannot reverse its decision after it has reached one.
 //!
 //! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC2. A site may lose a decision in a crash if the
-//! decision was neither durable nor sent to anyone. So report to this checker only decisions that a site has
-//! written.
+//! decision was neither durable nor sent to anyone. So a decision must be reported to this checker only after
+//! the site has written it.
 
 use super::{Decision, Txn};
 use crate::Violation;

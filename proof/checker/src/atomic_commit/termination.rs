@@ -11,7 +11,8 @@ use alloc::format;
 
 const PROPERTY: &str = "AC5";
 
-/// The checker of AC5. It tracks the undecided sites, and when all failures were last repaired.
+/// The checker of AC5, the termination property of atomic commit. It tracks the undecided sites, and when all
+/// failures were last repaired.
 #[derive(Clone, Debug)]
 pub struct Termination {
     bound: u64,

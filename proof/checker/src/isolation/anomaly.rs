@@ -6,32 +6,34 @@ use core::fmt;
 /// The kinds of anomaly, the most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// The history cannot be checked: a value is written twice, or a key is both list and register.
+    /// The history cannot be checked: a value is written twice, or a key is used both as a list and as a
+    /// register.
     Unusable,
     /// A transaction's reads contradict each other or its own writes.
     Internal,
     /// A read saw a value that was never written.
     Garbage,
-    /// A read saw one append twice.
+    /// A read of a list saw the same appended value twice.
     Duplicate,
     /// Two reads saw the same key's writes in different orders.
     IncompatibleOrder,
-    /// Adya's G0, dirty write: a cycle of ww edges.
+    /// Adya's G0, dirty write: a cycle of write-write dependencies between transactions.
     G0,
     /// Adya's G1a, aborted read.
     G1a,
     /// Adya's G1b, intermediate read.
     G1b,
-    /// Adya's G1c, circular information flow: a cycle of ww and wr edges.
+    /// Adya's G1c, circular information flow: a cycle of write-write and write-read dependencies.
     G1c,
     /// Two transactions read the same version of a key, and both wrote that key. So neither saw the other's
     /// write. This is a case of G-single.
     LostUpdate,
-    /// Adya's G-single, read skew: a cycle with exactly one rw edge.
+    /// Adya's G-single, read skew: a dependency cycle with exactly one read-write edge (anti-dependency).
     GSingle,
-    /// Long fork: a cycle whose rw edges, two or more, are never adjacent. Snapshot isolation forbids it.
+    /// Long fork: a dependency cycle with two or more read-write edges (anti-dependencies), no two of which
+    /// are adjacent. Snapshot isolation forbids it.
     LongFork,
-    /// Adya's G2-item, write skew: a cycle with two or more rw edges.
+    /// Adya's G2-item, write skew: a dependency cycle with two or more read-write edges (anti-dependencies).
     G2Item,
 }
 
@@ -55,14 +57,16 @@ impl Kind {
     }
 }
 
-/// The ordering constraint that a cycle needs in addition to the data dependencies (ww, wr and rw edges).
+/// The ordering constraint that closes a cycle of transactions, in addition to their data dependencies
+/// (write-write, write-read and read-write).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Time {
     /// The cycle has only data dependencies: no serial order at all explains the reads.
     None,
-    /// The cycle needs the order in which each process ran its own transactions.
+    /// The cycle exists only if the order of each process's own transactions is included.
     Process,
-    /// The cycle needs real-time order: a transaction that started after another had ended comes after it.
+    /// The cycle exists only if real-time order is included: a transaction that started after another had
+    /// ended must be ordered after it.
     Realtime,
 }
 
@@ -71,7 +75,8 @@ pub enum Time {
 pub struct Anomaly {
     pub kind: Kind,
     pub time: Time,
-    /// Transactions and edges as text. May have several lines.
+    /// A description of the transactions involved and the dependencies between them. It may have several
+    /// lines.
     pub detail: String,
 }
 

@@ -1,11 +1,17 @@
-//! Finds the cycles of the precedence graph, and classifies them as anomalies.
+//! Finds the cycles of the precedence graph, and classifies them as anomalies, with Adya's names. An edge is
+//! a write-write (ww), write-read (wr) or read-write (rw) dependency between two transactions.
 //!
 //! All cycles of a graph are within its strongly connected components (Tarjan 1972); in a correct history,
-//! each component has only one node. Each component is searched for the most severe kind of cycle first. A
-//! cycle of only ww edges is G0, and one of ww and wr edges is G1c. A cycle with exactly one rw edge is
-//! G-single. One with several rw edges that are never adjacent is a long fork. Any other cycle is G2-item.
-//! The edges of process order and of real time are left out at first, so a reported cycle has them only if it
-//! needs them. For each kind a short cycle is reported, by breadth-first search.
+//! each component has only one node. Each component is searched for the most severe kind of cycle first:
+//!
+//! * A cycle of only ww edges is G0.
+//! * A cycle of ww and wr edges is G1c.
+//! * A cycle with exactly one rw edge is G-single.
+//! * A cycle with several rw edges that are never adjacent is a long fork.
+//! * Any other cycle is G2-item.
+//!
+//! The edges of process order and of real time are left out at first, so a reported cycle has these edges
+//! only if it needs them. For each kind, a breadth-first search finds a short cycle to report.
 //!
 //! Every component with a cycle is reported, but the work of classifying it is limited. If the limit is
 //! reached, a component whose cycles all have rw edges is reported as G2-item, the weakest claim.
@@ -31,7 +37,7 @@ pub(super) struct Cycle {
     pub steps: Vec<(u32, Edge)>,
 }
 
-/// Returns the most severe cycle of each component.
+/// Returns the most severe cycle of each strongly connected component.
 pub(super) fn find(graph: &Graph, time: Mask) -> Vec<Cycle> {
     let all: Vec<u32> = (0..number(graph.edges.len())).collect();
     let mut inside = vec![true; all.len()];
@@ -68,7 +74,7 @@ struct Search<'g> {
 
 type Steps = Vec<(u32, Edge)>;
 
-/// A node, and whether it was reached by an rw edge.
+/// A node, and whether it was reached by a read-write (rw) edge.
 type State = (u32, bool);
 
 impl Search<'_> {
@@ -107,7 +113,7 @@ impl Search<'_> {
         best
     }
 
-    /// Finds the shortest cycle through an rw edge. `rest` finds the path that closes the cycle.
+    /// Finds the shortest cycle through a read-write (rw) edge. `rest` finds the path that closes the cycle.
     fn through_rw(
         &mut self,
         component: &[u32],
@@ -162,12 +168,12 @@ impl Search<'_> {
         steps
     }
 
-    /// Finds a path that has no two rw edges in a row, neither starts nor ends with an rw edge, and visits no
-    /// node twice.
+    /// Finds a path that has no two read-write (rw) edges in a row, neither starts nor ends with an rw edge,
+    /// and visits no node twice.
     ///
-    /// The search is breadth-first over pairs of a node and whether it was reached by an rw edge. So it may
-    /// find a walk that visits a node twice, once by an rw edge and once by another edge. Such a walk is
-    /// rejected.
+    /// The search is breadth-first. Its states are pairs: a node, and whether that node was reached by an rw
+    /// edge. So the search may find a walk that visits a node twice, once by an rw edge and once by another
+    /// edge. Such a walk is rejected.
     fn apart(&mut self, from: u32, to: u32, others: Mask) -> Option<Steps> {
         let mut reached: BTreeMap<State, Option<(State, Edge)>> = [((from, true), None)].into();
         let mut queue = VecDeque::from([(from, true)]);
@@ -178,7 +184,9 @@ impl Search<'_> {
                 if if rw { by_rw } else { !others.allows(&edge.why) } {
                     continue;
                 }
-                // A helper node splits one rw edge in two, so its outgoing edge still counts as that rw edge.
+                // Some read-write (rw) edges pass through a helper node, which is not a transaction. The
+                // `After` edge that leaves a helper node is the second half of an rw edge, so it counts as
+                // rw, too.
                 let state = (edge.to, rw || by_rw && matches!(edge.why, Why::After { .. }));
                 if reached.contains_key(&state) {
                     continue;

@@ -1,13 +1,14 @@
 //! Derives edges between transactions from the versions of keys.
 //!
-//! Every edge holds in every order of the transactions that explains the reads, so a cycle proves that no
-//! such order exists. The edges follow from these facts:
+//! An edge says that one transaction must come before another, in any order of the transactions that explains
+//! the reads. So a cycle proves that no such order exists. The edges follow from these facts:
 //!
-//! - the versions of a key whose order is known (its *chain*) were written in that order;
-//! - a transaction that reads a version and writes the key makes the *next* one, since nothing comes between
-//!   its read and its write;
-//! - elements of a list that are missing from its longest read were appended after that read; nothing similar
-//!   is known for the writes to a register.
+//! - If the order of some versions of a key is known (they form the key's *chain*), they were written in that
+//!   order.
+//! - A transaction that reads a version and then writes the key creates the *next* version, since nothing
+//!   comes between its read and its write.
+//! - If an element of a list is missing from the longest read of that list, it was appended after that read.
+//!   Nothing similar is known for the writes to a register.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -18,7 +19,8 @@ use super::graph::{Graph, Mask, Why};
 use super::history::{Name, Status};
 use super::index::{Index, Key, Touch, Version, number};
 
-/// Builds the graph of a history. `mask` selects whether it gets edges for process order or real time.
+/// Builds the dependency graph of a history. `mask` selects whether edges for process order and for real-time
+/// order are added.
 pub(super) fn graph(index: &Index, anomalies: &mut Vec<Anomaly>, mask: Mask) -> Graph {
     let mut graph = Graph::new(index.history.len());
     for (at, key) in index.keys.iter().enumerate() {
@@ -42,8 +44,8 @@ struct KeyEdges<'a, 'h> {
     index: &'a Index<'h>,
     key: &'a Key<'h>,
     at: u32,
-    /// For each version, the read-modify-write of the transaction that read that version and then wrote the
-    /// key.
+    /// For each version of the key, the access of the transaction that read this version and then wrote the
+    /// key (a read-modify-write).
     next: BTreeMap<Version, Touch>,
     graph: &'a mut Graph,
 }
@@ -65,7 +67,7 @@ impl KeyEdges<'_, '_> {
         next
     }
 
-    /// Returns the writer of a value, if its transaction happened.
+    /// Returns the transaction that wrote `value`, if that transaction is known to have taken effect.
     fn writer(&self, value: u64) -> Option<u32> {
         let by = self.key.writes.get(&value)?.by;
         self.index.happened[by as usize].then_some(by)
@@ -102,8 +104,8 @@ impl KeyEdges<'_, '_> {
         self.key.chain.last().copied().filter(|_| self.key.list)
     }
 
-    /// Adds the edges for blind writes (by transactions that did not read the key) whose position in the
-    /// key's order of versions is unknown.
+    /// Adds the edges for blind writes whose position in the key's order of versions is unknown. A write is
+    /// blind if its transaction did not read the key.
     fn of_others(&mut self) {
         let blind = |touch: &&Touch| touch.seen.is_none();
         let others: Vec<(u32, u64)> = (self.key.touches.iter().filter(blind))
@@ -119,9 +121,9 @@ impl KeyEdges<'_, '_> {
             others.iter().for_each(|(_, value)| self.ww(base, *value));
         }
         if let Some(floor) = floor {
-            // Add edges for the transactions that read the list and then appended to it. If the list's
-            // longest read does not contain such an append, the append comes after `floor`, the last element
-            // of that read.
+            // Add edges for the transactions that read the list and then appended to it. `floor` is the last
+            // element of the longest read of the list. An append that this read does not contain must come
+            // after `floor`.
             let firsts = self.next.values().filter_map(|touch| touch.first);
             let updates: Vec<u64> = firsts.filter(|first| !self.placed(*first)).collect();
             updates.into_iter().for_each(|first| self.ww(floor, first));
@@ -157,8 +159,8 @@ impl KeyEdges<'_, '_> {
     }
 }
 
-/// Adds the edges that order each process's own transactions. A transaction of unknown outcome has no
-/// outgoing edge: it may take effect after the later ones of its process.
+/// Adds the edges that order each process's own transactions. A transaction of unknown outcome gets no such
+/// outgoing edge, because it may take effect after later transactions of its process.
 fn processes(index: &Index, graph: &mut Graph) {
     let mut of: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
     for at in (0..index.history.len()).filter(|at| index.happened[*at]) {
@@ -168,8 +170,9 @@ fn processes(index: &Index, graph: &mut Graph) {
 }
 
 /// Adds edges that order the transactions in `of` by time, using only a linear number of edges. Each
-/// completion gets a helper node, and the helpers form a chain in time order. A committed transaction has an
-/// edge to its helper, and the last helper before an invocation has an edge to the invoked transaction.
+/// completion of a transaction gets a helper node, and the helper nodes form a chain in time order. A
+/// committed transaction has an edge to its own helper node. Each transaction also has an incoming edge, from
+/// the last helper node before its invocation.
 fn line(index: &Index, graph: &mut Graph, mut of: Vec<usize>, why: Why) {
     let mut ends = of.clone();
     ends.retain(|at| index.history[*at].status == Status::Committed);

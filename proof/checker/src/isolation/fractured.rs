@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 const PROPERTY: &str = "NoFracturedRead";
 
-/// Checks the reads of registers by transactions that were committed.
+/// Checks the register reads of all committed transactions.
 pub fn check(history: &[Transaction]) -> Result<(), Violation> {
     let mut writers: BTreeMap<(&Bytes, u64), &Transaction> = BTreeMap::new();
     let mut wrote: BTreeSet<(u64, &Bytes)> = BTreeSet::new();

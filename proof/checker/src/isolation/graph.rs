@@ -1,9 +1,10 @@
 //! The precedence graph, and its strongly connected components.
 //!
-//! Nodes are the transactions that happened, and helper nodes that keep the number of edges linear. The
-//! completion of a transaction has one helper in a chain that represents real-time order, and one in a chain
-//! that represents the order of its process. Each key has one helper between the readers of its last known
-//! version and the later writers whose position is unknown.
+//! The nodes are the transactions that happened, plus *helper* nodes that keep the number of edges linear.
+//! The completion of each transaction has two helpers: one in a chain that represents real-time order, and
+//! one in a chain that represents the order within its process. Each key also has a helper. It connects the
+//! readers of the key's last known version to the later writers whose position in the order of versions is
+//! unknown.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -13,19 +14,20 @@ use super::index::Version;
 /// The reason for an edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Why {
-    /// The source transaction wrote an earlier version of the key than the target.
+    /// The source transaction wrote an earlier version of the key than the target transaction did.
     Ww { key: u32, before: u64, after: u64 },
-    /// The source wrote the value that the target read.
+    /// The source transaction wrote the value that the target transaction read.
     Wr { key: u32, value: u64 },
-    /// The source read a version that precedes the target's write, whose value is `next`. If `next` is
-    /// `None`, the target is the key's helper node.
+    /// The source transaction read a version that precedes the target's write of the value `next`. If `next`
+    /// is `None`, the target is an auxiliary node that stands for the key's later writers whose order is
+    /// unknown.
     Rw { key: u32, seen: Version, next: Option<u64> },
-    /// The edge leads from a key's helper node to a transaction whose write has no known position in the
-    /// key's order of versions.
+    /// The second half of an `Rw` edge that passes through a key's auxiliary node. The target transaction
+    /// wrote the key, but the position of that write in the order of versions is unknown.
     After { key: u32, value: u64 },
-    /// One process completed the source before it invoked the target.
+    /// A single client process completed the source transaction before it invoked the target transaction.
     Process,
-    /// The source was completed before the target was invoked.
+    /// The source transaction was completed before the target transaction was invoked.
     Time,
 }
 
@@ -59,8 +61,8 @@ impl Mask {
             Why::Process => Mask::PROCESS,
             Why::Time => Mask::TIME,
         };
-        // `After` edges are always allowed: they leave a key's helper node, which only an rw edge can have
-        // reached.
+        // `After` edges are always allowed. Such an edge is only the second half of an `Rw` edge that passes
+        // through an auxiliary node, and the mask has already been applied to the first half.
         (self.0 | Mask::AFTER.0) & kind.0 != 0
     }
 }

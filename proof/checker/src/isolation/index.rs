@@ -20,14 +20,15 @@ use bytes::Bytes;
 use super::anomaly::{Anomaly, Kind};
 use super::history::{Name, Op, Status, Transaction};
 
-/// Identifies a version of a key by a register's value or a list's last element. `None` is the initial
-/// version.
+/// Identifies a version of a key. For a register this is its value, and for a list its last element. `None`
+/// is the initial version.
 pub(super) type Version = Option<u64>;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Written {
     pub by: u32,
-    /// True if this is the last value that the transaction wrote to the key, and so the one that others see.
+    /// True if this is the last value that the transaction wrote to the key. Other transactions see only that
+    /// value.
     pub last: bool,
     /// The value's position in the key's known order of versions, if it has one.
     pub place: Option<u32>,
@@ -39,8 +40,9 @@ pub(super) struct Touch {
     pub by: u32,
     /// The version that the transaction read before its own writes.
     pub seen: Option<Version>,
-    /// The first version of the key that the transaction created. For a list this is its first append. For a
-    /// register it is its last write, because other transactions must not see its earlier writes.
+    /// The first version of the key that the transaction created. For a list this is the transaction's first
+    /// append. For a register it is the transaction's last write, because other transactions must not see the
+    /// earlier writes.
     pub first: Option<u64>,
     pub last: Option<u64>,
 }
@@ -52,17 +54,18 @@ pub(super) struct Key<'h> {
     pub writes: BTreeMap<u64, Written>,
     pub touches: Vec<Touch>,
     pub chain: Vec<u64>,
-    /// The list's longest read, and its reader.
+    /// The longest value that was read from the list, and the transaction that read it.
     longest: (&'h [u64], u32),
-    /// The register's versions whose position the store has reported, as pairs of position and value.
+    /// The versions of the register for which the store has reported a position in the order of writes. Each
+    /// pair is a position and a value.
     numbered: Vec<(u64, u64)>,
 }
 
 /// The index of a history.
 pub(super) struct Index<'h> {
     pub history: &'h [Transaction],
-    /// For each transaction, whether it happened: it committed, or its outcome is unknown and a transaction
-    /// that happened has read one of its values.
+    /// For each transaction, whether it *happened*. A committed transaction has happened. A transaction of
+    /// unknown outcome has happened if one of its values was read by a transaction that has happened.
     pub happened: Vec<bool>,
     pub keys: Vec<Key<'h>>,
     names: BTreeMap<&'h [u8], u32>,
@@ -138,7 +141,8 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// Finds the longest read of each list, and the transactions of unknown outcome that happened.
+    /// Finds the longest value that was read from each list. Also marks a transaction of unknown outcome as
+    /// having happened if one of its writes was read.
     fn collect_lists(&mut self) {
         let mut open: Vec<usize> = (0..self.history.len()).filter(|at| self.happened[*at]).collect();
         // `open` is a stack, so reverse it to process the transactions in history order. Then a read of a
@@ -245,8 +249,9 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// Checks the version that a transaction read. For a list, `value` is the last element of the read. The
-    /// earlier elements are not checked here, but once for all readers, as part of the list's longest read.
+    /// Checks the version that a transaction read. For a list, `value` is the last element that was read. The
+    /// earlier elements are checked elsewhere, once for all readers, as part of the longest value read from
+    /// that list.
     fn judge_seen(&mut self, key: usize, by: u32, value: u64) {
         if !self.keys[key].list {
             self.judge_values(key, by as usize, &[value]);
@@ -283,7 +288,7 @@ impl<'h> Index<'h> {
             }
         }
         let entry = &mut self.keys[key];
-        // Only a transaction's last write is a version of a register.
+        // For a register, only the last write of each transaction counts as a version.
         let (list, writes) = (entry.list, &mut entry.writes);
         chain.retain(|value| list || writes.get(value).is_some_and(|written| written.last));
         for (at, value) in chain.iter().enumerate() {

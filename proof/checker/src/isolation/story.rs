@@ -1,4 +1,4 @@
-//! Describes a cycle: its transactions, and why each must come before the next.
+//! Describes a cycle of dependencies: its transactions, and why each must come before the next.
 
 use alloc::format;
 use alloc::string::String;
@@ -9,9 +9,10 @@ use super::graph::{Edge, Why};
 use super::history::Name;
 use super::index::Index;
 
-/// Describes a cycle as an anomaly.
+/// Turns a cycle of dependencies between transactions into the report of an anomaly.
 pub(super) fn describe(index: &Index, cycle: &Cycle) -> Anomaly {
-    // Start with a transaction, because a helper node is described as a part of the edge that leads to it.
+    // Start at a transaction. The graph's other nodes are only helpers, which are described as part of the
+    // path between two transactions.
     let transaction = |(node, _): &(u32, Edge)| (*node as usize) < index.history.len();
     let first = cycle.steps.iter().position(transaction).unwrap_or(0);
     let steps = || cycle.steps[first..].iter().chain(&cycle.steps[..first]);
@@ -26,7 +27,8 @@ pub(super) fn describe(index: &Index, cycle: &Cycle) -> Anomaly {
             from = *node;
         }
         let to = edge.to;
-        // A path through helper nodes is described once, at the edge that reaches the next transaction.
+        // The graph also has helper nodes, which are not transactions. A path through them is described once,
+        // at the edge that reaches the next transaction.
         if let (Some(one), Some(other)) = (name(from), name(to)) {
             let why = reason(
                 index,
@@ -43,7 +45,7 @@ pub(super) fn describe(index: &Index, cycle: &Cycle) -> Anomaly {
     Anomaly { kind: cycle.kind, time: cycle.time, detail }
 }
 
-/// Formats the reason for an edge.
+/// Explains an edge of the dependency graph: why one transaction must come before the other.
 fn reason(
     index: &Index,
     from: u32,

@@ -1,9 +1,11 @@
-//! One key's register, with revisions known only within bounds.
+//! A model of one key as a register, whose revisions may be known only within bounds.
 //!
-//! Invariants of [`State`]: the store's revision is at least `floor`, and right after an answered operation
-//! it equals the revision in that response's header; `modified.hi` is [`OPEN`] only while the newest write is
-//! an ambiguous one that no answer has bounded yet; and `create + version - 1 <= modified` holds in every
-//! concrete state that the bounds allow.
+//! Invariants of [`State`]:
+//! - The store's revision is at least `floor`. Right after an answered operation, it equals the revision in
+//!   the response's header.
+//! - `modified.hi` is [`OPEN`] only while the newest write is unanswered, and no later response has put an
+//!   upper bound on its revision.
+//! - `create + version - 1 <= modified` holds in every concrete state that the bounds allow.
 
 /// The value of `Span::hi` if no upper bound of the revision is known.
 pub(super) const OPEN: u64 = u64::MAX;
@@ -112,8 +114,8 @@ impl State {
         Some(Self { floor: revision, live })
     }
 
-    /// Returns the state after an ambiguous write took effect, at some revision above `floor`; `None` if it
-    /// would have no effect, which is the same as not happening.
+    /// Returns the state after an unanswered write has taken effect at some revision above `floor`. Returns
+    /// `None` if the write would change nothing, since that is the same as if it had never happened.
     pub fn took_effect(self, action: Action) -> Option<Self> {
         match action {
             Action::Put { value } => {

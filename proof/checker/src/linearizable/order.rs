@@ -16,8 +16,8 @@ pub(super) struct Step<'a> {
     pub action: Action,
     /// An operation that was invoked after this time cannot be ordered before this step.
     pub deadline: u64,
-    /// The index of the next step that shows the key's record or its absence, which may be this step. If
-    /// there is no such step, this is the number of steps.
+    /// The index of the next step whose answer reveals the key's record or its absence. That may be this
+    /// step. If there is no such step, this is the number of steps.
     pub next_shown: usize,
 }
 

@@ -1,24 +1,24 @@
-//! Places ambiguous writes between the answered operations.
+//! Places *ambiguous* writes, whose outcome the client never learned, between the answered operations.
 //!
-//! Depth first: at each gap, first take the next answered operation as it is, then try to insert one more
-//! ambiguous write before it. Three kinds of pruning keep the search short without losing a solution:
+//! The search is depth-first. At each gap, it first takes the next answered operation as it is, and then
+//! tries to insert one more ambiguous write before that operation. Three kinds of pruning keep the search
+//! short without losing a solution:
 //!
-//! - *Look-ahead.* The next response that shows the key's record determines the creation revision,
-//!   modification revision and version that the register must reach. A state that cannot reach them is
-//!   dropped ([`doomed`]).
-//! - *No useless insertions* ([`Search::useful`]): a put is inserted only to raise the version towards the
-//!   one that will be shown, to create a key that the next answer needs, or to write the value that will be
-//!   shown. A delete is never inserted directly after an inserted put.
+//! - *Look-ahead.* The register must reach the creation revision, modification revision and version that are
+//!   next returned for the key. A state that cannot reach them is dropped ([`doomed`]).
+//! - *No useless insertions* ([`Search::useful`]). A put is inserted only to raise the version towards the
+//!   next returned version, to create a key that the next answer needs, or to write the next returned value.
+//!   A delete is never inserted directly after an inserted put.
 //! - *Reserved values.* A read may return a value with a modification revision that no answered write has
 //!   made. Each such revision needs an ambiguous write of that value. If these revisions need all ambiguous
 //!   writes of the value, those writes are not tried anywhere else.
 //!
-//! The search runs twice. The first search goes section by section: a response that shows the record makes
-//! the register's state exact, so the history up to the next such response must have an explanation by
-//! itself, with all ambiguous writes available. Nearly every violation is found here, early and close to its
-//! cause. The second search covers the whole history, where no write may be used twice.
+//! The search runs twice. The first search goes section by section, where a section ends with a response that
+//! returns the key's record. Such a response fixes the register's state exactly, so each section must have an
+//! explanation by itself, with all ambiguous writes available. Nearly every violation is found here, early
+//! and close to its cause. The second search covers the whole history, where no write may be used twice.
 //!
-//! A failed configuration (a position in the order, and the register's state there) is remembered with the
+//! When the search fails, it remembers its position in the history, the register's state there, and the
 //! ambiguous writes used so far. A later visit to the same position and state fails too if it has used at
 //! least those writes.
 
@@ -36,20 +36,20 @@ use core::fmt::Write as _;
 
 /// The maximum number of search steps for one key. After that the check reports "undecided".
 const STEPS_MAX: u64 = 2_000_000;
-/// The number of preceding operations that a report lists with the unexplained one.
+/// How many preceding operations a report shows as context for an operation that cannot be explained.
 const CONTEXT_SHOWN: usize = 8;
 
-/// A set of ambiguous writes that have the same effect, and so are interchangeable.
+/// A set of *ambiguous* (unanswered) writes that have the same effect, and so are interchangeable.
 struct Class {
     action: Action,
     invoked: Vec<u64>,
-    /// True if the search may insert these writes in any gap between answered operations. False if all
-    /// ambiguous writes of their value are needed to explain the reads that returned that value.
+    /// True if the search may insert these writes in any gap between answered operations. False if they are
+    /// reserved: every unanswered write of their value is needed to explain a read of that value.
     free: bool,
 }
 
-/// One configuration on the search path: the index of the next answered operation, and the register's state
-/// before it.
+/// One node on the search path: the index of the next answered operation, and the register's state before
+/// that operation.
 struct Frame {
     at: usize,
     state: State,
@@ -59,7 +59,8 @@ struct Frame {
     choice: usize,
 }
 
-/// How many writes of each class were used when a configuration failed; classes not used are left out.
+/// The number of writes of each `Class` that had been used when the search reached a dead end. Unused classes
+/// are left out.
 type Used = Vec<(usize, u32)>;
 
 pub(super) struct Search<'a> {
@@ -68,8 +69,8 @@ pub(super) struct Search<'a> {
     classes: Vec<Class>,
     /// The indices of the `classes` whose writes are tried in every gap between answered operations.
     free: Vec<usize>,
-    /// The classes that are not free, by the value that they write. They are tried only where a response
-    /// shows that value.
+    /// The indices of the classes that are not in `free`, keyed by the value that they write. Their writes
+    /// are tried only where a response returns that value.
     reserved: BTreeMap<usize, Vec<usize>>,
     used: Vec<u32>,
     stack: Vec<Frame>,
@@ -104,8 +105,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Finds a placement of the ambiguous writes that explains every response, or reports the first response
-    /// that cannot be explained.
+    /// Finds a position in the history for each unanswered write, such that every response is explained. If
+    /// that is impossible, reports the first response that cannot be explained.
     pub fn run(mut self) -> Result<(), Violation> {
         self.enough_writers()?;
         let steps = &self.order.steps;
@@ -118,9 +119,9 @@ impl<'a> Search<'a> {
         self.explore(0, State::EMPTY, steps.len())
     }
 
-    /// Checks that no value was shown at more revisions than there are writes to account for them. The search
-    /// would find the same violation, but this check gives a clearer report for a write that was applied
-    /// twice.
+    /// Checks that no value was read with more modification revisions than there are writes of that value.
+    /// The search would find the same violation, but this check gives a clearer report for a write that was
+    /// applied twice.
     fn enough_writers(&self) -> Result<(), Violation> {
         for (value, revisions) in unexplained(self.order) {
             let writes = |action: &Action| match action {
@@ -218,8 +219,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns the state after a write of `class` took effect just before `step`, if that is possible and
-    /// useful.
+    /// Returns the state that results if an unanswered write of `class` takes effect just before `step`.
+    /// Returns `None` if that is impossible, or cannot help to explain a response.
     fn insert(&self, at: usize, step: &Step<'_>, state: State, class: usize) -> Option<State> {
         let Class { action, invoked, free } = &self.classes[class];
         let open = invoked.partition_point(|invoked| *invoked <= step.deadline);
@@ -290,7 +291,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Returns true if `state` can no longer lead to the record that will be shown next.
+/// Returns true if `state` can no longer lead to `target`, the next record that a response returns.
 fn doomed(state: &State, target: Option<Shown>) -> bool {
     let Some(shown) = target else { return false };
     let Some(live) = state.live else { return state.floor >= shown.create };
@@ -333,8 +334,8 @@ fn classes(order: &Order<'_>, ambiguous: &[&Operation]) -> Vec<Class> {
     invoked.into_iter().map(class).collect()
 }
 
-/// Returns, for each value that was read, the revisions at which only an ambiguous write can have written it.
-/// These are the modification revisions that reads showed, except those of answered writes.
+/// Returns, for each value that was read, the revisions that only an unanswered write can explain. These are
+/// the modification revisions that reads returned with the value, minus the revisions of answered writes.
 fn unexplained(order: &Order<'_>) -> BTreeMap<usize, BTreeSet<u64>> {
     let answered: BTreeSet<u64> =
         order.steps.iter().filter(|step| step.action.writes()).map(|step| step.revision).collect();

@@ -9,7 +9,7 @@ use alloc::format;
 
 const PROPERTY: &str = "WatchBookmarkable";
 
-/// Checks what follows each progress response.
+/// Checks that no event or progress response contradicts an earlier progress response.
 pub fn check(stream: &Stream) -> Result<(), Violation> {
     let mut promised = 0;
     for delivery in stream.deliveries() {

@@ -54,12 +54,13 @@ pub enum Received {
     Reconnected { start_revision: u64 },
 }
 
-/// A logical watcher's requests and responses.
+/// The requests and responses of one watcher, across all its reconnects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stream {
     /// The watched key, or the start of the range. As in etcd, an empty key counts as a single zero byte.
     pub key: Bytes,
-    /// etcd's range end: empty for the single key, one zero byte for "all keys from `key`".
+    /// The end of the range, as in etcd: empty to watch only `key`, or one zero byte to watch all keys from
+    /// `key` on.
     pub range_end: Bytes,
     /// Puts are filtered out.
     pub no_put: bool,
@@ -105,7 +106,8 @@ impl Stream {
         in_range && !filtered
     }
 
-    /// Returns the stream as whole responses, with unfinished series of fragments dropped.
+    /// Returns the stream with its fragments joined into whole responses. A response whose last fragment
+    /// never arrived is dropped.
     pub(crate) fn deliveries(&self) -> Vec<Delivery<'_>> {
         let mut deliveries = Vec::new();
         let mut asked = Some((self.start_revision, false));
@@ -146,7 +148,7 @@ impl Stream {
     }
 }
 
-/// Checks all six guarantees of one watcher against the store's full history, in execution order.
+/// Checks all six guarantees for one watcher. `history` has all events of the store, in execution order.
 pub fn check(stream: &Stream, history: &[Event]) -> Result<(), Violation> {
     ordered::check(stream, history)?;
     unique::check(stream, history)?;

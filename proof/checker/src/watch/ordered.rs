@@ -42,7 +42,7 @@ fn follows(before: &Event, event: &Event, history: &[Event]) -> bool {
     let last = made.clone().enumerate().filter(|(_, known)| *known == event).last().map(|(at, _)| at);
     match (first, last) {
         (Some(first), Some(last)) => first < last,
-        // An event that is not in the store's history is reported by `reliable`.
+        // If an event is not in the store's history, the `reliable` check reports it.
         _ => true,
     }
 }

@@ -62,7 +62,7 @@ fn a_dirty_write_is_g0() {
     let told = worst(&history, Level::Serializable).detail;
     assert!(told.contains("ww: T2's 2 in x comes after T1's 1"), "{told}");
     assert!(told.contains("ww: T1's 1 in y comes after T2's 2"), "{told}");
-    // The same anomaly on registers, whose versions the store reports.
+    // The same anomaly on registers. Here the store reports the order of each register's versions.
     is(
         Kind::G0,
         &[

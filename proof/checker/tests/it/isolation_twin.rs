@@ -10,15 +10,16 @@ use crate::txns::*;
 use proptest::prelude::*;
 use quorate_checker::isolation::{Level, Op, Status, Transaction, anomalies};
 
-/// Lists and registers by name; a register is a list of which only the last element counts.
+/// Maps each key's name to its values. A register is stored like a list, but only its last value counts.
 type Store = BTreeMap<String, Vec<u64>>;
 
 fn name(op: &Op) -> String {
     String::from_utf8(op.key().to_vec()).unwrap()
 }
 
-/// Runs a transaction on `store`, and returns true if its reads match. With `versions`, the version that a
-/// write to a register reports must also equal the write's position among that register's values.
+/// Runs a transaction on `store`, and returns true if its reads match the store. If `versions` is set, the
+/// version numbers of register writes are checked too: each must equal the position of the written value
+/// among that register's values.
 fn run(store: &mut Store, txn: &Transaction, versions: bool) -> bool {
     let begins: BTreeMap<String, usize> =
         txn.ops.iter().map(|op| (name(op), store.get(&name(op)).map_or(0, Vec::len))).collect();
@@ -68,8 +69,8 @@ fn explained(remaining: &[&Transaction], store: &Store, level: Level, versions: 
 /// A transaction's operations, outcome and timing.
 #[derive(Clone, Debug)]
 struct Plan {
-    /// For each operation: its kind (0 writes, 1 reads), its key, and its staleness: the number of most
-    /// recent transactions that a read misses.
+    /// For each operation: its kind (0 for a write, 1 for a read), its key, and its staleness. The staleness
+    /// says how many of the most recent transactions a read does not see.
     ops: Vec<(u8, u8, u8)>,
     fate: u8,
     process: u8,
@@ -108,8 +109,9 @@ fn carry_out(plan: &Plan, states: &[Store], lists: bool, value: &mut u64) -> (Ve
     (ops, own)
 }
 
-/// Executes the plans, on lists or on registers. With `observed`, the last transaction reads all keys, and
-/// versions are reported.
+/// Executes the planned transactions, on lists if `lists` is set and otherwise on registers. If `observed` is
+/// set, the order of writes is made visible: a final transaction reads all lists, or writes to registers
+/// report their versions.
 fn history(plans: &[Plan], lists: bool, observed: bool) -> Vec<Transaction> {
     let mut states: Vec<Store> = vec![Store::new()];
     let (mut history, mut value) = (Vec::new(), 0);
@@ -137,9 +139,9 @@ fn history(plans: &[Plan], lists: bool, observed: bool) -> Vec<Transaction> {
                 }
             }
         }
-        // The writes take effect if the transaction committed, and in two more cases. With fate 1 the faulty
-        // store keeps the writes of an aborted transaction. With fate 2 the outcome is unknown, but the
-        // transaction happened.
+        // The writes take effect if the transaction committed, and in two more cases. If `fate` is 1, the
+        // faulty store keeps the writes of an aborted transaction. If `fate` is 2, the client does not know
+        // the outcome, but the transaction happened.
         if status == Status::Committed || plan.fate == 1 && !observed || plan.fate == 2 {
             states.push(now);
         }
@@ -183,8 +185,9 @@ proptest! {
     #[test]
     fn fully_observed_histories_are_checked_exactly(mut plans in plans(5), lists: bool) {
         for plan in plans.iter_mut().filter(|plan| !lists && [2, 3].contains(&plan.fate)) {
-            // Commit the transactions of unknown outcome. Their writes to registers have reported versions,
-            // which the brute-force check cannot place if the transaction did not happen.
+            // Turn transactions of unknown outcome into committed ones. Their writes to registers carry
+            // version numbers, and the brute-force check cannot match those if the transaction did not
+            // happen.
             plan.fate = 4;
         }
         let history = history(&plans, lists, true);
@@ -198,8 +201,8 @@ proptest! {
     fn serial_histories_pass(mut plans in plans(40), lists: bool, observed: bool) {
         for plan in &mut plans {
             plan.ops.iter_mut().for_each(|op| op.2 = 0);
-            // Make the history serial: no transactions overlap in time, and an abort that keeps its writes
-            // (fate 1) becomes a correct abort (fate 0).
+            // Make the history serial: no transactions overlap in time. Also replace each faulty abort, which
+            // keeps its writes (`fate` 1), by a correct abort (`fate` 0).
             (plan.before, plan.after) = (0, 0);
             plan.fate = if plan.fate == 1 { 0 } else { plan.fate };
         }

@@ -88,7 +88,7 @@ fn unseen_ambiguous_writes_explain_versions_and_generations() {
     let puts = [put((1, 2), "a", 2), lost_put(3, "x"), lost_put(4, "y"), put((5, 6), "b", 7)];
     check(&[&puts[..], std::slice::from_ref(&read)].concat()).unwrap();
     broken(check(&[&puts[1..], std::slice::from_ref(&read)].concat()), NAME, "no order explains");
-    // The two ambiguous puts need two revisions between 2 and 4, but there is only one.
+    // The two unanswered puts need two revisions between revisions 2 and 4, but only revision 3 is free.
     let tight = get((9, 10), 4, Some(record("b", 2, 4, 4)));
     broken(
         check(&[puts[0].clone(), puts[1].clone(), puts[2].clone(), put((5, 6), "b", 4), tight]),
@@ -141,8 +141,8 @@ fn failed_operations_constrain_nothing_and_keys_are_separate() {
     broken(check(&hidden), NAME, "ghost");
 }
 
-/// Generates a long history on one key. Some writes time out; each of these takes effect before its timeout,
-/// after it, or never.
+/// Generates a long history on one key. Some writes time out. Each such write takes effect before its
+/// timeout, after its timeout, or never.
 fn long_history(operations: u64, lose_one_in: u64, values: u64) -> Vec<Operation> {
     let mut recorder = Recorder::new();
     let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
@@ -235,8 +235,9 @@ fn long_histories_with_many_ambiguous_writes_are_decided_quickly() {
     }
 }
 
-/// Ambiguous writes have to be counted over the whole history. If the reads show more extra versions than
-/// there are ambiguous writes, each section alone has an explanation, but the whole history has none.
+/// The checker must count ambiguous writes over the whole history. Here the reads show more extra versions
+/// than there are ambiguous writes. Each short stretch of the history can be explained on its own, but the
+/// whole history cannot.
 #[test]
 fn versions_borrowed_from_too_few_ambiguous_writes_fail() {
     for lose_one_in in [20, 200, 1_000] {
@@ -245,8 +246,8 @@ fn versions_borrowed_from_too_few_ambiguous_writes_fail() {
         check(&history).unwrap();
         let is_lost = |o: &&Operation| o.outcome == Completion::Ambiguous && o.call.value().is_some();
         let lost = history.iter().filter(is_lost).count();
-        // Raise the version that the later reads show by one, as if the key had had one more put. Do so for
-        // more generations of the key than there are ambiguous writes to explain it.
+        // Add one to the versions in the later reads, as if the key had had one more put. Do so for several
+        // lifetimes of the key (from creation to deletion): more than the ambiguous writes can explain.
         let mut bumped = std::collections::BTreeSet::new();
         for operation in history.iter_mut().skip(6_000) {
             let Completion::Ok(Return::Get { record: Some(record), .. }) = &mut operation.outcome else {

@@ -56,8 +56,8 @@ fn revision_order_fails_on_repeated_revisions() {
     let twice = [put((1, 9), "a", 2), Operation { client: 2, ..on("other", put((1, 9), "b", 2)) }];
     broken(revision_order::check(&twice), "RevisionOrder", "two writes were given revision 2");
     broken(revision_order::check(&[put((1, 9), "a", 2), put((1, 9), "b", 2)]), "RevisionOrder", "two writes");
-    // Writes of one client to different keys, at the same times, are one transaction and may share a
-    // revision.
+    // If one client's writes to different keys have the same start and end times, they form one transaction,
+    // and may share a revision.
     revision_order::check(&[put((1, 9), "a", 2), on("other", put((1, 9), "b", 2))]).unwrap();
     // A write that is invoked after a response must get a higher revision than that response had.
     broken(

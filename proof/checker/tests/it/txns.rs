@@ -27,7 +27,7 @@ pub fn nothing(name: &str) -> Op {
     Op::Read { key: key(name), value: None, version: None }
 }
 
-/// Sets the version of the register that a read has seen or a write has created.
+/// Sets the register version that `op` reports: the version seen by a read, or created by a write.
 pub fn at(version: u64, mut op: Op) -> Op {
     if let Op::Write { version: place, .. } | Op::Read { version: place, .. } = &mut op {
         *place = Some(version);
@@ -35,8 +35,8 @@ pub fn at(version: u64, mut op: Op) -> Op {
     op
 }
 
-/// Returns a committed transaction that is the only one of its client (`process`). All transactions that this
-/// function returns overlap in time.
+/// Returns a committed transaction with a client (`process`) of its own. All transactions that this function
+/// returns overlap in time.
 pub fn txn(id: u64, ops: &[Op]) -> Transaction {
     Transaction {
         id,

@@ -1,5 +1,5 @@
-//! The six guarantees of a watch: a correct stream satisfies them, and each planted fault violates the
-//! expected one.
+//! Tests the checkers of the six watch guarantees: a correct stream satisfies all six, and each planted fault
+//! violates the expected guarantee.
 
 use crate::common::*;
 use proptest::prelude::*;
@@ -109,7 +109,7 @@ fn unique_fails() {
     broken(run(vec![events(3..=4), events(4..=4)]), "WatchUnique", "received 2 times: revision 4");
     broken(run(vec![events(3..=4), reconnected(5), events(4..=5)]), "WatchUnique", "revision 4");
     run(vec![events(3..=4), reconnected(4), events(4..=5)]).unwrap();
-    // The fragments of a response that was never completed are dropped.
+    // If a fragmented response is never completed, its fragments are dropped.
     run(vec![events(3..=3), fragment(of(4..=4)), reconnected(4), events(4..=5)]).unwrap();
 }
 

@@ -115,7 +115,7 @@ fn put(at: usize) -> pb::PutRequest {
     raw::put(kv(at).0, "")
 }
 
-/// Describes an answer by the revision in its header and its content.
+/// Formats an answer as text: the revision in its header, and its content.
 fn told<T>(
     answer: Result<T, Status>,
     describe: impl FnOnce(T) -> (Option<pb::ResponseHeader>, String),

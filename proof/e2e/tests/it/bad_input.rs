@@ -8,8 +8,8 @@ mod requests;
 
 use quorate_harness::Cluster;
 
-/// Checks that every member accepts writes, that every member reads them at once, and that all hold the same
-/// data.
+/// Checks that every member accepts a write, that each write can be read immediately on all members, and that
+/// all members hold the same data.
 async fn unharmed(cluster: &Cluster, after: &str) {
     for at in 0..cluster.len() {
         let key = format!("unharmed/{after}/{at}");

@@ -18,10 +18,11 @@ use rustix::process::Signal;
 use crate::common::{Process, ok, program, quorate, refused, run, start};
 use crate::tls::office::Office;
 
-/// A command, and its standard input. LEASE stands for the lease that was granted last.
+/// A command, and its standard input. In a command, `LEASE` stands for the id of the lease that was granted
+/// last.
 type Step = (&'static str, &'static str);
 
-/// Keys, leases and maintenance.
+/// Steps that test keys, leases and maintenance.
 const DATA: &[Step] = &[
     ("put k1 v1", ""),
     ("put k1 v2 --prev-kv", ""),
@@ -169,7 +170,7 @@ impl Side {
             let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '.').unwrap_or(rest.len());
             let (word, after) = rest.split_at(end.max(first.len_utf8()));
             let is_id = word.len() >= 12 && word.chars().all(|c| c.is_ascii_hexdigit());
-            // Whole seconds are not masked: they are the times to live of leases.
+            // Times in whole seconds are not masked, because they are lease TTLs.
             let is_seconds = word.contains('.') && word.ends_with('s');
             let is_time = word.starts_with(|c: char| c.is_ascii_digit())
                 && (word.ends_with("ms") || word.ends_with("us") || is_seconds);
@@ -312,8 +313,8 @@ fn etcdctl_sees_the_same_at_etcd_and_here() {
     }
 }
 
-/// Compares etcdctl's output at etcd and at Quorate over TLS. Every command verifies the server's
-/// certificate.
+/// etcdctl must print the same for Quorate as for etcd when it connects over TLS. Every command verifies the
+/// server's certificate.
 #[test]
 fn etcdctl_sees_the_same_over_tls() {
     let office = Office::new();

@@ -47,7 +47,8 @@ fn an_address_may_be_in_brackets() {
     }
 }
 
-/// Compose files and scripts set variables and flags even when they have no value for them.
+/// Docker Compose files and scripts often set a variable or a flag to an empty value when they have no value
+/// for it.
 #[test]
 fn empty_variables_and_flags_count_as_unset() {
     let one = start(1);

@@ -28,8 +28,8 @@ fn said(cluster: &Cluster, at: usize, line: &str) -> String {
     String::from_utf8_lossy(&cluster.run(&[at], &words(line)).stderr).into_owned()
 }
 
-/// Adds the keyspace `t` with one replica, so that all members but one relay its calls, and the users `root`
-/// and `alice`, who may use the keys that begin with `a`. Authentication stays off.
+/// Adds the keyspace `t`, which has one replica, so that all other members relay its calls. Also adds the
+/// users `root` and `alice`; `alice` may use the keys that begin with `a`. Authentication stays off.
 fn prepare(cluster: &Cluster) {
     for line in [
         "keyspace create t --replicas 1",
@@ -250,8 +250,9 @@ fn a_keyspaces_own_port_stays_closed_after_a_restart_and_can_be_followed() {
     ok(&words(&get));
 }
 
-/// The member with the only replica is cut off from the leader of the default keyspace, but not from the
-/// third member, which relays calls to it.
+/// One member has the only replica of a keyspace. It is cut off from the leader of the default keyspace, and
+/// so does not learn that keyspaces have been closed. A third member can still reach it, and relays calls to
+/// it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_has_missed_the_closing_serves_no_relayed_call() {
     let mut cluster = Cluster::prepare(setup(3).proxied().with_stable_leader().flag("--bcrypt-cost=4"));

@@ -15,9 +15,9 @@ pub fn program() -> &'static str {
     &LINK
 }
 
-/// Links this package's binary as `quorate` into a folder of its own. `quorate dev` puts the folder of its
-/// executable on the `PATH` of the command that it runs. So the link is a hard link: a symbolic one would be
-/// resolved to a folder that does not have this binary under that name.
+/// Creates a link named `quorate` to this package's binary, in a folder of its own. It must be a hard link,
+/// because `quorate dev` puts the folder of its own executable on the `PATH` of the command that it runs. A
+/// symbolic link would be resolved to a folder in which this binary has a different name.
 fn link_binary() -> String {
     let binary = Path::new(env!("CARGO_BIN_EXE_quorate-e2e"));
     let folder = binary.with_file_name("e2e");

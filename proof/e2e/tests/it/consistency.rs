@@ -21,8 +21,8 @@ async fn read(
     Ok(answer.map(|message| Message::decode(message).expect("an answer")))
 }
 
-/// Makes a read. Returns the consistency level that the member reports to have served, and the milliseconds
-/// since its state was last known to be current.
+/// Performs a read. Returns the consistency level at which the member says it served the read, and the
+/// milliseconds since the member's state was last known to be current.
 async fn served(endpoint: &str, consistency: &str) -> (String, Option<u64>) {
     // The timeout is shorter than the member's request timeout. So the test fails if the member answers only
     // after it has waited in vain for a majority.

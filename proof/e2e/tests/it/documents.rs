@@ -103,7 +103,7 @@ fn isolated() -> Option<Command> {
 }
 
 /// Runs a script in an empty home directory, with `quorate` on the `PATH` as after a fresh installation.
-/// Returns the script's standard output, or `None` if the system does not allow namespaces.
+/// Returns the script's standard output, or `None` if the system does not allow Linux namespaces.
 fn read_along(script: &str) -> Option<String> {
     let home = tempfile::tempdir().expect("a directory");
     let (path, programs) = (home.path(), home.path().join("bin"));
@@ -187,7 +187,8 @@ fn read_levels() {
     run_page("docs/etcd/consistency.md", &[("--consistency", "quorate dev\nquorate put greeting hello")]);
 }
 
-/// The page shows only the settings of the first machine. The test derives those of the other two from them.
+/// The installation guide shows only the settings of the first machine. The test derives the settings of the
+/// other two machines from these.
 #[test]
 fn install() {
     let blocks = blocks("docs/operate/install.md");
@@ -356,7 +357,7 @@ const GREETINGS: &str = "hello\nhello again\none at a time\n";
 /// For each example program: its language, a command that succeeds if the client library is installed, and
 /// the command that runs the program.
 ///
-/// Debian packages release 3.4 of etcd's Go client, which has the same functions under another import path.
+/// Debian ships release 3.4 of etcd's Go client, which has the same functions under another import path.
 const LANGUAGES: &[[&str; 3]] = &[
     ["python", "python3 -c 'import etcd3gw'", "python3 program"],
     ["js", "node -e 'require(\"etcd3\")'", "node program"],

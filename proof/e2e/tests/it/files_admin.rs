@@ -43,7 +43,7 @@ fn files_json(cluster: &Cluster, line: &str) -> Value {
     serde_json::from_str(&files(cluster, &format!("{line} -w json"))).expect("JSON")
 }
 
-/// Asserts that `quorate files` fails with this text. Returns its output.
+/// Asserts that `quorate files` fails with an error that contains `text`. Returns its standard output.
 fn fails(cluster: &Cluster, line: &str, text: &str) -> String {
     let output = cluster.run(&[0], &words(&format!("files {line}")));
     let said = String::from_utf8_lossy(&output.stderr);

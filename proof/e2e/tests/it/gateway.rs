@@ -59,8 +59,8 @@ fn recorded_answers_are_those_of_etcd() {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// Returns a body without the values that differ between clusters or over time, and without the field that
-/// newer releases add to errors.
+/// Returns a body without the values that differ between clusters or over time. Also removes the field that
+/// newer releases of etcd add to errors.
 fn masked(body: &str) -> String {
     const BEFORE: [&str; 14] = [
         "\"cluster_id\":\"",
@@ -210,8 +210,9 @@ fn hostile_requests_get_clear_errors_and_harm_nobody() {
     assert!(!cluster.log(0).contains("panicked"), "{}", cluster.post_mortem());
 }
 
-/// Uses the gateway as Patroni does. It keeps watching after the body of the watch request has ended, renews
-/// leases by single requests, and tells errors apart by code and text.
+/// Uses the gateway as Patroni (a failover manager for PostgreSQL) does. Patroni keeps watching after the
+/// body of the watch request has ended, sends a separate request for each renewal of a lease, and tells
+/// errors apart by code and text.
 #[test]
 fn patroni_keeps_its_leader_key() {
     let cluster = start(1);

@@ -25,14 +25,14 @@ async fn client_of(endpoint: &str, host: &str) -> Client {
     Client::from_channel(etcd_client::Channel::Tonic(channel), None).await.expect("a client")
 }
 
-/// Makes every call in a keyspace that is selected by host name, at each member. The default keyspace is not
-/// affected.
+/// Makes every call of the data API at each member, in a keyspace that is selected by host name. The default
+/// keyspace must stay unchanged.
 async fn every_call_in_a_keyspace(protocol: &str) {
     let domain = format!("--keyspace-domain={DOMAIN}");
     let setup = setup(3).protocol(protocol).flag(&domain);
     let cluster = Cluster::start(setup.flag("--watch-progress-notify-interval=300ms"));
     cluster.ok(1, &["keyspace", "create", "tenant"]);
-    // Two of the members have no replica of the next keyspace.
+    // The keyspace `single` gets one replica, so two of the members have none.
     cluster.ok(1, &["keyspace", "create", "single", "--replicas", "1"]);
     let mut clients = Vec::new();
     for tenant in ["single", "tenant"] {
@@ -115,7 +115,7 @@ async fn a_keyspace_survives_its_leader_and_follows_the_members(protocol: &str) 
     ok_in(&cluster, "t", &[1], &["put", "fourth", "4"]);
     cluster.ok(2, &["member", "remove", &cluster.id(1, 2)]);
     cluster.ends_as_removed(1);
-    // The last member is a majority by itself.
+    // The only remaining member is a majority by itself.
     let all = ok_in(&cluster, "t", &[2], &["get", "", "--prefix", "--print-value-only"]);
     assert_eq!(all, "1\n4\n2\n3\n");
 }

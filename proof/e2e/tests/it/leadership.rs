@@ -1,4 +1,5 @@
-//! Changes of the leader, with real processes: lease reads after a leader was suspended, and graceful stops.
+//! Tests of leader changes, with real processes. They cover graceful stops, and lease-based reads on a leader
+//! that was suspended.
 
 use std::time::Duration;
 
@@ -37,8 +38,8 @@ pub fn stopped(process: u32) {
     }
 }
 
-/// A leader that was suspended until after its read lease expired must notice the expiry before it answers
-/// the reads that arrived meanwhile.
+/// A leader is suspended until its read lease has expired. When it resumes, it must notice the expiry before
+/// it answers the reads that arrived meanwhile.
 async fn a_leader_that_was_stopped_answers_no_read_by_a_lease_that_has_ended(protocol: &str) {
     let cluster = Cluster::start(setup(3).protocol(protocol).flag("--read-lease-drift-percent=5"));
     for round in 0..3 {

@@ -42,7 +42,7 @@ fn all_addresses_are_those_of_ipv6_too() {
     assert!(!members.contains("localhost"), "others would find themselves there: {members}");
     drop(member);
 
-    // A separate IPv6 address can still be combined with the wildcard address.
+    // An explicit IPv6 address can still be listed next to `0.0.0.0`, on the same port.
     let urls = format!("--listen-client-urls=http://0.0.0.0:{port},http://[::1]:{port}");
     let member =
         serve(port, directory.path(), &[urls, format!("--listen-peer-urls=http://127.0.0.1:{}", port + 1)]);
@@ -53,8 +53,8 @@ fn all_addresses_are_those_of_ipv6_too() {
 }
 
 /// Starts a second process with the flags of a running founding member, but with an empty data directory. The
-/// error must be that the port is in use. If the process asked its peers before it bound its ports, it would
-/// report, misleadingly, that the member has lost its disk.
+/// error must be that the port is in use. If the process contacted its peers before binding its ports, it
+/// would wrongly report that the member has lost its disk.
 #[test]
 fn a_port_that_is_taken_is_noticed_before_peers_are_asked() {
     let cluster = start(2);

@@ -8,8 +8,8 @@ use quorate_harness::{TIMEOUT, raw, wait_until};
 
 use crate::common::{free_ports, ok, program, refused, start};
 
-/// Writes history, deletions, a compaction, a lease, and a user. These are several megabytes, so that loading
-/// their snapshot takes several `Load` commands.
+/// Fills a keyspace with history, deletions, a compaction, a lease, and a user. The data takes several
+/// megabytes, so that loading a snapshot of it needs several `Load` commands.
 async fn fill(client: &mut Client) -> i64 {
     client.lease_grant(600, Some(etcd_client::LeaseGrantOptions::new().with_id(77))).await.expect("a lease");
     client.put("leased", "x", Some(PutOptions::new().with_lease(77))).await.expect("put");
@@ -84,7 +84,7 @@ async fn a_snapshot_becomes_a_keyspace() {
     assert!(shown.contains(&format!("\"revision\":{revision}")), "{shown}");
 }
 
-/// A failed load leaves an empty keyspace, which can be written, or loaded again.
+/// A failed load of a snapshot leaves the keyspace empty. The keyspace then accepts writes, or another load.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_loaded_leaves_nothing() {
     let directory = tempfile::tempdir().expect("a directory");

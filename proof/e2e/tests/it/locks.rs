@@ -1,9 +1,9 @@
-//! Server-side locks and elections: the same calls give the same answers as in a genuine etcd, and callers
-//! that go away leave the queue.
+//! Tests of server-side locks and elections. The same calls must give the same answers as in a real etcd, and
+//! a caller that goes away must be removed from the queue.
 //!
-//! The test looks for a genuine etcd in `$ETCD_BIN` and on PATH. If there is none, the answers are only
-//! compared with those recorded from etcd 3.5.1. Each answer is compared as a text that includes the revision
-//! in its header.
+//! The test looks for a real etcd in `$ETCD_BIN` and on PATH. If there is none, the answers are only compared
+//! with those recorded from etcd 3.5.1. Each answer is compared as text, which includes the revision from the
+//! answer's header.
 
 use std::time::Duration;
 
@@ -49,7 +49,8 @@ async fn take(raw: &Raw, name: &'static str, lease: i64) -> String {
     let request = lock::LockRequest { name: name.into(), lease };
     told(raw.call(request).await, |answer| {
         let key = text(&answer.key);
-        // Without a lease in the request, the server grants one. Its random id ends the key, so leave it out.
+        // Without a lease in the request, the server grants one. The key ends with that lease's random id, so
+        // leave the id out.
         let (queue, waiter) = key.split_once('/').expect("a queue");
         at(answer.header, if lease == 0 && i64::from_str_radix(waiter, 16).is_ok() { queue } else { &key })
     })
@@ -164,8 +165,8 @@ const LOCKS: [&str; 11] = [
 async fn elections(raw: &Raw) -> Vec<String> {
     let no_leader = leader(raw).await;
     let request = election::LeaderRequest { name: "e".into() };
-    // Observe in a separate task. Both servers send the headers of this stream only with its first message,
-    // so the call blocks until there is a leader.
+    // Observe in a separate task. Both Quorate and etcd send the headers of this stream only with its first
+    // message, so the call blocks until there is a leader.
     let observer = raw.clone();
     let (report_value, mut has_value) = tokio::sync::watch::channel(false);
     let observed = tokio::spawn(async move {

@@ -45,7 +45,7 @@ fn a_member_serves_and_ends_while_nobody_reads_its_log() {
     cluster.retry(&[0], &["put", "a", "1"], TIMEOUT);
     assert_eq!(member.ends().code(), Some(0));
 
-    // Start the member again, and begin to read the pipe only once it serves. No line may be
+    // Start the member again, and do not read the pipe until the member serves requests. No log line may be
     // missing, not even the last.
     let mut member = Unread::start(&cluster);
     cluster.retry(&[0], &["get", "a"], TIMEOUT);
@@ -64,7 +64,7 @@ fn a_member_serves_and_ends_while_nobody_reads_its_log() {
 
 #[test]
 fn json_has_etcds_fields() {
-    // Start without the flags of the harness, which choose another format.
+    // Replace the test harness's default flags, because they select a log format other than JSON.
     let said = Cluster::start(Setup { flags: vec!["--wal-segment-bytes=4194304".into()], ..setup(1) }).log(0);
     let ready =
         said.lines().find(|line| line.contains("ready to serve client requests")).expect("it is ready");

@@ -54,9 +54,9 @@ async fn a_cluster_grows_from_one_to_five_and_loses_follower_and_leader(protocol
     load.ends_kept(&cluster.endpoint(0)).await;
 }
 
-/// The second member starts some time after it was added, as when a person types the commands. By
-/// then the first member has lost its quorum and stepped down. Under Zab it therefore sends its
-/// snapshot as a candidate.
+/// The second member starts some time after it was added, as when a person types the commands. By then the
+/// first member has lost its quorum and stepped down. Under Zab, the first member therefore sends its
+/// snapshot while it is only a candidate.
 async fn a_second_member_joins_after_the_first_has_lost_its_quorum(protocol: &str) {
     let mut cluster = Cluster::found(setup(2).protocol(protocol), 1);
     cluster.ok(0, &["put", "k", "before"]);
@@ -106,7 +106,7 @@ async fn a_learner_serves_what_etcds_learners_serve_and_is_promoted_once_in_sync
         output.status.success()
     };
     wait_until!(is_promoted(), TIMEOUT, "it is never in sync");
-    // The learner applies its promotion later than the leader, and refuses the next calls until then.
+    // The learner applies its promotion later than the leader. Until then it would refuse the calls below.
     let is_voter = |status: pb::StatusResponse| !status.is_learner;
     wait_until!(raw::status(&cluster.endpoint(1)).await.is_some_and(is_voter), TIMEOUT, "it stays a learner");
     let again = refused(&["member", "promote", &id, "--endpoints", &cluster.endpoint(1)], 1);
@@ -117,7 +117,8 @@ async fn a_learner_serves_what_etcds_learners_serve_and_is_promoted_once_in_sync
     load.ends_kept(&cluster.endpoint(1)).await;
 }
 
-/// A sole member elects itself at once: there is no other leader to wait an election timeout for.
+/// A sole member elects itself at once. It need not wait for an election timeout, as no other member could
+/// lead.
 async fn a_member_that_is_alone_waits_for_nobody(protocol: &str) {
     let begun = std::time::Instant::now();
     let mut cluster = Cluster::start(
@@ -239,7 +240,7 @@ async fn a_damaged_state_is_set_aside_and_sent_anew(protocol: &str) {
     let said = cluster.member(2).said();
     assert!(said.contains("the state cannot be used, is set aside"), "{said}");
     cluster.agree_so_far().await;
-    // Member 2 has kept its identity and its vote: without member 1, a write needs that vote.
+    // Member 2 is still a voter under its old id. With member 1 down, a write can only succeed with its vote.
     cluster.kill(1);
     cluster.await_write(&[2]);
     load.ends_kept(&cluster.endpoint(0)).await;
@@ -268,8 +269,8 @@ async fn a_damaged_log_is_read_around_and_named(protocol: &str) {
     load.ends_kept(&cluster.endpoint(0)).await;
 }
 
-/// While one member is down, all other members that it knows are replaced. When it comes back it has no valid
-/// address to call, so the new members must connect to it.
+/// While one member is down, all other members that it knows are replaced. When it comes back, it knows the
+/// address of no current member, so the new members must connect to it.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() {
     let mut cluster = Cluster::found(setup(5).flag(LAX), 3);
@@ -282,7 +283,7 @@ async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() 
         cluster.ok(3, &["member", "remove", &cluster.id(gone, 3)]);
         cluster.ends_as_removed(gone);
     }
-    // Member 2 knows only the two removed members, and its flags name no others.
+    // Apart from itself, member 2 knows only the two removed members. Its flags name no others either.
     cluster.launch_among(2, &[0, 1, 2], &[]);
     cluster.await_ready(2);
     cluster.agree_among(&[2, 3, 4]).await;

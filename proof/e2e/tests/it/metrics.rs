@@ -112,8 +112,8 @@ fn the_traffic_with_each_peer_is_measured() {
     cluster.kill(1);
     wait_for("etcd_network_disconnected_peers_total{Local=");
     wait_for("etcd_network_peer_sent_failures_total{To=");
-    // Both counters may have risen before the kill, so they do not prove that the member has noticed the
-    // kill. The gauge of active peers does.
+    // The two counters above may have risen before the peer was killed. So only the gauge of active peers
+    // proves that the member has noticed the kill.
     let active_peers = || value(&get(&endpoint, "/metrics").body, "etcd_network_active_peers{");
     wait_until!(active_peers() == 0.0, TIMEOUT, "the peer stays active");
 }
@@ -163,7 +163,7 @@ fn labels_are_sorted() {
         let Some((_, labels)) = line.split_once('{') else { continue };
         let names = labels.split(',').map(|label| label.split_once('=').expect("a label").0);
         let names: Vec<&str> = names.collect();
-        // The exception is `le`, the upper bound of a histogram bucket, which always comes last.
+        // The labels must be sorted, except that `le`, a histogram bucket's upper bound, comes last.
         let (last, others) = names.split_last().expect("labels");
         assert!(
             others.is_sorted() && others.last().is_none_or(|before| before < last || *last == "le"),
@@ -175,9 +175,9 @@ fn labels_are_sorted() {
 }
 
 /// etcd's alerts compare the database's total size with the quota, and assume that a defragmentation frees
-/// the part that is not in use. So Quorate must report the same total size and size in use. The alerts also
-/// assume that requests wait during a backend commit. So the metric for commits must count only a small part
-/// of a checkpoint's duration, since requests go on during the rest.
+/// the part that is not in use. So the total size that Quorate reports must equal the size in use. The alerts
+/// also assume that requests wait during a backend commit. So the metric for commits must count only a small
+/// part of a checkpoint's duration, since requests go on during the rest.
 #[test]
 fn sizes_and_commits_mean_what_alerts_take_them_for() {
     let cluster = start(1);

@@ -23,7 +23,8 @@ use crate::common::{free_ports, ok, quorate, refused, run, setup, start};
 /// test takes a minute.
 const KEYS: &str = "QUORATE_TEST_MOVED_KEYS";
 
-/// The longest time allowed between two acknowledged writes of a writer. It has a margin for busy machines.
+/// The longest time allowed between two acknowledged writes of one writer. It includes a margin for busy
+/// machines.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 const WRITERS: usize = 4;
@@ -31,7 +32,7 @@ const WRITERS: usize = 4;
 /// The lease that a client keeps alive through all moves.
 const KEPT: i64 = 7;
 
-/// A writer's result: the key of each acknowledged put by revision, and the longest time
+/// A writer's result: a map from the revision of each acknowledged put to its key, and the longest time
 /// between two acknowledgements.
 type Written = (BTreeMap<i64, String>, Duration);
 
@@ -61,7 +62,7 @@ async fn write(number: usize, mut place: watch::Receiver<String>) -> Written {
             };
             match answer {
                 Ok(revision) => {
-                    // Deletions are not recorded: one that finds no key creates no revision.
+                    // Deletions are not recorded, because a deletion that finds no key creates no revision.
                     if step % 10 != 9 {
                         written.insert(revision.expect("a header"), key);
                     }
@@ -124,8 +125,9 @@ impl Clients {
         all
     }
 
-    /// Runs `quorate follow --switch` while the clients work, and then directs them from `from` to `to`.
-    /// Asserts that both clusters have the same history up to the last revision of `from`.
+    /// Runs `quorate follow --switch` while the clients work, and then redirects the clients from the
+    /// endpoint `from` to the endpoint `to`. Asserts that both clusters have the same history up to the last
+    /// revision of `from`.
     async fn go(&self, from: &str, to: &str) {
         let due = self.place.borrow().clone();
         assert_eq!(due, from);
@@ -166,8 +168,8 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     let keys = std::env::var(KEYS).map_or(2000, |keys| keys.parse().expect("a number"));
     let old = Etcd::start(&binary);
     fill(&old.endpoint(), keys).await;
-    // An election would fail writes. The writers tolerate only one error: that the source is
-    // closed to writes.
+    // Keep the leader stable, since an election would make writes fail. The writers tolerate only one error:
+    // that the source is closed to writes.
     let cluster = Cluster::start(setup(3).with_stable_leader());
     let keyspace = free_ports(1);
     grant_kept(&old.endpoint()).await;
@@ -279,8 +281,8 @@ async fn unusual_changes(endpoint: &str) {
             .await
             .expect("txn");
     }
-    // Make three kinds of deletion: many keys in one revision, two keys with a put between them in one
-    // transaction, and a key that was put in the previous revision.
+    // Make three kinds of deletion: of many keys in one revision; of two keys in one transaction, with a put
+    // between them; and of a key that was put in the previous revision.
     client.put("many/000500", "stays", Some(PutOptions::new().with_lease(8))).await.expect("put");
     let prefix = || Some(etcd_client::DeleteOptions::new().with_range("many/1"));
     client.delete("many/00100", prefix()).await.expect("delete");
@@ -290,7 +292,7 @@ async fn unusual_changes(endpoint: &str) {
     client.delete("short", None).await.expect("delete");
     client.put("large", vec![b'x'; (3 << 19) - 200], None).await.expect("put");
     client.put("large", "", None).await.expect("put");
-    // A lease that ends deletes its keys.
+    // When a lease ends, its keys are deleted.
     client.lease_grant(600, Some(LeaseGrantOptions::new().with_id(9))).await.expect("a lease");
     for key in ["z", "a", "m"] {
         client.put(key, "", Some(PutOptions::new().with_lease(9))).await.expect("put");
@@ -336,8 +338,7 @@ async fn every_change_comes_along_and_back() {
     connect(&from).await.put("it goes on", "", None).await.expect("put");
 }
 
-/// A client keeps renewing the lease at the source, so the lease must outlast its time to
-/// live at the target, too.
+/// A client keeps renewing the lease at the source, so the lease must not expire at the target either.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_is_kept_alive_does_not_expire_at_the_target() {
     let [old, new] = [0, 1].map(|_| start(1));
@@ -393,7 +394,7 @@ async fn what_cannot_come_along_is_said() {
     connect(&from).await.put("k", "", None).await.expect("put");
     follower.fails("somebody else writes to the target");
 
-    // A user is added at the source, so the move is refused. Then the same user is added at the target.
+    // The move is refused because a user was added at the source. Then that user is added at the target too.
     let to = target(2);
     Follower::start(&from, &to).stop();
     connect(&from).await.user_add("late", "secret", None).await.expect("a user");
@@ -410,7 +411,8 @@ async fn what_cannot_come_along_is_said() {
     assert!(said.contains("must be filled again"), "{said}");
 }
 
-/// Covers two clusters with authentication, and an empty etcd as the target.
+/// Tests a move whose source and target both require authentication. Also tests that an empty etcd is refused
+/// as the target, with advice on what to do.
 #[tokio::test(flavor = "multi_thread")]
 async fn users_come_along_and_an_empty_etcd_is_explained() {
     let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));

@@ -31,7 +31,8 @@ async fn an_answer_does_not_wait_for_the_end_of_the_requests() {
         let raw = raw::at(&endpoint);
         for path in &paths {
             for keyspace in ["default", "t"] {
-                // The timeout is shorter than the client's own, whose error would be mistaken for an answer.
+                // This timeout must expire before the client's own timeout, whose error would look like an
+                // answer.
                 let answered = timeout(TIMEOUT / 2, call(&raw, path, keyspace)).await;
                 assert!(answered.is_ok(), "{path} is not answered in the keyspace {keyspace}");
             }

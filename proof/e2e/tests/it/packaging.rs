@@ -1,4 +1,4 @@
-//! Tests that the metrics, flags and commands which the files in `packaging/` use exist in the binary.
+//! The files in `packaging/` use metrics, flags and commands. These tests check that the binary has them all.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -64,7 +64,8 @@ fn arguments() -> Vec<String> {
     args.as_vec().expect("arguments").iter().filter_map(Yaml::as_str).map(str::to_owned).collect()
 }
 
-/// The members get the arguments of the manifest. Only names, addresses and paths are replaced by local ones.
+/// Starts members with the arguments from the Kubernetes manifest. Only names, addresses and paths are
+/// replaced by local ones.
 #[test]
 fn the_members_of_the_stateful_set_form_a_cluster() {
     let home = tempfile::tempdir().expect("a directory");

@@ -207,7 +207,8 @@ async fn members_come_and_go_below_many_keyspaces() {
     );
 }
 
-/// The watch goes through a member that has a replica, then has none, and has one again.
+/// The watch goes through one member. That member first has a replica, then loses it, and then gets one
+/// again.
 #[test]
 fn a_watch_misses_nothing_while_replicas_move() {
     let cluster = start(4);

@@ -49,8 +49,8 @@ async fn two_of_five_accept_and_four_of_five_elect() {
     cluster.kill(leader);
     failed[..2].iter().for_each(|&at| cluster.launch_monitored(at));
     tokio::time::sleep(Duration::from_secs(5)).await;
-    // A member counts its election timeout in ticks. After a stall it may still name the old leader, so wait
-    // until it reports none.
+    // A member counts its election timeout in ticks, so a stall delays the timeout. The member may thus still
+    // name the old leader. Wait until it reports no leader.
     cluster.shows(helper, "etcd_server_has_leader 0");
     let status = raw::status(&cluster.endpoint(helper)).await;
     assert_eq!(status.map(|status| status.leader), Some(0), "member {helper} knows a leader");

@@ -69,8 +69,8 @@ async fn a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile(proto
         let before = cluster.log(away).matches(line).count();
         cluster.launch(away);
         let begun = Instant::now();
-        // A member that was killed may have received the whole snapshot already, and then gets no other. So
-        // after the first kill, wait only briefly for the next snapshot.
+        // A member that was killed may have received the whole snapshot already, and is then sent no further
+        // snapshot. So after the first kill, wait only briefly for the next snapshot.
         let timeout = if killed == 0 { TIMEOUT } else { Duration::from_secs(8) };
         while cluster.log(away).matches(line).count() == before && begun.elapsed() < timeout {
             tokio::time::sleep(Duration::from_millis(1)).await;

@@ -100,9 +100,9 @@ fn hashes(table: &str) -> Vec<&str> {
     table.lines().skip(1).filter_map(|line| line.split_whitespace().last()).collect()
 }
 
-/// Starts the current build on the data of each earlier release. Checks keys, leases, users with their
-/// rights, and keyspaces, all at their revisions. Repeats the checks after a second start, which reads what
-/// the current build has written.
+/// Starts the current build on the data of each earlier release. Checks that keys, leases, users, rights and
+/// keyspaces are intact, and that revisions are unchanged. Then restarts and repeats the checks, this time on
+/// data that the current build has written.
 fn the_data_of_a_release_open_whole(protocol: &str) {
     for release in releases() {
         let directory = tempfile::tempdir().expect("a directory");

@@ -35,7 +35,8 @@ fn was_not_taken(status: &tonic::Status) -> bool {
     reasons.iter().any(|reason| text.contains(reason))
 }
 
-/// Creates keys, each at the next member in turn.
+/// Creates keys until `is_over` is set, sending each put to the next member in turn. Returns the number of
+/// keys created.
 async fn create_keys(
     endpoints: Vec<String>,
     client: usize,
@@ -163,8 +164,9 @@ async fn a_leader_stops_behind_slow_links_and_no_request_fails(protocol: &str) {
     tokio::task::block_in_place(|| drop(proxied));
 }
 
-/// The stopping leader loses its quorum before it has a successor. It must keep running: the followers have
-/// forwarded requests to it, and may send them again only once it has told them that it did not accept them.
+/// The stopping leader loses its quorum before it has a successor. It must keep running, because the
+/// followers have forwarded requests to it. They may resend a request only after this leader has told them
+/// that it did not accept the request.
 async fn a_leader_stops_while_its_followers_stall_and_no_request_fails(protocol: &str) {
     let mut proxied = Proxied::start(setup(3).protocol(protocol)).await;
     proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
@@ -203,8 +205,8 @@ async fn a_leader_that_stops_takes_no_write_after_its_transfer_has_timed_out(pro
 
 /// CheckQuorum is the leader's periodic check that a majority still answers. Each check clears the leader's
 /// record of active followers, so until a follower answers again, the leader has no successor to choose. The
-/// test tries to send SIGTERM within that window, and reads from the log whether it did. After a miss it
-/// tries again with a longer election timeout.
+/// test tries to send SIGTERM within that window, and reads from the log whether it hit the window. After a
+/// miss it tries again with a longer election timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stops_right_after_check_quorum_transfers_its_leadership() {
     for election_ms in [8000, 16_000, 24_000] {
@@ -215,18 +217,19 @@ async fn a_leader_that_stops_right_after_check_quorum_transfers_its_leadership()
     panic!("no leader has waited for its followers and then transferred its leadership");
 }
 
-/// Returns true if the leader had no successor when it began to stop, and transferred its leadership once it
-/// heard its followers again. Returns false if it still had a successor, or if it stepped down first.
+/// Returns true if the leader had no candidate for a successor when it began to stop, and transferred its
+/// leadership once it heard its followers again. Returns false if it still had a candidate, or if it stepped
+/// down first.
 async fn stop_between_quorum_checks(election_ms: u64) -> bool {
     const TRANSFER: &str = "transferring the leadership";
     let flag = format!("--election-timeout={election_ms}");
     let mut proxied = Proxied::start(setup(3).flag(&flag)).await;
     let earlier_bytes = proxied.cluster.log(proxied.leader).len();
     let has_logged = |text: &str| proxied.cluster.log(proxied.leader)[earlier_bytes..].contains(text);
-    // Cut the links from the followers, so that the leader does not hear them again after its
-    // next CheckQuorum.
+    // Cut the links from the followers, so that the leader hears nothing from them after its next CheckQuorum
+    // (its periodic check that a quorum is still active).
     proxied.set_links_from(&proxied.followers(), |rule| rule.cut = true);
-    // Wait for the first CheckQuorum, but not for the second, at which the leader would step down.
+    // Wait for the leader's first CheckQuorum, but not for its second, at which it would step down.
     tokio::time::sleep(Duration::from_millis(election_ms + election_ms / 16)).await;
     proxied.cluster.member(proxied.leader).signal(Signal::TERM);
     wait_until!(has_logged("received SIGTERM"), TIMEOUT, "the leader does not begin to stop");

@@ -24,8 +24,8 @@ use crate::common::{ok, setup};
 
 quorate_harness::under_each_protocol!(async no_money_appears_or_vanishes_while_members_are_killed);
 
-/// The number of members. It is one more than the number of replicas of a keyspace, so that each member has
-/// no replica of some keyspaces.
+/// The number of members. It is one more than the number of replicas of a keyspace, so that each member lacks
+/// a replica of some keyspace.
 const MEMBERS: u64 = 4;
 const KEYSPACES: usize = 5;
 const BALANCE: i64 = 1_000;
@@ -41,8 +41,7 @@ fn get() -> pb::RequestOp {
     pb::RequestOp { request: Some(Op::RequestRange(range)) }
 }
 
-/// The value of an account. Every write has a unique `number`, so a read identifies the write that
-/// it has seen.
+/// The value of an account. Every write has a unique `number`, which tells a reader which write it has seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Account {
     balance: i64,

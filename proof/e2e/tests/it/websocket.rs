@@ -122,8 +122,8 @@ fn streams_are_those_of_etcd() {
     status.send(TEXT, b"{}");
     assert!(status.answer()["dbSize"].is_string());
     assert_eq!(status.receive().0, CLOSE);
-    // An error also arrives as a message on the socket. As in etcd, an error about the first message is not
-    // wrapped in `error`.
+    // An error also arrives as a message on the socket. As in etcd, an error about the client's first message
+    // is not wrapped in a JSON field `error`.
     let mut bad = Socket::connect(&endpoint, "/v3/watch");
     bad.send(TEXT, b"bad");
     assert_eq!(bad.answer()["code"], 3);

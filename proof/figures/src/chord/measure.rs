@@ -258,9 +258,8 @@ pub fn virtual_loads(nodes: usize, each: usize, keys: usize, seed: u64) -> Loads
     of_loads(loads)
 }
 
-/// Makes some of the nodes fail simultaneously, and lets the others stabilise. Returns the share of lookups
-/// that do not return the key's owner from before the failures, and the share that do not return its current
-/// owner.
+/// Makes some of the nodes fail simultaneously, and lets the others stabilise. Returns two shares of the
+/// lookups: those that miss the key's owner from before the failures, and those that miss its current owner.
 pub fn failures(nodes: usize, percent: u64, lookups: usize, seed: u64) -> (f64, f64) {
     let successors = list_length(nodes);
     let config = |own| Config { tries: 1, timeout_ticks: 3, ..Config::new(own, successors) };
@@ -291,8 +290,8 @@ pub fn failures(nodes: usize, percent: u64, lookups: usize, seed: u64) -> (f64, 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Churn {
     pub lookups: u64,
-    /// Lookups without a result, or whose result named a node that did not own the key when the result
-    /// arrived.
+    /// The number of lookups that had no result or a wrong one. A result is wrong if the node that it names
+    /// did not own the key when the result arrived.
     pub failed: u64,
     /// Lookups without a result.
     pub unanswered: u64,

@@ -28,9 +28,9 @@ pub(crate) struct Setting {
 pub(crate) struct Cost {
     messages: f64,
     bytes: f64,
-    /// Message delays until the client's node knows that the entry is committed.
+    /// The time until the client's node knows that the entry is committed, in one-way message delays.
     delays: f64,
-    /// Messages per election timeout while the group is idle.
+    /// The number of messages per election timeout while the group is idle.
     idle: f64,
 }
 

@@ -30,9 +30,9 @@ const STEP: Time = ELECTION / 10;
 pub(crate) enum Partition {
     /// The leader loses its quorum.
     QuorumLoss,
-    /// The only node that can be elected lacks entries.
+    /// Only one node can still reach a quorum and be elected, but its log lacks some entries.
     Constrained,
-    /// Three nodes in a row.
+    /// Three nodes are linked in a chain: the two at the ends cannot reach each other.
     Chained,
 }
 
@@ -53,8 +53,8 @@ pub(super) fn measure<C: Consensus>(partition: Partition, seed: u64) -> Availabi
     let others: Vec<NodeId> = world.up().into_iter().filter(|&node| node != leader).collect();
     let hub = others[0];
     if partition == Partition::Constrained {
-        // Cut the hub off so that it misses some entries, but so briefly that its election
-        // timeout does not expire.
+        // The hub is the node that will stay connected to the other followers. First cut it off so that it
+        // misses some entries, but so briefly that its election timeout does not expire.
         world.up().into_iter().filter(|&node| node != hub).for_each(|node| world.cut(hub, node));
         (0..3).for_each(|_| propose(&mut world, leader));
         world.run(world.now + 4 * DELAY, |_| false);
@@ -90,7 +90,7 @@ fn measure_recovery<C: Consensus>(world: &mut World<C>) -> Availability {
         let before = committed(world);
         world.up().into_iter().for_each(|node| propose(world, node));
         world.run(start + (step + 1) * STEP, |_| false);
-        // Ignore the first step: its commits may be of entries that were proposed before the links failed.
+        // Ignore the first step: the entries that it commits may have been proposed before the links failed.
         if committed(world) > before && step > 0 {
             recovery.get_or_insert(step);
             served += 1;

@@ -1,4 +1,5 @@
-//! The common setup of the comparison: groups with and without a leader, and a command.
+//! Shared setup for the comparison of consensus protocols: creates groups, with or without an elected leader,
+//! and a command to propose.
 
 use bytes::Bytes;
 use quorate_protocol::{Config, Consensus, Event, NodeId, Random, Recovered};

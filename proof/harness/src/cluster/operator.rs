@@ -1,4 +1,5 @@
-//! An operator's commands, each run by the binary of the member that it is sent to.
+//! Runs an operator's commands in tests. Each command uses the same `quorate` binary as the member that it is
+//! sent to.
 
 use std::path::Path;
 use std::process::{Output, Stdio};
@@ -47,8 +48,8 @@ impl Cluster {
         row.and_then(|row| row.split(',').next()).unwrap_or_else(|| panic!("{url}: {list}")).to_owned()
     }
 
-    /// Adds a member through the member `by`, starts it with `members` as its initial cluster, and waits
-    /// until it serves.
+    /// Adds the member `at` to the cluster, by a request to the member `by`. Then starts the new member with
+    /// `members` as its initial cluster, and waits until it serves.
     pub fn grow(&mut self, at: usize, by: usize, members: &[usize]) {
         let said = self.ok(by, &["member", "add", &format!("m{at}"), "--peer-urls", &self.peer_url(at)]);
         assert!(said.contains("ETCD_INITIAL_CLUSTER_STATE=\"existing\""), "{said}");
@@ -62,7 +63,7 @@ impl Cluster {
         self.launch_with(at, &[&format!("--listen-metrics-urls={}", self.spare_url(at))]);
     }
 
-    /// Waits until a removed member exits, which it must report with etcd's message.
+    /// Waits until a removed member exits. The member must report its removal with the same message as etcd.
     pub fn ends_as_removed(&mut self, at: usize) {
         self.member_mut(at).ends_with(0, &["the member has been permanently removed from the cluster"]);
     }

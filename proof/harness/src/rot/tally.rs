@@ -1,4 +1,4 @@
-//! The verdict on each flip, and the table of all verdicts.
+//! The verdict on each bit flip injected into a member's files, and the table of all verdicts.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use super::bits::Flip;
 /// The flag that a member must name in its output if it exits because of the damage.
 const REMEDY: &str = "--replace-lost-disk";
 
-/// The outcome of one flip.
+/// The outcome of flipping one bit in a member's files.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FlipResult {
     /// The member recovered without logging any damage.
@@ -35,7 +35,7 @@ impl FlipResult {
         matches!(self, FlipResult::Unharmed | FlipResult::Repaired | FlipResult::Refused)
     }
 
-    /// Returns true if the member has the state of the others.
+    /// Returns true if the member ended up with the same state as the other members.
     pub(super) fn whole(&self) -> bool {
         matches!(self, FlipResult::Unharmed | FlipResult::Repaired)
     }
@@ -53,11 +53,11 @@ impl FlipResult {
     }
 }
 
-/// All flips and their outcomes.
+/// All bit flips of a test, and their outcomes.
 #[derive(Clone, Debug, Default)]
 pub struct Rot {
     pub tally: BTreeMap<(String, &'static str), u64>,
-    /// Flips with an unacceptable outcome.
+    /// The bit flips with an unacceptable outcome.
     pub bad: Vec<(Flip, FlipResult)>,
     /// The messages with which members exited, each with its count and one flip that caused it.
     pub texts: BTreeMap<String, (u64, Flip)>,
@@ -116,7 +116,7 @@ impl fmt::Display for Rot {
     }
 }
 
-/// Maps a file to its kind, which is a row of the table.
+/// Returns the category of a file. The table of verdicts has one row for each category.
 fn kind(file: &Path) -> String {
     let text = file.display().to_string();
     let digits = text.replace(|c: char| c.is_ascii_digit(), "");
@@ -126,7 +126,7 @@ fn kind(file: &Path) -> String {
     }
 }
 
-/// Judges a member that has ended.
+/// Returns the verdict on a member whose process has exited. `everything` is its output.
 pub(super) fn ended(status: ExitStatus, everything: &str) -> FlipResult {
     if status.code().is_none() || everything.contains("panicked at") {
         return FlipResult::Crashed(format!("{status}: {}", tail(everything)));
@@ -146,7 +146,7 @@ pub(super) fn tail(text: &str) -> String {
     lines[lines.len().saturating_sub(4)..].join(" | ")
 }
 
-/// Replaces the words of a line that contain a digit, such as times and offsets, by an ellipsis.
+/// Replaces each word that contains a digit, such as a time or an offset, by an ellipsis.
 pub(super) fn plain(line: &str) -> String {
     let words = line
         .split_whitespace()

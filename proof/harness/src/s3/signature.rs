@@ -22,7 +22,7 @@ impl Signer {
         Signer { key_id: key_id.into(), secret: secret.into(), derived: None }
     }
 
-    /// Returns all headers to send.
+    /// Signs a request. Returns all headers to send with it, including the signature.
     pub(super) fn sign(&mut self, request: &Request, host: &str, now: SystemTime) -> Vec<(String, String)> {
         let time = timestamp(now);
         let mut headers = request.headers.clone();

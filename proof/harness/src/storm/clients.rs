@@ -1,8 +1,9 @@
-//! Clients that read and write, one request at a time each, over gRPC.
+//! Clients that read and write over gRPC. Each client sends one request at a time.
 //!
-//! A client talks to one member and switches to the next if it gets no answer. It never repeats a request:
-//! each value is written by one attempt only, so a read identifies the attempt it saw. A request without an
-//! answer may have been applied; an error that only an invalid request should cause is a violation.
+//! A client talks to one member, and switches to the next if it gets no answer. It never repeats a request.
+//! So each value is written by one attempt only, and the value that a read returns identifies that attempt. A
+//! request without an answer may have been applied. All requests are valid, so an error that reports an
+//! invalid request is a violation.
 //!
 //! Every few seconds the clients switch to a new set of keys, a *generation*. That keeps each key's history
 //! short enough for the linearizability check.
@@ -31,7 +32,7 @@ const THINK_MS: u64 = 16;
 
 const GENERATION_NS: u64 = 8_000_000_000;
 
-/// The number of keys in a generation.
+/// The number of keys in use at a time. The clients switch to new keys every `GENERATION_NS`.
 const KEYS: u64 = 10;
 
 /// The request failed; another member may answer.
@@ -56,7 +57,7 @@ pub(super) async fn ask<T>(
     }
 }
 
-/// Returns true if no fault explains an error of this kind.
+/// Returns true if no injected fault can cause an error with this code.
 fn unexpected(code: Code) -> bool {
     !matches!(
         code,
@@ -77,20 +78,21 @@ pub struct Client {
     random: Random,
     history: Arc<History>,
     made: u64,
-    /// The last `mod_revision` that this client has seen for each key of this generation.
+    /// The last `mod_revision` that this client has seen for each key. Cleared when the client switches to a
+    /// new set of keys (the next `generation`).
     seen: BTreeMap<Bytes, u64>,
     generation: u64,
 }
 
 impl Client {
-    /// Creates client `number`, which starts at one of these endpoints.
+    /// Creates the client with this `number`. It sends its first request to one of `endpoints`.
     pub fn new(number: u64, endpoints: &[String], random: Random, history: Arc<History>) -> Client {
         let members = endpoints.iter().map(|endpoint| raw::at(endpoint)).collect();
         let (seen, at) = (BTreeMap::new(), number as usize);
         Client { number, members, at, random, history, made: 0, seen, generation: 0 }
     }
 
-    /// Sends requests until the storm ends.
+    /// Sends requests until the test run ends.
     pub async fn run(mut self) {
         while !self.history.over() {
             let generation = self.history.now() / GENERATION_NS;
@@ -114,7 +116,7 @@ impl Client {
         }
     }
 
-    /// Sends a request to the current member. Also returns the time before it was sent.
+    /// Sends a request to the current member. Returns the time just before sending, and the answer.
     async fn send<Q: Rpc>(&self, request: Q) -> (u64, Result<Q::Response, NoAnswer>) {
         let (member, who) = (&self.members[self.at % self.members.len()], format!("client {}", self.number));
         (self.history.now(), ask(&self.history, &who, member.call(request)).await)
@@ -133,7 +135,7 @@ impl Client {
         format!("{}.{}", self.number, self.made).into()
     }
 
-    /// Records the outcome of one request about these keys.
+    /// Records the outcome of one request. `calls` has the request's operation on each key.
     fn end(
         &mut self,
         invoked: u64,
@@ -249,7 +251,7 @@ impl Client {
         self.end(invoked, calls.into(), answer)
     }
 
-    /// Reads all keys of the generation at one revision.
+    /// Reads all keys that are currently in use, at one revision.
     async fn range(&mut self) -> Result<(), NoAnswer> {
         let prefix = self.prefix();
         // '0' is the character after '/', so the range covers exactly the keys with this prefix.

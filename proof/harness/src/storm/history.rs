@@ -1,4 +1,5 @@
-//! The recorded history of a storm. All times are nanoseconds since its start, taken from a single clock.
+//! The recorded history of a storm (a run with random faults). All times are nanoseconds since its start,
+//! taken from a single clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -34,7 +35,7 @@ struct Seen {
     stale: Vec<Operation>,
     /// The writes of each transaction with several puts.
     transactions: Vec<Vec<(Bytes, Bytes)>>,
-    /// The time and the description of each fault and each healing.
+    /// The time and the description of each fault, and of each recovery from a fault.
     marks: Vec<(u64, String)>,
     /// The first violation that a client detected itself.
     broken: Option<Violation>,
@@ -101,7 +102,7 @@ impl History {
     /// Checks every property.
     ///
     /// # Errors
-    /// The first violation.
+    /// Returns the first violation that is found.
     pub fn judge(&self, history: &[Event], streams: &[Stream]) -> Result<(), Violation> {
         self.with(|seen| {
             judge(&seen.operations, &seen.stale, &seen.transactions, history)?;
@@ -170,7 +171,8 @@ impl History {
     }
 }
 
-/// Checks the clients' operations and the store's `history` of events, each alone and against each other.
+/// Checks the clients' operations and the store's `history` of events, both separately and against each
+/// other.
 fn judge(
     operations: &[Operation],
     stale: &[Operation],
@@ -208,7 +210,8 @@ fn transactions_whole(transactions: &[Vec<(Bytes, Bytes)>], history: &[Event]) -
     Ok(())
 }
 
-/// Describes the faults and healings between `from` and `to`, preceded by the last one before `from`.
+/// Describes the faults and recoveries between `from` and `to`, preceded by the last such event before
+/// `from`.
 fn amid(marks: &[(u64, String)], from: u64, to: u64) -> String {
     let first = marks.partition_point(|(at, _)| *at <= from).saturating_sub(1);
     let amid = marks.iter().skip(first).take_while(|(at, _)| *at <= to);

@@ -44,7 +44,7 @@ impl Holder {
         Holder { number, members, at: number as usize, random, history, made: 0 }
     }
 
-    /// Holds one lease after another until the storm ends.
+    /// Holds one lease after another until the storm (the fault-injection test) ends.
     pub async fn run(mut self) {
         while !self.history.over() {
             // Without an answer the state of the lease is unknown, so it is abandoned.
@@ -105,8 +105,8 @@ impl Holder {
         match tokio::time::timeout(ANSWER, member.call(put)).await {
             Ok(Ok(_)) => Ok(Lease { id, ttl_s, renewed_at }),
             Ok(Err(status)) => {
-                // If more than the time to live has passed, the lease may rightly have expired
-                // before the put.
+                // If more than the time to live has passed, the lease may legitimately have expired before
+                // the put.
                 let late = self.history.now() - renewed_at > ttl_s * 1_000_000_000;
                 if status.code() == tonic::Code::NotFound && !late {
                     self.early(

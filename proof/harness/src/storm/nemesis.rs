@@ -34,8 +34,8 @@ pub struct Nemesis {
     /// Member ids by index.
     ids: Vec<u64>,
     paused: Vec<usize>,
-    /// True from the filling of the small disk until the next healing. During that time the disk's member is
-    /// allowed to exit.
+    /// True from when the small disk is filled until the faults are next healed. During that time, the member
+    /// on that disk is allowed to exit.
     full: bool,
 }
 
@@ -66,7 +66,7 @@ impl Nemesis {
         self.counts.clone()
     }
 
-    /// Injects faults for at least this long, and heals everything.
+    /// Injects faults for at least `duration`, and then heals them all.
     ///
     /// # Errors
     /// Fails if a member ended by itself.

@@ -1,10 +1,10 @@
-//! The report of a storm: its counts and measured times.
+//! The counts and measured times of a storm, the test that inflicts random faults on real processes.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// Maximum number of pauses listed, the longest first.
+/// The maximum number of periods without an acknowledged write that a report lists, the longest first.
 const WINDOWS_SHOWN: usize = 12;
 
 /// A period during which no write was acknowledged.
@@ -35,7 +35,7 @@ pub struct Report {
     pub faults: BTreeMap<&'static str, u64>,
     /// True if the full-disk fault was left out.
     pub disk_skipped: bool,
-    /// Number of times a member ended because of its full disk.
+    /// The number of times that a member exited because its disk was full.
     pub ended_of_full_disk: u64,
     /// Number of times watches were opened again.
     pub resumed: u64,

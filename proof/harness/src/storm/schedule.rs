@@ -1,5 +1,5 @@
-//! The faults of a storm and their durations. They depend only on the seed: on a busy machine the storm takes
-//! longer, but no fault is left out.
+//! The faults of a storm (the test that inflicts faults on real processes), and their durations. They depend
+//! only on the seed: on a busy machine the storm takes longer, but no fault is left out.
 //!
 //! Fault classes come in rounds: every class once, in a new random order each round. A fault lasts up to a
 //! few seconds; then everything is healed, and a pause of similar length follows. One fault in four is

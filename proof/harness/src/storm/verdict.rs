@@ -1,4 +1,4 @@
-//! The requirements on the healed cluster.
+//! Checks that the cluster must pass once the injected faults have ended.
 
 use std::time::{Duration, Instant};
 

@@ -258,6 +258,6 @@ fn fits(options: &Options, nodes: usize) -> bool {
     }
 }
 
-/// An estimate of the events that a machine simulates per second. It converts `--shrink` into a budget of
-/// events, which the steps of shrinking share.
+/// An estimate of the events that a machine simulates per second. It converts the seconds of `--shrink` into
+/// a budget of events for the whole search for a smaller failing run.
 const EVENTS_A_SECOND: u64 = 500_000;

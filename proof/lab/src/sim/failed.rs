@@ -5,7 +5,7 @@ use quorate_sim::{Effort, Failure, TraceEntry, diagram, is_milestone, run, shrin
 
 use super::progress::Shrinking;
 
-/// The number of lines of the diagram.
+/// The number of lines in the diagram of a failed run.
 const LINES: usize = 160;
 
 /// The maximum number of events of a long run that are kept in memory until its diagram is drawn.
@@ -21,7 +21,8 @@ const LONGEST_US: u64 = 1_200_000_000;
 /// A link to the lab's web page opens the run this long before the failure, in virtual time.
 const BEFORE_US: u64 = 100_000;
 
-/// Reports a failure. The command that repeats it is printed first, before shrinking starts.
+/// Reports a failure. First prints the command that reproduces the failure, and then, if `effort` is given,
+/// shrinks the failing run.
 pub(super) fn tell(failure: &Failure, effort: Option<Effort>) {
     println!("{failure}");
     let smaller = effort.map(|effort| {
@@ -48,7 +49,7 @@ pub(super) fn tell(failure: &Failure, effort: Option<Effort>) {
     }
 }
 
-/// Returns a link to the run in the lab's page, shortly before the violation.
+/// Returns a link that opens the run in the lab's web page, shortly before the violation.
 fn link(failure: &Failure) -> String {
     let command = failure.command();
     let flags = command.split_once(" sim ").map_or("", |(_, flags)| flags).replace(' ', "+");

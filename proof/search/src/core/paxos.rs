@@ -1,4 +1,4 @@
-//! Multi-Paxos and its planted bugs.
+//! Multi-Paxos and its planted bugs, for the exhaustive search.
 
 use quorate_paxos::{Body, Message, Paper, Paxos, Rules};
 use quorate_protocol::{Ballot, Entry, Membership, NodeId, Random};

@@ -1,4 +1,4 @@
-//! Raft and its planted bugs.
+//! Connects Raft to the exhaustive search, and defines the bugs that can be planted in it.
 
 use quorate_protocol::{Ballot, LogId, Membership, NodeId, Random};
 use quorate_raft::{Body, Message, Paper, Raft, Rules, Term};

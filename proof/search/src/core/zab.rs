@@ -2,11 +2,11 @@
 //!
 //! The search misses two bugs; simulation and the random tests of the core find both.
 //!
-//! * `skip-joint` is not found within 6,000,000 states of the scenario `change-crashes`, which cover paths of
-//!   up to 22 steps. Even with Raft, which sends fewer messages, the violation takes 24 steps.
+//! * `skip-joint` is not found within 6,000,000 states of the scenario `change-crashes`. These states cover
+//!   paths of up to 22 steps. Even with Raft, which sends fewer messages, the violation takes 24 steps.
 //! * Electing a leader without the latest history does no harm in the scenario `elections`. That scenario
-//!   drops messages of old epochs, and a candidate that is behind still sends with its old epoch, so the
-//!   nodes that are ahead never receive its messages.
+//!   drops messages of old epochs. The messages of a lagging candidate still carry its old epoch, so the
+//!   nodes that are ahead never receive them.
 
 use quorate_protocol::{Membership, Random};
 use quorate_zab::{Body, Message, Paper, Rules, Zab};
@@ -40,8 +40,8 @@ impl<R: Rules + Clone> Core for Zab<R> {
         message.epoch
     }
 
-    /// Returns the number of the message's synchronization session. It must be limited, because a follower
-    /// may request a new session at any time.
+    /// Returns the number of the message's synchronization session. The search must limit this number,
+    /// because a follower may request a new session at any time.
     fn repetitions(message: &Message) -> u64 {
         match &message.body {
             Body::Sync { session, .. } | Body::Snapshot { session, .. } => *session,

@@ -23,7 +23,7 @@ fn an_epoch_of_zab_has_the_documented_states() {
     assert_eq!((outcome.states, outcome.depth, outcome.complete), (18_656, 20, true));
 }
 
-/// Only the first states are searched here; `quorate-lab search` visits the rest.
+/// Only the first 10,000 states of each scenario are searched here; `quorate-lab search` visits the rest.
 #[test]
 fn the_first_states_of_every_scenario_have_no_violation() {
     for protocol in Searched::ALL {

@@ -83,7 +83,7 @@ enum Phase {
 struct Phases {
     parts: [Phase; 5],
     manager: Phase,
-    /// The participants that have told the manager that they are prepared, as bits.
+    /// A bit set of the participants that have told the transaction manager that they are prepared.
     knows: u8,
     sent: u8,
     commit_sent: bool,

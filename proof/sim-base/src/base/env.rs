@@ -62,7 +62,7 @@ pub struct Randomness {
     pub watchers: Random,
 }
 
-/// See the [module](self).
+/// The environment that all parts of a simulated world share. See the [module](self).
 pub struct Env {
     /// Microseconds of virtual time.
     pub now: u64,
@@ -92,8 +92,8 @@ pub struct Env {
     /// Nodes with a slow disk, and until when it is slow.
     pub slow_disks: BTreeMap<usize, u64>,
     pub releases: Releases,
-    /// The notices that the object store has yet to receive, each with the index of the node that it
-    /// concerns.
+    /// The notifications that the simulated object store has yet to receive, each with the index of the node
+    /// that it concerns.
     pub notices: Vec<(usize, Notice)>,
     queue: BinaryHeap<Scheduled>,
     scheduled: u64,

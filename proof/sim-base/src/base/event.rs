@@ -232,7 +232,7 @@ pub struct Connection {
     pub arrives: u64,
 }
 
-/// An action of the nemesis or of the operator that is due.
+/// A scheduled action of the nemesis (the fault injector) or of the simulated operator.
 #[derive(Clone, Debug)]
 pub enum FaultAction {
     /// Choose a fault, inject it, and schedule the next.
@@ -275,7 +275,7 @@ pub enum FaultAction {
     FreeDisk {
         node: usize,
     },
-    /// Isolate the leader and restart a voter: the second step of the class `depose`.
+    /// Isolate the leader and restart a voter. This is the second step of the fault `FaultClass::Depose`.
     Depose {
         leader: usize,
         voter: usize,

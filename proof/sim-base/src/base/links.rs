@@ -40,7 +40,7 @@ impl<N: SimNode> Base<N> {
         self.cut("one node isolated", random, |from, to| from == node || to == node);
     }
 
-    /// Isolates the leader; if there is none, the given node.
+    /// Isolates the leader, or `node` if there is no leader.
     pub(super) fn isolate_leader(&mut self, node: usize, random: &mut Random) {
         let leader = self.any_leader(random);
         self.isolate(leader.unwrap_or(node), random);
@@ -64,7 +64,7 @@ impl<N: SimNode> Base<N> {
         self.env.schedule(wait, Event::Nemesis(FaultAction::Depose { leader, voter, random }));
     }
 
-    /// Performs the second step of [`Self::depose_leader`].
+    /// Performs the second step of [`Self::depose_leader`]: isolates the leader and restarts another voter.
     pub(super) fn depose(&mut self, leader: usize, voter: usize, mut random: Random) {
         self.isolate(leader, &mut random);
         self.nodes[voter].crash(false, 1_000, &mut self.env);

@@ -56,8 +56,8 @@ impl Env {
         self.may_crash_soon(self.swarm.faults.level(FaultClass::CrashAfterSync), 2_000, node, life);
     }
 
-    /// Reports that a node has sent one of its first read index requests since it started. The nemesis may
-    /// then crash the node, so that the reply to the old request can reach the next incarnation.
+    /// Reports that a node has sent a read index request, one of the first since it started. The nemesis may
+    /// then crash the node, so that the reply to the old request can reach the restarted node.
     pub fn early_read(&mut self, node: usize, life: u64) {
         let within_us = self.swarm.timing.network_us.1;
         let permille = 10 * self.swarm.faults.level(FaultClass::CrashAfterReadIndex);
@@ -65,7 +65,7 @@ impl Env {
     }
 
     /// Reports that a node is installing a snapshot: the checkpoint is durable, but the reset of the log is
-    /// not yet.
+    /// not durable yet.
     pub fn image_installed(&mut self, node: usize, life: u64) {
         self.may_crash_soon(10 * self.swarm.faults.level(FaultClass::CrashInInstall), 100, node, life);
     }
@@ -145,7 +145,7 @@ impl<N: SimNode> Base<N> {
     }
 
     /// Chooses the fault class and the node of the next periodic action, and returns them with the action's
-    /// source of randomness. Returns `None` if there is no class to choose, or the action is left out.
+    /// source of randomness. Returns `None` if there is no class to choose, or if this action is disabled.
     pub fn choose_fault(&mut self) -> Option<(FaultClass, usize, Random)> {
         let id = self.env.actions.next_periodic();
         let mut random = self.env.actions.random(id);

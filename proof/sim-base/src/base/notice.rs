@@ -1,5 +1,5 @@
-//! Notices from the nodes and the nemesis to the object store. The object store's tasks receive them before
-//! the next event is processed.
+//! Notices that the nodes and the nemesis (the fault injector) send to the object store. The object store's
+//! tasks receive them before the next event is processed.
 
 use std::sync::Arc;
 
@@ -31,8 +31,8 @@ pub enum Notice {
         group: GroupId,
         is_leader: bool,
     },
-    /// The node has applied a bucket's command that no other node has applied yet. `state` is the state after
-    /// the command.
+    /// This node is the first to apply one of a bucket's commands. `state` is the bucket's state after the
+    /// command.
     Committed {
         group: GroupId,
         proposal: Box<Proposal>,
@@ -53,7 +53,7 @@ pub enum Notice {
         from: usize,
         body: Bytes,
     },
-    /// The nemesis has chosen a fault of the object store.
+    /// The nemesis (the fault injector) has chosen a fault for the object store.
     Fault {
         class: FaultClass,
         random: Random,

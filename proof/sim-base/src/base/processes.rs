@@ -42,7 +42,8 @@ impl<N: SimNode> Base<N> {
         self.stutter(node, left, random.fork());
     }
 
-    /// Pauses a slow node for a moment, lets it run for a moment, and pauses it again.
+    /// Pauses a slow node for a moment. The node then runs briefly before the next pause. `left` is the
+    /// number of pauses that follow this one.
     pub(super) fn stutter(&mut self, node: usize, left: u64, mut random: Random) {
         let tick_us = self.env.swarm.tick_us;
         let pause_us = random.between(tick_us / 2, 4 * tick_us);

@@ -1,12 +1,13 @@
-//! The actions of the nemesis, numbered, so that a run can be repeated without some of them.
+//! Numbers the actions of the nemesis (the fault injector), so that a run can be repeated without some of
+//! them.
 //!
 //! Periodic actions, `a1`, `a2` and so on, happen at random times. Triggered actions, `s1`, `s2` and so on,
 //! follow an event at a node, such as its election or a promise that has become durable.
 //!
 //! # Invariant
 //!
-//! The time of a periodic action, and everything that an action chooses, comes from a source of randomness of
-//! its own, which depends only on the seed and on the number of the action. So leaving out an action affects
+//! Each action has its own source of randomness, which depends only on the seed and on the action's number.
+//! That holds for the action's choices and, if it is periodic, for its time. So leaving out an action affects
 //! other actions only through the changed behaviour of the nodes.
 
 use std::collections::BTreeSet;

@@ -21,8 +21,8 @@ const DRAWN: [FaultClass; 11] = [
     FaultClass::Answers,
 ];
 
-/// The actions of the nemesis to which elections and replication are most sensitive. Half of the runs draw
-/// their actions only from this list.
+/// The actions of the nemesis (the fault injector) to which elections and replication are most sensitive.
+/// Half of the runs draw their actions only from this list.
 const BASIC: [FaultClass; 9] = [
     FaultClass::Crash,
     FaultClass::Blackout,
@@ -35,16 +35,16 @@ const BASIC: [FaultClass; 9] = [
     FaultClass::Transfer,
 ];
 
-/// The actions that can make clocks differ by more than the drift bound of lease reads.
+/// The faults that can make clocks drift apart by more than lease reads tolerate.
 const UNBOUNDED_CLOCKS: [FaultClass; 3] = [FaultClass::Rate, FaultClass::Jump, FaultClass::Freeze];
 
 #[derive(Clone, Debug)]
 pub struct Faults {
-    /// The level of each [`FaultClass`].
+    /// The level (weight or probability) of each [`FaultClass`].
     levels: [u64; FaultClass::ALL.len()],
-    /// The mean time between two actions of the nemesis; 0 for no actions.
+    /// The mean time between two actions of the nemesis (the fault injector); 0 for no actions.
     pub every_us: u64,
-    /// The longest delay between an election and the attack on the new leader.
+    /// The longest delay between an election and a fault that is aimed at the new leader.
     pub strike_within_us: u64,
     /// The longest time that a crashed node stays down. The shortest is a millisecond.
     pub down_us: u64,
@@ -63,10 +63,10 @@ fn draw(class: FaultClass, random: &mut Random) -> u64 {
 }
 
 impl Faults {
-    /// Draws the faults of a run. With `leases`, reads rely on clocks, so the clocks stay within their drift
-    /// bound.
+    /// Draws the faults of a run. If `leases` is true, reads rely on clocks, so no faults are drawn that
+    /// would make the clocks exceed their drift bound.
     ///
-    /// `timeout_us` is the election timeout, `message_us` the maximum latency of a message.
+    /// `timeout_us` is the election timeout, and `message_us` is the maximum latency of a message.
     pub fn draw(random: &mut Random, timeout_us: u64, message_us: u64, leases: bool) -> Self {
         // If `storm` is true, one leader after another fails soon after its election, so logs diverge.
         let storm = random.percent(35);
@@ -122,8 +122,9 @@ impl Faults {
         }
     }
 
-    /// Returns the level of a fault class, or 0 if the run does not have it. For a class that the nemesis
-    /// chooses from (an action), the level is its weight. For a rate, it is the probability of the fault.
+    /// Returns the level of a fault class, or 0 if the run does not have that class. Some classes are
+    /// actions, among which the nemesis (the fault injector) chooses; their level is a weight. For the other
+    /// classes, the level is the probability of the fault.
     pub fn level(&self, class: FaultClass) -> u64 {
         self.levels[class as usize]
     }

@@ -1,4 +1,4 @@
-//! Chord with one broken rule.
+//! Chord with a planted bug, which breaks one of the protocol's rules.
 
 use quorate_chord::Rules;
 

@@ -1,4 +1,4 @@
-//! Bugs of a group, implemented by altering the inputs of the product's orderer and machine.
+//! Planted bugs of a group. They are implemented by altering the inputs of the product's orderer and machine.
 
 use quorate_commit::{Decision, Record};
 use quorate_group::machine::{Content, Decoded, Output};
@@ -24,8 +24,8 @@ pub fn alter_command(plant: Option<Plant>, place: usize, group: GroupId, entry: 
     }
 }
 
-/// Under `LockOvertaken`, applies a put directly to the store without checking the locks, and returns its
-/// output. The machine then skips the entry, which is already applied.
+/// If the bug `LockOvertaken` is planted, applies a put directly to the store without checking the locks, and
+/// returns its output. The machine then skips the entry, which is already applied.
 pub fn overtake_locks(
     plant: Option<Plant>,
     state: &mut Keyspace<MemoryStorage>,
@@ -42,8 +42,8 @@ pub fn overtake_locks(
     vec![Output::Kind(vec![keyspace::Output::Executed(Executed { request: request.clone(), applied }, None)])]
 }
 
-/// Under `LeaseCutShort`, makes a new leader measure each lease's time to live from the start of its process
-/// instead of from its election.
+/// If the bug `LeaseCutShort` is planted, makes a new leader measure each lease's time to live from the start
+/// of its process instead of from its election.
 pub fn shorten_leases(plant: Option<Plant>, lessor: &mut Lessor, state: &Keyspace<MemoryStorage>) {
     if plant == Some(Plant::LeaseCutShort) && lessor.is_leading() {
         lessor.lead(state.leases(), 0, 0);

@@ -1,4 +1,4 @@
-//! Paxos with one broken rule.
+//! Paxos with a planted bug, which breaks one of the protocol's rules.
 
 use quorate_paxos::{Paper, Paxos, Rules};
 use quorate_protocol::{Ballot, Entry, Index, Membership, NodeId};

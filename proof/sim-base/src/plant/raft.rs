@@ -26,10 +26,11 @@ pub fn without_vote(found: Recovered) -> Recovered {
     Recovered { promised: Ballot { node: NodeId(0), ..found.promised }, ..found }
 }
 
-/// Returns a copy of a heartbeat that carries the leader's full commit index, or `None` for other messages.
+/// Returns a copy of a heartbeat with its commit index set to `commit`, the leader's own. Returns `None` for
+/// other messages.
 ///
-/// The bug `ApplyUnmatched` needs this. A correct leader already limits the commit index that it sends to
-/// what the follower has matched, so breaking only the follower's check would have no effect.
+/// The planted bug `ApplyUnmatched` needs this. A correct leader never sends a commit index beyond the
+/// follower's match index, so breaking only the follower's check would have no effect.
 pub fn with_commit<M: Encode + Decode>(message: &M, commit: Index) -> Option<M> {
     let mut message: Message = convert(message)?;
     match &mut message.body {
@@ -39,8 +40,9 @@ pub fn with_commit<M: Encode + Decode>(message: &M, commit: Index) -> Option<M> 
     convert(&message)
 }
 
-/// Returns a copy of a message with forwarded proposals, with a new id that depends on the sender's commit
-/// index `now`, so that the leader may not recognize a retransmission. Returns `None` for other messages.
+/// Returns a copy of a `Forward` message, which carries forwarded proposals, with a new id. The id depends on
+/// the sender's commit index `now`, so the leader may fail to recognize a retransmission. Returns `None` for
+/// other messages.
 pub fn renamed_forward<M: Encode + Decode>(message: &M, now: Index) -> Option<M> {
     let mut message: Message = convert(message)?;
     match &mut message.body {

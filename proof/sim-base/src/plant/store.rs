@@ -1,11 +1,11 @@
-//! Bugs in checkpoints and snapshots of the state.
+//! Planted bugs in checkpoints and snapshots of the state.
 
 use quorate_kv::{MemoryStorage, Meta, Storage};
 
 use super::Plant;
 
-/// Implements the bugs that save the applied index and the data separately. When a checkpoint begins, copies
-/// only the index or only the data from `new` into the durable checkpoint `old`.
+/// Implements the planted bugs in which the applied index and the data are saved separately. Called when a
+/// checkpoint begins, it copies only the index or only the data from `new` into the durable checkpoint `old`.
 pub fn begin_checkpoint(plant: Option<Plant>, old: &mut MemoryStorage, new: &MemoryStorage) {
     let (before, after) = (old.meta(), new.meta());
     match plant {
@@ -18,8 +18,8 @@ pub fn begin_checkpoint(plant: Option<Plant>, old: &mut MemoryStorage, new: &Mem
     }
 }
 
-/// Under `ImageOlderThanLabel`, returns the state of the last checkpoint `old`, labelled with the applied
-/// index of the current state `now`. The result is sent as the snapshot instead of the current state.
+/// If the planted bug is `ImageOlderThanLabel`, returns the state of the last checkpoint `old`, but with the
+/// applied index of the current state `now`. The result is sent as the snapshot instead of the current state.
 pub fn outdated_image(
     plant: Option<Plant>,
     old: &MemoryStorage,

@@ -97,7 +97,7 @@ bugs! {
     LeadWithoutHistory: "lead-without-history", ZAB,
         "Zab §V, phase 1: the leader has the latest history of its quorum",
         "a leader without committed entries";
-    /// An epoch is acknowledged before its acceptance is durable.
+    /// A follower acknowledges a new epoch before it has durably stored that epoch as `acceptedEpoch`.
     EpochAckedEarly: "epoch-acked-early", ZAB,
         "Zab §V, phase 1: acceptedEpoch is persistent",
         "a leader without committed entries";
@@ -105,7 +105,7 @@ bugs! {
     EpochBeforeHistory: "epoch-before-history", ZAB,
         "ZOOKEEPER-4643",
         "a leader without committed entries";
-    /// A history is acknowledged before it is durable.
+    /// A follower acknowledges the new leader's history before that history is durable.
     NewLeaderAckedEarly: "new-leader-acked-early", ZAB,
         "ZOOKEEPER-4646 and 4785",
         "an acknowledged write is lost";
@@ -133,7 +133,7 @@ bugs! {
     ReadWithoutQuorumRound: "read-without-quorum-round", ANY,
         "Raft §8; dissertation §6.4",
         "a stale read";
-    /// A restarted node reuses the read tokens of its previous incarnation.
+    /// A restarted node reuses the tokens that identified its read requests before the restart.
     ReadTokensReused: "read-tokens-reused", ANY,
         "etcd issue 20418",
         "a stale read";
@@ -205,7 +205,7 @@ bugs! {
     WatchRepeats: "watch-repeats", ANY,
         "etcd API guarantees: a watch is unique",
         "a watcher receives an event twice";
-    /// A fragment of a large response is not marked as one.
+    /// A large watch response is split into fragments, but they are not marked as fragments.
     FragmentUnmarked: "fragment-unmarked", ANY,
         "etcd API guarantees: a watch is atomic",
         "a revision in two parts";
@@ -230,7 +230,8 @@ bugs! {
     LockedKeyRead: "locked-key-read", ANY,
         "BHG §7.1: strict two-phase locking",
         "a read misses an acknowledged transaction";
-    /// Some keyspaces execute the wrong branch of a transaction: the one that was not decided.
+    /// Some keyspaces execute a transaction's success branch although its failure branch was decided, or the
+    /// reverse.
     BranchChosenAlone: "branch-chosen-alone", ANY,
         "docs/etcd/transactions.md: nobody sees a part of a transaction",
         "a transaction writes in some of its keyspaces only";
@@ -238,7 +239,7 @@ bugs! {
     RightUnchecked: "right-unchecked", ANY,
         "docs/etcd/reference.md: users and roles",
         "a user deletes keys of others";
-    /// The quota check does not see that the store grows.
+    /// The quota check uses an outdated size of the store.
     QuotaOutdated: "quota-outdated", ANY,
         "docs/etcd/reference.md: maintenance",
         "a write beyond the quota";
@@ -415,8 +416,8 @@ impl Plant {
         )
     }
 
-    /// Returns true if the bug can occur only in a world of operations, in which an operator gives random
-    /// commands. These bugs must stay adjacent in the table.
+    /// Returns true if the bug can occur only in a world where a simulated operator gives random commands.
+    /// These bugs must stay adjacent in the table.
     pub fn needs_operations(self) -> bool {
         (Plant::GuardSeesDefaultOnly..=Plant::RecoveredFromStaleReplica).contains(&self)
     }

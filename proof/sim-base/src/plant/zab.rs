@@ -1,4 +1,4 @@
-//! Zab with one broken rule.
+//! Planted bugs: variants of Zab that each break one rule.
 
 use quorate_protocol::{Index, Membership};
 use quorate_zab::{History, Paper, Rules, Zab};

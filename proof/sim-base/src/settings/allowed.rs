@@ -1,7 +1,7 @@
 //! `--faults`: the fault classes that a run may have.
 //!
-//! An allowed class keeps the level that the seed draws for it, so it may still be off. A class that is not
-//! allowed is off.
+//! The seed still decides how intense an allowed class is, so the class may still be off. A class that is not
+//! allowed is always off.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -39,8 +39,8 @@ with_fault_classes!(switches);
 pub struct Allowed(BTreeSet<&'static str>);
 
 impl Allowed {
-    /// Parses a comma-separated list of classes and groups, `all` or `none`. On failure, returns the first
-    /// unknown word.
+    /// Parses `all`, `none`, or a comma-separated list of fault classes and groups of classes. On failure,
+    /// returns the first unknown word.
     pub fn parse(list: &str) -> Result<Self, String> {
         let mut allowed = BTreeSet::new();
         for word in list.split(',').map(str::trim).filter(|word| !word.is_empty() && *word != "none") {

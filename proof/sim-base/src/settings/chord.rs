@@ -7,8 +7,8 @@ use super::swarm::{FASTEST_PERMILLE, Ring, Swarm, Timing};
 use crate::draw::one_of;
 use crate::faults::{FaultClass, Faults};
 
-/// Fault classes that violate the assumptions of Zave's theorem. They occur only in rough runs, which do not
-/// check the theorem's invariant.
+/// Fault classes that violate the assumptions of Zave's correctness theorem for Chord. They occur only in the
+/// so-called *rough* runs, which do not check the theorem's invariant.
 const ROUGH: [FaultClass; 6] = [
     FaultClass::Partition,
     FaultClass::OneWay,
@@ -57,8 +57,8 @@ pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
         copy(&mut faults, FaultClass::Loss);
         copy(&mut faults, FaultClass::Corrupt);
         ROUGH.into_iter().for_each(|class| copy(&mut faults, class));
-        // Only a quarter of the rough runs have crash loops. They are the hardest fault for a ring: a node
-        // joins, becomes known and fails again.
+        // Only a quarter of the runs that are not `gentle` have crash loops. A crash loop is the hardest
+        // fault for a ring: a node joins, becomes known and fails again.
         let again = if random.percent(25) { random.between(1, 5) } else { 0 };
         faults.set(FaultClass::CrashLoop, again);
     }
@@ -69,8 +69,8 @@ pub fn adapt(swarm: &mut Swarm, mut random: Random, nodes: Option<usize>) {
 
 /// Returns the timeout of a request in ticks, and the maximum number of times that the request is sent.
 ///
-/// In gentle runs a live node must never time out. So the timeout, even on the fastest clock, exceeds the
-/// longest pauses of both ends plus the delays of slow links.
+/// If `ring.gentle` is set, a request to a live node must never time out. So the timeout, even on the fastest
+/// clock, exceeds the longest pauses of both ends plus the delays of slow links.
 pub fn request_timeout(swarm: &Swarm) -> (u32, u32) {
     let election_us = swarm.election_us();
     let slowest_us = swarm.timing.network_us.1 + swarm.timing.tail_us + election_us + 1_000;

@@ -62,8 +62,8 @@ impl Swarm {
     /// Returns how long a site may stay in doubt after the faults have ended: two election timeouts.
     ///
     /// With `three_phases`, adds the longest time until a participant starts the termination protocol. The
-    /// participants take turns: each waits as long as the coordinator may take, plus one retry interval for
-    /// every participant whose turn comes earlier.
+    /// participants take turns at starting it. Each waits for the longest time that the coordinator may need,
+    /// plus one retry interval for every participant whose turn comes earlier.
     pub fn doubt_us(&self, three_phases: bool) -> u64 {
         let Commit { vote_ticks, retry_ticks, doubt_ticks, .. } = self.commit;
         let termination_ticks = vote_ticks + doubt_ticks + self.groups as u64 * retry_ticks;

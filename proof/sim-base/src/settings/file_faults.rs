@@ -1,13 +1,14 @@
-//! `--faults` under `--protocol files`, where the fault names that release 0.3 accepted keep their meaning.
+//! Parses `--faults` for `--protocol files`, the simulation of the object store. There, the fault names of
+//! release 0.3 keep their meaning.
 
 use super::allowed::Allowed;
 use super::files::EXCLUDED;
 use super::plan::PlanError;
 use crate::faults::FaultClass;
 
-/// The words of `--faults` that have a special meaning in the world of files, with the classes that they
-/// select. Here `crash`, `disk-full` and `slow-disk` do not select the same classes as in other worlds. The
-/// classes that they select elsewhere are here called `kill`, `log-full` and `log-slow`.
+/// The words of `--faults` that have a special meaning in the simulation of the object store, each with the
+/// fault classes that it selects. In this simulation, `crash`, `disk-full` and `slow-disk` select other
+/// classes than usual. To select their usual classes, use `kill`, `log-full` and `log-slow`.
 pub const FILE_FAULTS: [(&str, &[FaultClass]); 9] = [
     ("late", &[FaultClass::Slow, FaultClass::Reorder]),
     ("crash", &[FaultClass::Crash, FaultClass::Power]),
@@ -25,8 +26,8 @@ fn meaning(word: &str) -> Option<&'static [FaultClass]> {
 }
 
 impl FaultClass {
-    /// Returns the name in `--faults` that selects only this class in the world of files, or `None` if that
-    /// world cannot have the class.
+    /// Returns the word of `--faults` that selects only this class in the simulation of the object store, or
+    /// `None` if that simulation does not support the class.
     pub fn name_in_files(self) -> Option<&'static str> {
         match meaning(self.name()) {
             _ if EXCLUDED.contains(&self) => None,
@@ -37,8 +38,8 @@ impl FaultClass {
 }
 
 impl Allowed {
-    /// Parses a list for the world of files. The name of a group of fault classes selects only the classes
-    /// that this world can have.
+    /// Parses `--faults` for the simulation of the object store. A word that stands for several fault classes
+    /// selects only those that this simulation supports.
     pub(super) fn parse_for_files(list: &str) -> Result<Self, PlanError> {
         let mut words = Vec::new();
         for word in list.split(',').map(str::trim) {

@@ -13,10 +13,11 @@ use crate::faults::{FaultClass, Faults, Group};
 /// The longest delay of a slow message or disk operation.
 pub const LATE_MS: u64 = 4_000;
 
-/// The fault classes that the world of files cannot have. Both log damage and the class `change` could lead
-/// to the removal of a member whose blocks are still needed, so only the object store's own operator changes
-/// the members. Buckets need the newest cluster level, which rules out older releases. There are no lease
-/// reads here, so `depose` has nothing to attack.
+/// The fault classes that are excluded from runs of the object store:
+/// * Damage to the log or state, and `Change`, could lead to the removal of a member whose blocks are still
+///   needed. So only the object store's own simulated operator changes the members.
+/// * `Mixed` runs older releases, but buckets need the newest cluster level.
+/// * `Depose` attacks lease reads, which these runs do not use.
 pub(super) const EXCLUDED: [FaultClass; 7] = [
     FaultClass::LostWrite,
     FaultClass::Misdirected,
@@ -27,8 +28,8 @@ pub(super) const EXCLUDED: [FaultClass; 7] = [
     FaultClass::Depose,
 ];
 
-/// General fault classes that a run of the object store enables with the same probability as its own classes,
-/// those of the group `files`.
+/// General fault classes that are also used in runs of the object store. Each is enabled with the same
+/// probability as the object store's own classes (`Group::Files`).
 const COMMON: [FaultClass; 5] =
     [FaultClass::Crash, FaultClass::Blackout, FaultClass::Pause, FaultClass::Partition, FaultClass::Wipe];
 
@@ -41,21 +42,22 @@ pub struct Store {
     pub sweep_ms: u64,
     pub repair_ms: u64,
     pub expiry_ms: u64,
-    /// The longest duration of a sync of blocks, unless a fault delays it.
+    /// The longest time that syncing blocks to disk takes, unless a fault delays it.
     pub sync_ms: u64,
-    /// The longest time by which a member's object store lags behind the directory that its node has applied,
-    /// unless a fault delays it.
+    /// The maximum delay between a node applying a change of the directory and its object store seeing that
+    /// change. A fault can make the delay longer.
     pub lag_ms: u64,
     /// The timeout of a call or a command.
     pub timeout_ms: u64,
-    /// The time after which the replicas of a member that is down are replaced.
+    /// How long a member must be down before its replicas are replaced.
     pub dead_ms: u64,
     pub has_versions: bool,
     /// Whether buckets have lifecycle rules. If so, the clocks leap ahead by days, so that objects expire.
     pub has_lifecycle: bool,
-    /// Whether an operator scrubs and sweeps at the end. Otherwise the members' periodic work must suffice.
+    /// Whether an operator runs a scrub and a sweep at the end of the run. Otherwise the members' periodic
+    /// background work must suffice.
     pub is_attended: bool,
-    /// Whether the fault classes of the group `files` hit only the first member.
+    /// Whether the faults that are specific to the object store (`Group::Files`) hit only the first member.
     pub has_one_victim: bool,
 }
 
@@ -83,7 +85,8 @@ impl Store {
 }
 
 impl Swarm {
-    /// Draws the settings of a run of the object store. `nodes` overrides the number of founding members.
+    /// Draws the settings for a simulated run of the object store. `nodes` overrides the initial number of
+    /// members.
     pub fn with_files(mut random: Random, nodes: Option<usize>) -> Self {
         let random = &mut random;
         let is_restless = random.percent(30);
@@ -132,7 +135,7 @@ impl Swarm {
     fn draw_files_faults(&mut self, random: &mut Random, is_restless: bool) {
         let percent = one_of(random, &[0, 15, 15, 30, 30, 30, 50, 50, 50, 70, 70, 100]);
         let mishap_percent = one_of(random, &[1, 3, 10]);
-        // Some runs also have faults that are aimed at consensus, at the levels that other worlds draw.
+        // Some runs also have faults that are aimed at consensus, drawn in the same way as in other worlds.
         if random.percent(percent / 2) {
             self.faults = Faults::draw(random, self.election_us() / 2, self.timing.network_us.1, false);
         }
@@ -158,7 +161,7 @@ impl Swarm {
         }
     }
 
-    /// Switches off what the world of files cannot have.
+    /// Switches off the faults and features that runs of the object store do not support.
     pub(super) fn restrict_to_files(&mut self) {
         EXCLUDED.into_iter().for_each(|class| self.switch_off(class));
         self.keyspaces = 0;

@@ -1,4 +1,4 @@
-//! Runs with keyspaces: `--set keyspaces=3`, and `--set operations=30`.
+//! The settings of simulator runs with keyspaces, such as `--set keyspaces=3` or `--set operations=30`.
 //!
 //! These runs can have every fault that a run with one group can have. They last only a few dozen election
 //! timeouts, and have enough nodes for replicas to move.
@@ -30,7 +30,7 @@ impl Swarm {
         swarm.load.clients += 2;
         swarm.load.think_us = swarm.load.think_us.max(30_000);
         swarm.load.move_percent = 100;
-        // Every group triggers these faults, so their rates are divided by the number of groups.
+        // Each group triggers these faults independently, so their rates are divided by the number of groups.
         for class in [
             FaultClass::Strike,
             FaultClass::CrashAfterPromise,
@@ -39,8 +39,8 @@ impl Swarm {
         ] {
             swarm.faults.set(class, swarm.faults.level(class).div_ceil(keyspaces as u64 + 1));
         }
-        // The nemesis damages a disk only while no replica moves, so frequent moves make damage rare. To
-        // compensate, some runs get high weights for damage, and few moves.
+        // The fault injector damages a disk only while no replica is moving, so frequent moves make damage
+        // rare. To compensate, some runs get high weights for damage, and few moves.
         if random.percent(30) {
             DAMAGE.into_iter().for_each(|class| swarm.faults.set(class, random.below(16)));
             (swarm.faults.every_us, swarm.load.move_percent) = (swarm.election_us(), 20);
@@ -48,9 +48,9 @@ impl Swarm {
         swarm
     }
 
-    /// Draws the settings of a world of operations, in which an operator gives random commands. The only
-    /// faults are that members stop or are lost. So every group that still has a majority can be expected to
-    /// serve requests within a few election timeouts.
+    /// Draws the settings of a run in which a simulated operator gives random commands. The only faults are
+    /// that members stop or are lost. So every group that still has a majority can be expected to serve
+    /// requests within a few election timeouts.
     pub fn with_operations(random: Random, operations: usize, nodes: Option<usize>) -> Self {
         let drawn = Swarm::with_keyspaces(random, 4, nodes.or(Some(5)));
         let mut swarm = Swarm {
@@ -64,7 +64,8 @@ impl Swarm {
             faults: Faults::default(),
             ..drawn
         };
-        // The run ends after the operator's last step, so `chaos_us` only bounds the number of events.
+        // The run ends after the operator's last step, not after `chaos_us`. Here that duration serves only
+        // to bound the number of events.
         swarm.chaos_us = 20 * (operations as u64 + 10) * swarm.election_us();
         swarm
     }

@@ -1,8 +1,8 @@
 //! `--set`: every number that a seed draws, by name. Such a named number is called a *knob*.
 //!
-//! `--set load.clients=1,timing.disk_max_us=300` changes knobs, the header of a trace file lists them, and
-//! shrinking lowers them. The list is complete: [`name_all_fields`] does not compile while a field is
-//! missing, and the levels of fault classes come from their table.
+//! `--set load.clients=1,timing.disk_max_us=300` changes knobs, and the header of a trace file lists them.
+//! Shrinking a failed run lowers them. The list of knobs is complete: [`name_all_fields`] does not compile
+//! while a field is missing, and the knobs of fault classes are generated from the table of those classes.
 
 use super::files::Store;
 use super::swarm::{Commit, Load, QueueLimits, Ring, Swarm, Timing};
@@ -142,7 +142,8 @@ macro_rules! knobs {
             knob!("files.has_lifecycle" in 0..=1: files.has_lifecycle),
             knob!("files.is_attended" in 0..=1: files.is_attended),
             knob!("files.has_one_victim" in 0..=1: files.has_one_victim),
-            // The value is the drift percentage plus 1, or 0 for no leases.
+            // The value is 1 plus the clock drift, in percent, that lease reads tolerate. 0 turns lease reads
+            // off.
             Knob {
                 name: "lease_drift",
                 bounds: (0, 100),
@@ -154,9 +155,9 @@ macro_rules! knobs {
 }
 with_fault_classes!(knobs);
 
-/// A compile-time reminder: a new field of the settings does not compile until it is named here. When you
-/// name a field here, also add a knob for it to the list above. `nodes` and `groups` have flags of their own
-/// instead.
+/// A compile-time reminder: this function fails to compile until it names every field of the settings. When
+/// you name a new field here, also add a knob for it to the list above. `nodes` and `groups` have flags of
+/// their own instead of knobs.
 #[rustfmt::skip]
 const fn name_all_fields(swarm: &Swarm) {
     let Swarm {

@@ -1,4 +1,4 @@
-//! The options that identify a run: the seed, and the flags that change what the seed draws.
+//! The options that identify a run: the seed, and the flags that override settings drawn from the seed.
 
 use quorate_protocol::Random;
 
@@ -17,12 +17,13 @@ pub struct Options {
     pub seed: u64,
     /// The number of replicas, or of sites of atomic commit; by default drawn from the seed.
     pub nodes: Option<usize>,
-    /// For atomic commit, what each site consists of. For the world of files, the consensus protocol that
-    /// replicates the buckets. By default it is drawn from the seed.
+    /// In a world of atomic commit, this says whether each site is a single process or a replicated group. In
+    /// the object store's world, it selects the consensus protocol of the buckets. By default it is drawn
+    /// from the seed.
     pub sites: Option<Sites>,
     /// The planted bug, if any.
     pub plant: Option<Plant>,
-    /// Changes to what the seed draws.
+    /// Overrides for the settings that would otherwise be drawn from the seed.
     pub plan: Plan,
 }
 
@@ -78,7 +79,7 @@ impl Options {
         swarm
     }
 
-    /// Returns the kind of sites, if the protocol is one of atomic commit.
+    /// Returns what the sites consist of, or `None` if the protocol is not an atomic commit protocol.
     pub fn sites(&self) -> Option<Sites> {
         let drawn = || Sites::draw(&mut Random::new(!self.seed));
         self.protocol.is_atomic().then(|| self.sites.unwrap_or_else(drawn))

@@ -1,5 +1,5 @@
-//! Changes to what a seed draws: fewer fault classes, other numbers, other random choices, only some actions
-//! of the nemesis.
+//! Overrides for the settings that a seed draws. They can restrict the fault classes, change numbers and
+//! random choices, or enable only some actions of the nemesis, which injects the faults.
 //!
 //! A [`Plan`] is printed as flags of `quorate-lab sim` and parsed from them, so a shrunk run can be repeated
 //! with one command, like any other run.
@@ -13,7 +13,7 @@ use super::knobs::{self, KNOBS};
 use super::swarm::Swarm;
 use crate::faults::actions::ActionId;
 
-/// See the [module](self). The default changes nothing.
+/// Overrides for the settings that a seed draws; see the [module](self). The default changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// The fault classes that are allowed; by default all.
@@ -22,9 +22,10 @@ pub struct Plan {
     set: BTreeMap<&'static str, u64>,
     /// A second seed: it changes the random choices during the run, but not the run's settings.
     pub roll: u64,
-    /// The actions of the nemesis that are enabled; by default all.
+    /// The enabled actions of the nemesis, which injects the faults. By default all are enabled.
     pub actions: Option<BTreeSet<ActionId>>,
-    /// Stops the run without a verdict after this many events. Used by shrinking; not printed.
+    /// Stops the run without a verdict after this many events. Used when a failing run is shrunk; it is not
+    /// printed among the plan's flags.
     pub max_events: Option<u64>,
 }
 
@@ -37,9 +38,9 @@ const MAX_RANGE: u64 = 1_000_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlanError {
     UnknownFault(String),
-    /// The world of files cannot have this class.
+    /// The simulated object store does not support this fault class.
     NotInFiles(&'static str),
-    /// The argument is not of the form `name=number`.
+    /// An argument of `--set` is not of the form `name=number`.
     Syntax(String),
     UnknownNumber(String),
     OutOfBounds {
@@ -94,7 +95,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Returns an error if `--set` enables a fault class that the world of files cannot have.
+    /// Returns an error if `--set` enables a fault class that the simulated object store does not support.
     pub fn check_for_files(&self) -> Result<(), PlanError> {
         let excluded = self.set.iter().find(|(name, value)| is_excluded(name) && **value > 0);
         excluded.map_or(Ok(()), |(name, _)| Err(PlanError::NotInFiles(name)))
@@ -173,7 +174,7 @@ impl Plan {
     }
 }
 
-/// Returns true if a `--set` name controls a fault class that the world of files cannot have.
+/// Returns true if a `--set` name controls a fault class that the simulated object store does not support.
 fn is_excluded(setting: &str) -> bool {
     EXCLUDED.iter().any(|class| class.name() == setting.trim_start_matches("faults."))
 }

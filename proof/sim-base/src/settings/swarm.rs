@@ -32,7 +32,8 @@ pub struct Swarm {
     pub groups: usize,
     /// The number of keyspaces besides the default one. Their replicas are on the same nodes.
     pub keyspaces: usize,
-    /// The number of random steps that the operator takes in a world of operations; 0 in all other worlds.
+    /// The number of random steps that the operator takes in a run that tests operator commands; 0 in all
+    /// other runs.
     pub operations: usize,
     /// The length of the fault phase, which is the first phase of a run.
     pub chaos_us: u64,
@@ -44,17 +45,17 @@ pub struct Swarm {
     pub catch_up: bool,
     /// Whether nodes have different limits and timeouts, as during an upgrade.
     pub mixed: bool,
-    /// See `quorate_protocol::Config`.
+    /// Enables reads under a leader's lease, for clocks whose rates differ by at most this percentage.
     pub lease_drift: Option<u8>,
     /// Whether nodes have different priorities for becoming the leader.
     pub priorities: bool,
-    /// See `quorate_protocol::Config`.
+    /// The minimum election timeout.
     pub election_ticks: u32,
-    /// See `quorate_protocol::Config`.
+    /// The ticks between a leader's heartbeats.
     pub heartbeat_ticks: u32,
-    /// See `quorate_protocol::Config`.
+    /// The maximum total size of the entries in one message.
     pub max_message_bytes: usize,
-    /// See `quorate_protocol::Config`.
+    /// The maximum number of messages with entries in flight to one peer.
     pub max_inflight: usize,
     /// The number of applied entries that stay in the log, so that followers can catch up without a snapshot.
     pub retain_entries: usize,
@@ -68,11 +69,13 @@ pub struct Swarm {
     pub timing: Timing,
     pub faults: Faults,
     pub load: Load,
-    /// The settings of the ring, which are drawn only for Chord.
+    /// The settings of the ring. They are drawn from the seed only in runs of Chord.
     pub ring: Ring,
-    /// The settings of atomic commit, which are drawn only for such runs and are otherwise 0.
+    /// The settings of atomic commit. They are drawn from the seed only in runs of atomic commit, and are
+    /// otherwise 0.
     pub commit: Commit,
-    /// The settings of the object store, which are drawn only for the world of files and are otherwise 0.
+    /// The settings of the object store. They are drawn from the seed only in runs that simulate it, and are
+    /// otherwise 0.
     pub files: Store,
 }
 
@@ -80,7 +83,7 @@ pub struct Swarm {
 pub struct Ring {
     /// The length of a successor list.
     pub successors: usize,
-    /// Whether the run keeps to the assumptions of Zave's theorem.
+    /// Whether the run's failures stay within the assumptions of Zave's correctness proof for Chord.
     pub gentle: bool,
 }
 
@@ -99,11 +102,11 @@ pub struct Commit {
 /// limits are so low that nodes are overloaded.
 #[derive(Clone, Debug)]
 pub struct QueueLimits {
-    /// See `quorate_protocol::Config`.
+    /// The maximum size of the entries that are proposed but not committed.
     pub uncommitted_bytes: usize,
-    /// See `quorate_group::orderer::Limits`.
+    /// The maximum number of proposals that wait for a leader.
     pub proposals: usize,
-    /// See `quorate_group::orderer::Limits`.
+    /// The maximum number of reads that wait in the orderer.
     pub reads: usize,
     /// How long a request waits for a leader, in tenths of the election timeout.
     pub patience_tenths: u64,
@@ -123,7 +126,8 @@ pub struct Timing {
     pub disk_us: (u64, u64),
     /// The longest time between the commit of an entry and its application.
     pub apply_us: u64,
-    /// The time between two chunks of a snapshot, whose rate is limited.
+    /// The time between two chunks of a snapshot. It models the limit on the rate at which snapshots are
+    /// sent.
     pub chunk_us: u64,
 }
 
@@ -143,7 +147,8 @@ pub struct Load {
     pub compact: bool,
     /// Whether clients use leases.
     pub leases: bool,
-    /// In runs of atomic commit, the maximum number of sites in a transaction on list and register keys.
+    /// In runs of atomic commit, the maximum number of sites in one transaction on the keys that hold lists
+    /// or registers.
     pub participants: usize,
     /// The probability, in percent, that the operator moves a keyspace when it has the opportunity.
     pub move_percent: u64,
@@ -197,7 +202,7 @@ impl Swarm {
         let mut timing = Timing::draw(random, timeout_us);
         let mut load = Load::draw(random, timeout_us);
         if lease_drift.is_some() {
-            // A lease read can be stale only for a few milliseconds around an election, so read very often.
+            // A read under a leader's lease can be stale only briefly, around an election, so read often.
             (load.think_us, load.read_percent) = (3_000, 85);
             if random.percent(75) {
                 timing = Timing { disk_us: (100, 1_000), apply_us: 200, ..timing };

@@ -101,7 +101,7 @@ pub enum TraceEvent {
         links: Vec<(u64, u64)>,
     },
     LinksRepaired,
-    /// An action of the nemesis. The events that follow show its effect.
+    /// An action of the nemesis, which injects faults. The events that follow show the action's effect.
     Fault {
         /// The action's name in `--actions`.
         id: ActionId,

@@ -51,7 +51,7 @@ impl Object {
     }
 }
 
-/// Formats an array of values that are JSON already.
+/// Formats a JSON array. Each item must already be JSON text.
 pub fn array(items: impl IntoIterator<Item = String>) -> String {
     format!("[{}]", items.into_iter().collect::<Vec<_>>().join(","))
 }

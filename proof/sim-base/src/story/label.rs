@@ -1,4 +1,4 @@
-//! The name of a message, a request or a reply in a trace, and its most important fields.
+//! Labels for traces. A label has the name and the most important fields of a message, a request or a reply.
 
 use std::fmt;
 
@@ -37,7 +37,7 @@ impl From<&str> for Value {
     }
 }
 
-/// See the [module](self).
+/// Describes a message, a request or a reply in a trace; see the [module](self).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Label {
     /// The message's name in the protocol's paper or in etcd's API.

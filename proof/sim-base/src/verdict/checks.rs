@@ -200,8 +200,8 @@ impl Checks {
         }
     }
 
-    /// Returns the ballot that identifies a leadership. In a dense log a round has only one leader, so the
-    /// ballot's node is set to 0.
+    /// Returns the ballot that identifies a leader's period in office. In a dense log a round has only one
+    /// leader, so the ballot's node is set to 0.
     fn leader_ballot(&self, ballot: Ballot) -> LogBallot {
         LogBallot { round: ballot.round, node: if self.sparse { ballot.node.0 } else { 0 } }
     }
@@ -258,9 +258,9 @@ impl Checks {
         self.group(log).chosen_first.restarted(node, found, |entry| recorded_entry(entry).digest);
     }
 
-    /// Records that a group that had lost its majority has been rebuilt from one replica, and that its log
-    /// continues after `found.base`. The new log is not compared with the earlier one, since a rebuild may
-    /// lose committed entries.
+    /// Records that a group has been rebuilt from one replica after losing its majority. Its log continues
+    /// after `found.base`. The new log is not compared with the earlier one, since a rebuild may lose
+    /// committed entries.
     pub fn rebuilt(&mut self, id: ReplicaId, found: &Recovered) {
         self.skipped += found.base.index.0 - self.group(id.log).applied.min(found.base.index.0);
         self.groups.insert(id.log, Group { applied: found.base.index.0, ..Group::new(self.sparse) });
@@ -272,7 +272,7 @@ impl Checks {
         self.group(log).chosen_first.durable(node, upto);
     }
 
-    /// Records that a node that has promised `ballot` writes to its log.
+    /// Records a write to a node's log. `ballot` is the ballot that the node has promised.
     pub fn written(&mut self, ReplicaId { log, node }: ReplicaId, ballot: Ballot, seq: Seq, ops: &[WriteOp]) {
         self.group(log).chosen_first.written(node, seq, ops, |entry| recorded_entry(entry).digest);
         for op in ops {
@@ -349,7 +349,7 @@ impl Checks {
         self.check(verdict);
     }
 
-    /// Compares the logs of the nodes of a group that are up.
+    /// Compares the logs of a group's running nodes.
     pub fn compare_logs<'a, C: Consensus + 'a>(&mut self, cores: impl Iterator<Item = (u64, &'a C)>) {
         if !self.sparse {
             let logs: Vec<Log> = cores.map(|(node, core)| log_of(node, core)).collect();
@@ -357,7 +357,7 @@ impl Checks {
         }
     }
 
-    /// Returns the number of rounds with a leader, and of committed entries.
+    /// Returns the number of rounds that had a leader, and the number of committed entries.
     pub fn counts(&self) -> (u64, u64) {
         let rounds = self.groups.values().map(|group| group.elections.rounds() as u64).sum();
         (rounds, self.groups.values().map(|group| group.applied).sum::<u64>() - self.skipped)

@@ -32,7 +32,7 @@ struct InDoubt {
     cause: DoubtCause,
 }
 
-/// See the [module](self).
+/// The checks of atomic commit in one run. See the [module](self).
 #[derive(Debug)]
 pub struct CommitChecks {
     agreement: Agreement,
@@ -52,7 +52,8 @@ pub struct CommitChecks {
     drivers: Vec<BTreeSet<usize>>,
     pub doubts: Doubts,
     pub history: Vec<Transaction>,
-    /// The reads of all accounts, each with the reader's index in the history and the balances that it saw.
+    /// One element for each transaction that read all accounts: its index in the history, and the balances
+    /// that it saw.
     pub balances: Vec<(u64, Vec<i64>)>,
 }
 

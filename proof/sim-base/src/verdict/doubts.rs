@@ -36,7 +36,7 @@ impl DoubtCause {
     }
 }
 
-/// The number of periods in doubt, and their total and longest duration.
+/// The number of periods that sites spent in doubt, and their total and longest duration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Doubt {
     pub count: u64,

@@ -17,9 +17,10 @@ use quorate_protocol::{Ballot, Index, LogId, NodeId, Recovered, Seq, WriteOp};
 pub struct DurableLog {
     promised: Ballot,
     joined: Ballot,
-    /// The last entry that the log has held: its last entry, or a later one that it has lost to damage.
+    /// The furthest entry that the log has held. This is its last entry, or a later one that was lost to
+    /// damage.
     held: LogId,
-    /// The slots of a sparse log, with the ballots of their values.
+    /// The slots of a sparse log (Paxos), with the ballots of their values.
     slots: BTreeMap<Index, Ballot>,
 }
 
@@ -57,7 +58,8 @@ impl PendingWrites {
         self.changes.push_back((seq, change));
     }
 
-    /// Records where a dense log ends after a step of the core. That end is noted on all writes of the step.
+    /// Records where a dense log ends after a step of the consensus core. This position is stored with each
+    /// write of that step.
     pub fn log_ends_at(&mut self, held: LogId) {
         let new = self.changes.iter_mut().rev().take_while(|(_, change)| change.held.is_none());
         new.for_each(|(_, change)| change.held = Some(held));
@@ -104,8 +106,8 @@ impl DurableLog {
     pub fn missing_from(&self, found: &Recovered, sparse: bool) -> Option<String> {
         let ends =
             if log_order(found.held) > log_order(last_entry(found)) { found.held } else { last_entry(found) };
-        // If the last entry or the last applied entry is of a later round, the node has entered that round.
-        // This counts as a promise of the round, with no vote cast in it.
+        // If the last entry or the last applied entry is of a later round than the stored promise, the node
+        // has entered that round. This counts as a promise of the round, with no vote cast in it.
         let round = ends.ballot.round.max(found.applied.ballot.round);
         let promised = found.promised.max(Ballot { round, node: NodeId(0) });
         if promised < self.promised || found.joined < self.joined {

@@ -1,8 +1,8 @@
 //! Property **Rights**: a user's request is carried out if and only if the user has the permissions for it at
 //! that point of the log.
 //!
-//! The model is as simple as possible: it has one restricted user, and the set of keys that its role may read
-//! and write.
+//! The model is as simple as possible. It has one restricted user, and tracks which keys that user's role may
+//! read and write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,12 +22,13 @@ struct Model {
     keys: BTreeSet<Bytes>,
 }
 
-/// The observer of one keyspace.
+/// Checks that one keyspace enforces the permissions of its users.
 #[derive(Default)]
 pub struct Rights {
     /// The history of the permissions. Each version is stored under the log index at which it took effect.
     models: BTreeMap<u64, Model>,
-    /// The guest's proposals, each identified by its origin and its number.
+    /// The proposals of the user `GUEST`, each identified by the proposing node's id and the proposal's
+    /// number.
     of_guest: BTreeSet<(u64, u64)>,
 }
 
@@ -62,8 +63,8 @@ impl Rights {
     }
 
     /// Checks a read that a replica serves after applying the log up to `index`. Only the first key of
-    /// `range` is checked. That suffices because the clients' reads of several keys all start at a key that
-    /// the guest is never allowed to read.
+    /// `range` is checked. That suffices because, whenever a simulated client reads several keys, the first
+    /// key is one that the guest may never read.
     pub fn read(
         &self,
         user: &str,

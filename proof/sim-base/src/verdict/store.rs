@@ -159,7 +159,8 @@ impl Checks {
         (first..operations.len()).collect()
     }
 
-    /// Checks the property Quota when a replica with this state and this quota admits a client's command.
+    /// Checks the property `Quota`: a replica with this state and this quota must not admit a put that
+    /// exceeds the quota, or any put during an alarm.
     pub fn admitted(&mut self, state: &State<MemoryStorage>, quota: Option<u64>, command: &Command) {
         let Command::Put(put) = command else { return };
         let bytes = state.storage().size().in_use + (put.key.len() + put.value.len()) as u64;

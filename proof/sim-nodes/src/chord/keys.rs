@@ -26,7 +26,7 @@ struct Offer {
     next_attempt: u64,
 }
 
-/// See the [module](self).
+/// The keys that a Chord node holds, and its offers to transfer keys to other nodes. See the [module](self).
 #[derive(Debug, Default)]
 pub struct Keys {
     pub held: BTreeSet<u64>,

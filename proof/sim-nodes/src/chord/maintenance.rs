@@ -9,15 +9,17 @@ use super::{WELL_KNOWN, node_id};
 use crate::base::env::Env;
 use crate::story::trace::log;
 
-/// Ticks between two sweeps of the keys.
+/// Ticks between two searches for keys that the node holds but is not responsible for.
 const SWEEP_TICKS: u64 = 15;
-/// In rough runs (see the [parent module](super)), a node asks the well-known node to look up its identifier
-/// at this interval, to check that lookups still find it.
+/// At this interval, a node asks node `WELL_KNOWN` to look up the asking node's identifier, to check that
+/// lookups still find it. This happens only in *rough* runs, in which live nodes may be considered dead (see
+/// the [parent module](super)).
 const FIND_TICKS: u64 = 60;
 /// A node leaves and joins again after this many consecutive lookups of its own identifier have returned
 /// another node.
 const MAX_NOT_FOUND: u32 = 3;
-/// The well-known node tries to join this many times before it starts a ring of its own.
+/// Node `WELL_KNOWN`, the fixed contact of all nodes, tries to join this many times before it starts a ring
+/// of its own.
 const MAX_JOINS: u32 = 40;
 
 impl<R: Rules + Clone> Member<R> {
@@ -80,7 +82,8 @@ impl<R: Rules + Clone> Member<R> {
         }
     }
 
-    /// Handles the well-known node's reply to a lookup of this node's own identifier.
+    /// Handles the result of a lookup of this node's own identifier. The lookup was made by node
+    /// `WELL_KNOWN`, the fixed contact of all nodes.
     pub(super) fn found(&mut self, id: Id, owner: Peer, env: &mut Env) {
         let Some(process) = &mut self.up else { return };
         if id != process.view.own.id || process.view.phase != Phase::Member {

@@ -25,7 +25,7 @@ use crate::story::trace::{log, record};
 
 /// The group number in the frames of all messages. Frames require one, although Chord has no groups.
 const GROUP: u32 = 0;
-/// The first id of the lookups by which a node finds the owners of its misplaced keys.
+/// The first id of the lookups for misplaced keys: keys that a node holds but is not responsible for.
 pub(super) const SWEEPS: u64 = 1 << 32;
 /// The first id of the lookups that a node performs on behalf of other nodes.
 const FINDS: u64 = 2 << 32;
@@ -59,7 +59,7 @@ pub struct Process<R: Rules> {
     pub(super) successors_at_leave: Option<Vec<Peer>>,
 }
 
-/// See the [module](self).
+/// A simulated Chord node, which may be up or down. See the [module](self).
 pub struct Member<R: Rules> {
     pub(super) place: usize,
     life: u64,
@@ -303,7 +303,7 @@ impl<R: Rules + Clone> Member<R> {
         }
     }
 
-    /// Sends the key offers that are due.
+    /// Sends the messages that are due to offer keys to other nodes.
     pub(super) fn send_offers(&mut self, env: &mut Env) {
         let Some(process) = &mut self.up else { return };
         let due = process.keys.due(process.ticks);

@@ -26,7 +26,7 @@ pub fn node(view: &View) -> Node {
     }
 }
 
-/// Which of the replies in flight is assumed to arrive.
+/// Selects the reply that is assumed to arrive, among those in flight.
 #[derive(Clone, Copy)]
 enum InFlight {
     First,
@@ -34,8 +34,8 @@ enum InFlight {
     None,
 }
 
-/// The cases to check. Each says which of the replies in flight arrives, and whether the `Leaving` messages
-/// of departed nodes arrive.
+/// The cases to check. Each case is a pair: the reply that arrives, among those in flight; and whether the
+/// `Leaving` messages of departed nodes arrive.
 const CASES: [(InFlight, bool); 6] = [
     (InFlight::First, true),
     (InFlight::Last, true),
@@ -92,8 +92,8 @@ pub fn check<R: Rules + Clone>(nodes: &[Member<R>], principals: usize) -> Result
     })
 }
 
-/// Returns true if the node `gone` may fail without violating the assumptions of Zave's theorem. With
-/// `leaves`, checks instead that it may leave, whether or not its farewell messages arrive.
+/// Returns true if the node `gone` may fail without violating the assumptions of Zave's theorem. If `leaves`
+/// is true, checks instead that the node may leave voluntarily, whether or not its `Leaving` messages arrive.
 pub fn may_go<R: Rules + Clone>(nodes: &[Member<R>], gone: usize, leaves: bool, principals: usize) -> bool {
     let Some(process) = nodes[gone].process() else { return false };
     let mut effects = Vec::new();

@@ -1,4 +1,4 @@
-//! The messages of Chord and of its hosts.
+//! Describes the messages of Chord and of its hosts, for traces.
 
 use bytes::Bytes;
 use quorate_chord::{Message, Peer};

@@ -1,4 +1,4 @@
-//! The messages of atomic commit, and the requests and replies of its clients.
+//! Makes labels that describe the messages of atomic commit, and the requests and replies of its clients.
 
 use bytes::Bytes;
 use quorate_commit::{Body, Message, Outcome, Vote};

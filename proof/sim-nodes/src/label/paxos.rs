@@ -1,4 +1,4 @@
-//! The messages of Paxos.
+//! Labels for the messages of Paxos in a trace.
 
 use std::fmt::Arguments;
 

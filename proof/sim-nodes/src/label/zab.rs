@@ -1,4 +1,4 @@
-//! The messages of Zab, with the names of the paper and of ZooKeeper.
+//! Labels Zab's messages with the names that the Zab paper and ZooKeeper use.
 
 use std::fmt::Arguments;
 

@@ -68,8 +68,9 @@ impl Across {
         (Request::Transact(Box::new(begin)), Across { transaction, operations })
     }
 
-    /// Records the reply in the histories. If the reply of a committed transaction lacks the result for a
-    /// keyspace, the revision of the operation there is unknown, so that operation stays ambiguous.
+    /// Records the reply in the keyspaces' histories. The reply to a committed transaction may lack the
+    /// result for a keyspace. The revision of the operation in that keyspace is then unknown, so the
+    /// operation is still recorded as having an unknown outcome.
     pub fn record(&self, reply: &Reply, answered: u64, env: &mut Env) {
         env.stats.transactions_committed +=
             u64::from(matches!(reply, Reply::Transaction(TxnResult::Committed { .. })));

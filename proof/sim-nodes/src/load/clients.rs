@@ -48,22 +48,23 @@ enum Kind {
 struct Client {
     node: usize,
     group: GroupId,
-    /// True for a probe: a client of the recovery phase that sends puts to one node until one is answered.
+    /// True for a probe, which is a client of the recovery phase. A probe sends puts to one node until a put
+    /// is answered.
     probe: bool,
     served: bool,
     number: u64,
     pending: Option<Pending>,
-    /// The last revision of each key that the client knows.
+    /// For each key, the last revision that the client knows.
     revisions: BTreeMap<Bytes, u64>,
     newest: i64,
     lease: Option<LeaseId>,
 }
 
-/// The clients of the load, followed by the probes.
+/// The clients of the load, followed by the probes, which are the clients of the recovery phase.
 #[derive(Debug, Default)]
 pub struct Clients {
     clients: Vec<Client>,
-    /// True once the load has stopped: only probes send further requests.
+    /// True once the load has stopped. Only probes, the clients of the recovery phase, then send requests.
     pub stopped: bool,
 }
 
@@ -78,7 +79,7 @@ impl Clients {
         Clients { clients, stopped: false }
     }
 
-    /// Starts a probe for each of these nodes.
+    /// Starts a probe for each of these nodes: a client that sends puts to its node until one is answered.
     pub fn probe(&mut self, group: GroupId, nodes: &[usize], env: &mut Env) {
         for &node in nodes {
             let client = self.clients.len();
@@ -87,7 +88,7 @@ impl Clients {
         }
     }
 
-    /// Returns the ids of the nodes whose probe has not been served yet.
+    /// Returns the ids of the nodes that have not yet answered their probe (a client of the recovery phase).
     pub fn unserved(&self) -> Vec<usize> {
         let unserved = self.clients.iter().filter(|client| client.probe && !client.served);
         unserved.map(|client| client.node + 1).collect()
@@ -159,8 +160,8 @@ impl Clients {
                 let nodes = env.serving(client.group);
                 client.node = one_of(&mut env.random.clients, &nodes);
             }
-            // In a long run the clients' think time exceeds the deadline of the recovery, so a probe retries
-            // sooner.
+            // In a long run, a client's pause between requests can exceed the time allowed for recovery. So a
+            // probe, which tests the recovery, retries sooner.
             let think_us = env.swarm.load.think_us;
             let think_us = if client.probe { think_us.min(env.swarm.tick_us) } else { think_us };
             let delay = 1_000 + env.random.clients.below(think_us + 1);
@@ -183,7 +184,7 @@ impl Client {
         }
     }
 
-    /// Draws a request and adds its operations to the history.
+    /// Draws a random request and adds its operations to the history.
     fn draw(&mut self, at: usize, env: &mut Env) -> (Request, Kind, Vec<usize>) {
         let value = Bytes::from(format!("c{at}-{}", self.number));
         let key = key(env.random.clients.below(env.swarm.load.keys));
@@ -296,7 +297,7 @@ impl Client {
         }
     }
 
-    /// Completes the operations of a request in the history.
+    /// Records the reply in the history, as the outcome of the request's operations.
     fn record_reply(&mut self, pending: Pending, reply: Reply, env: &mut Env) {
         let answered = env.checks.next_timestamp();
         if let Reply::Applied { revision, .. } | Reply::Range { revision, .. } = &reply {
@@ -390,8 +391,8 @@ mod tests {
     use crate::story::trace::Trace;
     use quorate_protocol::{Caps, Random};
 
-    /// In a run that lasts a day, clients wait for minutes between requests. A probe whose request is lost
-    /// must retry sooner, or the recovery times out.
+    /// In a run that lasts a day, clients wait for minutes between requests. A probe (a client that tests the
+    /// recovery) must retry a lost request sooner, or the recovery times out.
     #[test]
     fn a_probe_retries_soon() {
         let options = Options::default();

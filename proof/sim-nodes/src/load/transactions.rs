@@ -25,7 +25,8 @@ use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
 use crate::verdict::commit::{is_list, recorded_read, txn_of};
 
-/// The maximum number of retries of an aborted transaction. The limit does not apply to probes.
+/// The maximum number of retries of an aborted transaction. The limit does not apply to probes, the clients
+/// that check that each site has recovered.
 const MAX_RETRIES: u64 = 6;
 
 #[derive(Debug)]
@@ -63,7 +64,7 @@ struct Client {
     pending: Option<Pending>,
 }
 
-/// The clients of the load, followed by one probe for each site.
+/// The clients of the load. In the recovery phase, one more client per site is appended, to probe that site.
 #[derive(Debug, Default)]
 pub struct TransactionClients {
     clients: Vec<Client>,
@@ -79,7 +80,7 @@ impl Load for TransactionClients {
         self.clients.iter().filter(|client| client.pending.is_some()).count()
     }
 
-    /// Starts a probe for each site.
+    /// Starts a probe for each site: a client that retries until that site commits one of its transactions.
     fn probe(&mut self, _members: &[usize], env: &mut Env) {
         for site in 0..env.swarm.groups {
             let client = self.clients.len();
@@ -190,8 +191,8 @@ impl TransactionClients {
         let retry_us = env.random.clients.between(500, 2 * env.swarm.tick_us);
         let delay = match progress {
             Progress::Retry => {
-                // Other sites may refuse the same request. With the number reset, their replies are ignored,
-                // so that only one retry is scheduled.
+                // Other sites may refuse the same request. Reset the request number, so that their replies
+                // are ignored and only one retry is scheduled.
                 client.pending = Some(Pending { number: 0, ..pending });
                 retry_us
             }
@@ -273,7 +274,8 @@ impl Client {
                 env.checks.fail("Asked", format!("transaction {txn}: {outcome:?}"));
                 return Progress::Done;
             }
-            // The site may have decided and forgotten the transaction.
+            // The transaction's id is too old: the site may have decided the transaction and then forgotten
+            // it.
             Outcome::Refused(Refusal::Stale) => return unknown_outcome(env),
             Outcome::Refused(_) | Outcome::Unknown if expired => return unknown_outcome(env),
             Outcome::Refused(_) | Outcome::Unknown => return Progress::Retry,

@@ -43,7 +43,7 @@ pub struct Watchers {
 }
 
 impl Watchers {
-    /// Draws the watchers of a run.
+    /// Creates the watchers of a run, with random settings.
     pub fn new(env: &mut Env) -> Self {
         let watchers: Vec<Watcher> = (0..env.swarm.load.watchers).map(|_| Watcher::draw(env)).collect();
         for watcher in 0..watchers.len() {

@@ -48,8 +48,8 @@ impl Generator {
         }
     }
 
-    /// Draws the coordinating site. A probe uses the site that it tests; other clients mostly use a
-    /// participant.
+    /// Draws the coordinating site. A probe (a client that checks whether a site has recovered) uses the site
+    /// that it tests. Other clients mostly use a participant.
     pub fn coordinator(&self, probe: Option<usize>, work: &Work, env: &mut Env) -> usize {
         let random = &mut env.random.clients;
         let participants: Vec<usize> = work.keys().copied().collect();
@@ -67,8 +67,8 @@ impl Generator {
         (0..count.min(env.swarm.groups as u64)).map(pick).collect()
     }
 
-    /// Returns the transaction of a probe (a client of the recovery phase): one write at `site`, and one at
-    /// the next site.
+    /// Returns the transaction of a probe, a client that checks for recovery after the faults have ended. The
+    /// transaction has one write at `site`, and one at the next site.
     pub fn probe(&self, site: usize, env: &Env) -> Work {
         let put = |site: usize| vec![Op::Put(Bytes::from(format!("r{site}.probe")), 0)];
         let next = (site + 1) % env.swarm.groups;

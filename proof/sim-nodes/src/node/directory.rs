@@ -21,28 +21,29 @@ use crate::base::notice::Notice;
 use crate::plant::Plant;
 use crate::story::trace::log;
 
-/// An idle group may pin (keep from being recycled) only this many of the newest log segments. If it pins an
-/// older one, its entries are written again at the end of the log.
+/// An idle group may keep only the newest log segments from being reused, and at most this many. If the group
+/// still needs an older segment, its entries are written again at the end of the log.
 const MAX_PINNED_SEGMENTS: usize = 4;
 
-/// When a node reports that a move is complete, it keeps a copy of the report and proposes the copy much
-/// later (see `report_late`). It keeps at most this many copies.
+/// The maximum number of reports of completed moves that a node keeps, in order to propose them again much
+/// later as delayed duplicates (see `report_late`).
 const MAX_LATE_REPORTS: usize = 8;
 
-/// The groups that wait to be told which members they should have. Each is mapped to the index that its
-/// replica had applied when it began to wait.
+/// The groups that are waiting to learn from the directory which members they should have. The value is the
+/// applied index of the group's replica when the wait began.
 type Waiting = BTreeMap<GroupId, Index>;
 
 pub struct Follower {
     replicas: Replicas,
     balancer: Balancer,
-    /// The log's data for groups that are not running.
+    /// The data that the log holds for each group whose replica is not running.
     stopped: BTreeMap<GroupId, (Stored, Recovered)>,
     pub has_changed: bool,
     next_balance: u64,
-    /// The groups that wait for the next linearizable read of the directory; `None` if none is requested.
+    /// The groups that are waiting for the next linearizable read of the directory; `None` if no read has
+    /// been requested.
     waiting: Option<Waiting>,
-    /// The groups that wait for the read in flight.
+    /// The groups that are waiting for the linearizable read of the directory that is in progress.
     reading: Option<Waiting>,
     late_reports: VecDeque<DirectoryChange>,
     /// The data of a deleted keyspace, kept for [`Plant::DeletedDataRevived`].
@@ -87,7 +88,7 @@ pub fn may_move_freely(directory: &Directory, env: &Env) -> bool {
 }
 
 impl<C: Consensus> Host<C> {
-    /// Returns a group's entry in the directory, as applied here.
+    /// Returns a group's entry in this node's copy of the directory.
     pub(super) fn listed(&self, group: GroupId) -> Option<&DirectoryEntry> {
         self.first()
             .meta()
@@ -176,7 +177,8 @@ impl<C: Consensus> Host<C> {
         }
     }
 
-    /// Rebuilds groups that have lost their majority from this node's replicas, if the directory says so.
+    /// Rebuilds each group that has lost its majority, if the directory names this node's replica as the
+    /// source.
     fn rebuild_replicas(&mut self, env: &mut Env) {
         let Some(directory) = self.first().meta().directory.clone() else { return };
         let own = self.process.id().0;
@@ -267,9 +269,9 @@ impl<C: Consensus> Host<C> {
         act(&cluster, &mut self.directory.balancer)
     }
 
-    /// Holds back copies of the reports that a move is complete, and proposes them during a later move. A
-    /// real node repeats a report until the directory has it, and any copy can be delayed. The simulated
-    /// network alone would rarely delay one until two more moves have happened.
+    /// Keeps copies of the reports that a move is complete, and proposes them during a later move. A real
+    /// node repeats a report until the directory has applied it, and any copy can be delayed. The simulated
+    /// network alone would rarely delay a copy until two more moves have happened.
     fn report_late(&mut self, report: Option<&DirectoryChange>, directory: &Directory, env: &mut Env) {
         let late = &mut self.directory.late_reports;
         if let Some(report) = report {

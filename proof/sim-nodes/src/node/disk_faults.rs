@@ -152,7 +152,8 @@ impl DiskFaults {
         self.lock().silent.take()
     }
 
-    /// Records that a frame after the silent fault is durable, so that the log can now detect the fault.
+    /// Records that a frame written after a lost or misdirected write is durable. The log can now detect that
+    /// fault.
     pub fn confirm(&self) {
         self.lock().unconfirmed = false;
     }

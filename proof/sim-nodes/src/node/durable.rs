@@ -20,10 +20,10 @@ const FUZZ_PERCENT: u64 = 50;
 pub struct Durable {
     pub disk: MemoryDisk,
     pub checkpoints: BTreeMap<GroupId, MemoryStorage>,
-    /// The data that the log must still contain, by group.
+    /// For each group, the data that must still be in the log after a crash.
     pub logs: BTreeMap<GroupId, DurableLog>,
-    /// The segment and offset of the last frame that was synced. The log can detect damage to everything
-    /// before it.
+    /// The segment and offset of the last frame that was synced. The log can detect any damage before this
+    /// position.
     pub last_frame: (u64, u64),
 }
 
@@ -75,8 +75,8 @@ impl Durable {
             if let Some(missing) = self.logs.get(&group).and_then(|log| log.missing_from(&found, sparse)) {
                 env.checks.fail("LogRecovery", format!("node {} {missing}", place + 1));
             }
-            // If the state ends before the log begins, the checkpoint was lost. The node then discards its
-            // entries, keeps its promises, and gets a snapshot.
+            // If the applied index lies before the start of the log, the checkpoint was lost. The node then
+            // discards its entries, keeps its promises, and gets a snapshot.
             if stored != Stored::Deleted && found.applied.index < found.base.index {
                 if !env.damaged.contains_key(&place) {
                     let Recovered { applied, base, .. } = found;

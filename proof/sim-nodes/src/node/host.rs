@@ -1,7 +1,7 @@
 //! The process on a node: its replicas, and the routing of events and packets to them.
 //!
-//! All decision logic is the product's (`quorate-group`, `quorate-keyspace`), and so are the log and the
-//! frames between peers. This folder stands in for the server's threads, files and sockets.
+//! The simulator uses the product's own code for all decisions (`quorate-group`, `quorate-keyspace`), for the
+//! log, and for the frames between peers. This folder stands in for the server's threads, files and sockets.
 
 use std::collections::BTreeMap;
 
@@ -31,10 +31,10 @@ use crate::base::notice::Notice;
 use crate::plant::Plant;
 use crate::story::trace::log;
 
-/// The number of ticks between a leader's checks of the levels that the other nodes support.
+/// A leader checks which levels the other nodes support once in this many ticks.
 const LEVEL_TICKS: u64 = 20;
 
-/// See the [module](self).
+/// The process on a simulated node, with its replicas. See the [module](self).
 pub struct Host<C: Consensus> {
     pub process: Process,
     pub replicas: BTreeMap<GroupId, Replica<C>>,
@@ -85,7 +85,7 @@ impl<C: Consensus> Host<C> {
             && self.replicas.values().all(|replica| !replica.status().repairing)
     }
 
-    /// Acts on the replica of a group, if there is one here.
+    /// Calls `act` with the replica of `group`, if this node has such a replica.
     pub fn with(&mut self, group: GroupId, env: &mut Env, act: impl FnOnce(&mut Replica<C>, &mut Cx<'_>)) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             act(replica, &mut Cx { group, process: &mut self.process, env });
@@ -203,8 +203,8 @@ impl<C: Consensus> Host<C> {
         !self.first().meta().members.is_removed(from.0) || self.replicas.values().any(is_member)
     }
 
-    /// Handles a packet. A decoding error closes the connection, as in production; `state` tells whether an
-    /// error is expected.
+    /// Handles a packet. A decoding error closes the connection, as in production. `state` tells whether the
+    /// packet is intact, and so whether an error is expected.
     fn receive_packet(&mut self, from: usize, bytes: &Bytes, state: PacketState, env: &mut Env) {
         if !self.accepts_from(node_id(from)) {
             return;
@@ -271,8 +271,8 @@ impl<C: Consensus> Host<C> {
         Ok(())
     }
 
-    /// Passes a consensus message to the replica of `group`. If the message announces a snapshot of which a
-    /// chunk is missing, it is dropped.
+    /// Passes a consensus message to the replica of `group`. A message that announces a snapshot is dropped
+    /// if a chunk of that snapshot is missing.
     fn receive(
         &mut self,
         group: GroupId,

@@ -3,13 +3,13 @@
 use quorate_group::GroupId;
 use quorate_protocol::NodeId;
 
-/// The group number in the frames of messages between the sites of a world of atomic commit.
+/// The group number that marks a frame as a message between sites of atomic commit.
 pub const SITES: GroupId = GroupId::MAX;
 
 /// The group number in frames that carry a `PeerRequest`. The id of the addressed group is in the body.
 pub const NOTICES: GroupId = GroupId::MAX - 1;
 
-/// The group number in the frames of calls between the object stores of members.
+/// The group number that marks a frame as a call between the object stores of two members.
 pub const FILES: GroupId = GroupId::MAX - 2;
 
 pub fn node_id(place: usize) -> NodeId {

@@ -36,7 +36,7 @@ struct Image {
 struct Transfer {
     stream: u64,
     sent: usize,
-    /// The frame that follows the snapshot.
+    /// The consensus core's message, which is sent after the snapshot's last chunk.
     message: Bytes,
 }
 
@@ -49,7 +49,7 @@ impl Outgoing {
         self.0.insert(to, Image { id, content, transfer: None });
     }
 
-    /// Sends the snapshot that `message`, a message of the core, announces. Then sends `message` itself.
+    /// Sends a snapshot, followed by `message`, the consensus core's message that announces this snapshot.
     pub fn send(&mut self, to: usize, id: LogId, message: Bytes, cx: &mut Cx<'_>) {
         match self.0.get_mut(&to).filter(|image| image.id == id) {
             Some(image) => {

@@ -5,13 +5,14 @@ use quorate_protocol::{LogId, Recovered, Seq, Status};
 use crate::verdict::log_recovery::{PendingWrites, last_entry, log_order};
 
 pub struct Journal {
-    /// Distinguishes this replica from earlier ones of its group on the node.
+    /// A number that distinguishes this replica from earlier replicas of the same group on this node.
     pub replica: u64,
     /// The last write that was appended to the log.
     pub appended: Seq,
-    /// The last write that contains a promise; `None` once that write is durable.
+    /// The last write that contains a promise (the vote or ballot that consensus must persist); `None` once
+    /// that write is durable.
     pub promise: Option<Seq>,
-    /// The last write that is part of a frame on the disk, synced or not.
+    /// The last write that has been put into a frame on the disk, whether or not that frame is synced.
     pub written: Seq,
     pub synced: Seq,
     pub pending: PendingWrites,

@@ -32,7 +32,7 @@ pub struct KeyspaceService {
     watches: Watches,
     leader: Option<NodeId>,
     requests: u64,
-    /// Reads that wait to be confirmed.
+    /// Reads that wait for the leader to confirm its commit index.
     reads: BTreeMap<ReadId, Read>,
     /// Confirmed reads. They wait while a transaction has locked their keys.
     confirmed: Vec<Read>,
@@ -49,7 +49,8 @@ struct Read {
 struct Write {
     waiter: Waiter,
     proposal: Bytes,
-    /// The bytes that this write reserves in the quota until its client times out at `until_us`.
+    /// The number of bytes that this write reserves in the quota. The reservation ends when the client times
+    /// out, at `until_us`.
     bytes: u64,
     until_us: u64,
 }

@@ -239,8 +239,8 @@ impl LedgerService {
         }
     }
 
-    /// Checks the invariants of the site's state and of its [`Driver`]. Also tells the checks if this replica
-    /// has begun or ceased to be the site's driver (its leader).
+    /// Checks the invariants of the site's state and of its [`Driver`]. If this replica has become or ceased
+    /// to be the site's driver (its leader), also reports that to `env.checks`.
     fn check_driver(&mut self, place: usize, env: &mut Env) {
         if !env.plant.is_some_and(Plant::violates_core_invariant)
             && let Err(violation) = self.driver().check(&self.running.state.site)
@@ -258,8 +258,8 @@ impl LedgerService {
         }
     }
 
-    /// Tells the checks which vote and which decisions an applied record has produced. `was_known` is true if
-    /// the site had voted on or decided the transaction before.
+    /// Reports to `env.checks` the vote and the decisions that result from applying `record`. `was_known` is
+    /// true if the site had voted on or decided the transaction before.
     fn check_record(&self, record: &Record, was_known: bool, env: &mut Env) {
         let Some(txn) = record.txn() else { return };
         let (site, group, name) = (&self.running.state.site, self.site, txn_of(txn));
@@ -269,7 +269,7 @@ impl LedgerService {
                 let verdict = env.commit_checks.voted(env.now, group, name, Vote::Yes);
                 env.checks.check(verdict);
             }
-            // A refusal counts as a No only if the site had neither voted nor decided before.
+            // A `Refuse` record counts as a No vote only if the site had neither voted nor decided before.
             Record::Refuse { .. } if !was_known && site.fate(txn) == Some(Decision::Abort) => {
                 let verdict = env.commit_checks.voted(env.now, group, name, Vote::No);
                 env.checks.check(verdict);

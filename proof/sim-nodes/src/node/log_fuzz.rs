@@ -1,23 +1,27 @@
 //! Fuzzing of the log's recovery: damages copies of a log far beyond what a run could tolerate.
 //!
-//! In a run a disk may only be damaged as far as the cluster can compensate, so most of the code for recovery
-//! would hardly ever be executed. But the log of a node that is about to start is realistic, with torn ends,
-//! recycled segments and earlier damage, and a copy of it can be damaged at will. The copy never affects the
-//! run; only violations are reported:
+//! In a run, a disk may be damaged only as far as the cluster can compensate, so most of the recovery code
+//! would hardly ever be executed. But the log of a node that is about to start is realistic test data: it has
+//! torn ends, recycled segments and earlier damage. A copy of it can be damaged at will. The copy never
+//! affects the run, except that violations of these rules are reported:
 //!
-//! * Whatever the damage, a log that opens has everything that was durable before its last frame, or reports
-//!   the loss (**LogRecovery**). A log that is refused (fails to open) stays unchanged.
+//! * Whatever the damage, a log that opens must either have everything that was durable before its last
+//!   frame, or report the loss (**LogRecovery**). A log that is refused (fails to open) must stay unchanged.
 //! * Flipped bits before the last frame never lead to a refusal.
 //! * These must be refused: the log of another node, a mixture of two logs, a log without a readable
 //!   superblock.
 //!
 //! The logs of all protocols are fuzzed, including logs with small segments, many groups and large frames.
 //!
-//! The fuzzer does not reach the log's code for these cases: data that only another version of the program
-//! can have written (another format, frames of an unknown kind, a segment without a start frame); a commit of
-//! more than 1 GiB; two logs that diverge exactly at a change of segment, or behind a damaged frame with an
-//! intact header; a device that fails on more than 256 sectors of one segment, or with another error while
-//! the log reads around a bad sector; a truncation of all entries after a group's base.
+//! The fuzzer does not exercise these cases:
+//!
+//! * Data that only another version of the program can have written: another format, frames of an unknown
+//!   kind, or a segment without a start frame.
+//! * A commit of more than 1 GiB.
+//! * Two logs that diverge exactly at a change of segment, or after a damaged frame with an intact header.
+//! * A device that fails on more than 256 sectors of one segment, or that returns a different error while the
+//!   log reads around a bad sector.
+//! * A truncation of all entries after a group's base (its last purged entry).
 
 use std::collections::BTreeMap;
 
@@ -82,8 +86,8 @@ impl<'a> LogCopy<'a> {
         if self.last_frame.0 == 0 {
             return Ok("nothing");
         }
-        // A node counts as repaired once it has recovered its entries, but the damage stays in its log. So
-        // open an unchanged copy to find that damage.
+        // The simulator regards a node as repaired once it has recovered its entries, but the damage stays in
+        // its log. So open an unchanged copy to find any such earlier damage.
         match self.open(&copy.duplicate()) {
             Ok((wal, _)) => self.known = wal.damage().to_vec(),
             Err(_) => self.damaged = true,
@@ -111,7 +115,8 @@ impl<'a> LogCopy<'a> {
         Wal::open_at(copy.clone(), self.options, self.identity, &applied)
     }
 
-    /// Opens the copy. It must have all durable data or report the loss, or be refused and stay unchanged.
+    /// Opens the copy and checks the result. If the log opens, it must have all durable data or report the
+    /// loss. If it fails to open, it must stay unchanged.
     fn check(&self, copy: &MemoryDisk) -> Result<Result<Opened, WalError>, Problem> {
         let before = contents(copy);
         match self.open(copy) {
@@ -207,8 +212,8 @@ impl<'a> LogCopy<'a> {
     fn truncate_file(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let (newest, bytes) = self.last_frame;
         // Skip the truncation if the newest segment already has a damaged frame, because the log could not
-        // notice that the file ends after that frame. If only the segment's start frame is damaged, though,
-        // the log still notices a truncation.
+        // notice that the file ends after that frame. The exception is damage to only the segment's first
+        // frame: then the log still notices a truncation.
         let is_start_frame = |damage: &Damage| damage.offset == 0 && damage.frames == 1;
         if self.known.iter().any(|damage| damage.file.ends_with(&segment(newest)) && !is_start_frame(damage))
         {
@@ -242,8 +247,8 @@ impl<'a> LogCopy<'a> {
         }
     }
 
-    /// Damages the frame before the last one, and also the last frame's summary, which records the state of
-    /// the groups after the damaged frame. The last frame's header stays intact.
+    /// Damages the second-to-last frame. Also damages the summary in the last frame, which records the state
+    /// of the groups after the second-to-last frame. The last frame's header stays intact.
     fn damage_summary(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let (newest, bytes) = self.last_frame;
         if bytes >= 2 * SECTOR {
@@ -304,8 +309,8 @@ impl<'a> LogCopy<'a> {
                 }
             }
         }
-        // Find an offset at which both logs begin a frame. Skip the first frame that each has written since
-        // they diverged.
+        // Find an offset at which both logs begin a frame. Ignore the first frame that each log wrote after
+        // the two diverged.
         let shared = theirs[1..].iter().find(|place| mine[1..].contains(place)).copied();
         let Some((number, offset)) = shared else { return Ok("nothing") };
         let (end, first_frame) = (one.position(), mine[0].1);
@@ -323,7 +328,7 @@ impl<'a> LogCopy<'a> {
         }
     }
 
-    /// Scrubs the whole log after a bit was flipped or a sector became unreadable since it was opened.
+    /// Opens the log, usually flips a bit or makes a sector unreadable, and then scrubs the whole log.
     fn scrub(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         let Ok((mut wal, _)) = self.open(copy) else { return Ok("nothing") };
         let known = wal.damage().len();

@@ -1,7 +1,7 @@
 //! The resources that all replicas of a node share: the clock, the connections, and the log, which is written
 //! and synced one frame at a time.
 //!
-//! After an error of the log the process may neither do nor send anything more: [`Process::failed`] is set,
+//! After the log returns an error, the process must not do or send anything more: [`Process::failed`] is set,
 //! and the node ends the process.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -59,19 +59,20 @@ pub struct Process {
     started_us: u64,
     numbers: u64,
     pub mail: VecDeque<(GroupId, Mail)>,
-    /// The peers that the process believes to be connected, with their incarnations. Kept only in worlds with
-    /// keyspaces.
+    /// The peers that the process believes to be connected, each with the number of its incarnation, which
+    /// changes when the peer restarts. Maintained only in worlds with keyspaces.
     connections: BTreeMap<usize, u64>,
     pub durable: Durable,
     pub wal: Wal<MemoryDisk>,
-    /// The journals of the running replicas.
+    /// For each running replica, a record of which writes it has made to the log, and which of them are
+    /// durable.
     pub journals: BTreeMap<GroupId, Journal>,
     /// While a frame is being synced, the segment and offset at which the log ended before that frame.
     in_flight: Option<(u64, u64)>,
     disk_faults: DiskFaults,
     pub failed: bool,
     /// After a lost or misdirected write, the number of frames that must still become durable before the
-    /// process may crash. Without them the log could not detect the fault.
+    /// simulator may crash the process. Without these later frames, the log could not detect the fault.
     pub unconfirmed_frames: u8,
 }
 
@@ -131,15 +132,15 @@ impl Process {
         Now { monotonic_ms: us / 1000, wall_us: self.started_us + us }
     }
 
-    /// Returns a new number, for example for a proposal or a snapshot stream. It is unique across the node's
-    /// incarnations, because an entry or a chunk from one incarnation may arrive during the next.
+    /// Returns a new number, for example for a proposal or a snapshot stream. Numbers are not reused after
+    /// the node restarts, because an entry or a chunk from before the restart may still arrive.
     pub fn next_number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
     }
 
-    /// Schedules an event for the current replica of a group. It is dropped if that replica has ended by
-    /// then.
+    /// Schedules an event for the current replica of a group. The event is dropped if that replica has ended
+    /// before the event is due.
     pub fn schedule(&self, delay_us: u64, group: GroupId, event: NodeEvent, env: &mut Env) {
         let event = match group {
             FIRST_GROUP => event,
@@ -226,8 +227,9 @@ impl Process {
         }
     }
 
-    /// Scrubs a part of the log. Finding damage on a node that the nemesis has not damaged is a violation. If
-    /// damage is found, the process is sometimes restarted, as an operator would restart it.
+    /// Scrubs a part of the log. It is a violation to find damage on a node into which the simulator has
+    /// injected none. If damage is found, the process is sometimes restarted, as an operator would restart
+    /// it.
     fn scrub(&mut self, env: &mut Env) {
         let bytes = env.random.host.between(1, env.swarm.segment_bytes);
         let found = match self.wal.scrub(bytes) {
@@ -243,8 +245,8 @@ impl Process {
         self.failed |= !found.is_empty() && self.unconfirmed_frames == 0 && env.random.host.percent(50);
     }
 
-    /// Marks the log as possibly holding data of this cluster level, so that older releases refuse to open
-    /// it.
+    /// Records in the log that it may now hold data of the cluster level `level`, so that older releases
+    /// refuse to open the log.
     pub fn raise_level(&mut self, level: u32, env: &mut Env) {
         if level > self.wal.level() {
             let raised = self.wal.raise_level(level);
@@ -263,7 +265,8 @@ impl Process {
         }
     }
 
-    /// Writes what has been appended, unless a frame is being synced.
+    /// Writes the records appended so far to the log as one frame, unless an earlier frame is still being
+    /// synced.
     pub fn write(&mut self, env: &mut Env) {
         if self.failed || self.is_writing() || self.wal.buffered_bytes() == 0 {
             return;

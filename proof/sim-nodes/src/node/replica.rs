@@ -1,7 +1,7 @@
-//! A replica of one group: carries out what its orderer asks for.
+//! A replica of one group. It carries out the requests of its orderer.
 //!
-//! The work that the server does concurrently on several threads is split into events: an fsync takes a
-//! while, and so does applying entries.
+//! The server does this work concurrently on several threads. Here it is split into separate events, so that
+//! an fsync takes simulated time, and so does applying entries.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -93,7 +93,7 @@ impl<C: Consensus> Replica<C> {
         self.service.store().meta()
     }
 
-    /// Returns the service, if it is of this kind.
+    /// Returns the service, if it has the type `S`.
     pub fn service<S: Service>(&self) -> Option<&S> {
         (&*self.service as &dyn Any).downcast_ref()
     }
@@ -204,7 +204,7 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
-    /// Sends the messages that waited for this write, and tells the orderer that it is durable.
+    /// Sends the messages that waited for the write `seq`, and tells the orderer that the write is durable.
     pub fn durable(&mut self, seq: Seq, cx: &mut Cx<'_>) {
         let (place, life) = (cx.process.place, cx.process.life);
         for (to, message) in self.outbox.durable(seq) {

@@ -1,5 +1,5 @@
-//! What all kinds share: the interface between a replica and its `Service`, which runs the state machine and
-//! serves its clients.
+//! The interface between a replica and its `Service`, which runs the state machine and serves the clients.
+//! The interface is the same for all kinds.
 
 use std::any::Any;
 

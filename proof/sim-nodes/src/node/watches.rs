@@ -1,4 +1,5 @@
-//! The connections of a replica's watchers, served by the product's watch hub.
+//! The connections of a replica's watchers. They are served by the real server's `Hub`, which sends events to
+//! watchers.
 
 use std::collections::BTreeMap;
 

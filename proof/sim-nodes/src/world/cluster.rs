@@ -1,6 +1,6 @@
-//! Groups of replicas, each with its operator. "Group" has two meanings here. A group numbered by a `usize`
-//! is a set of nodes, also called a site; only worlds of atomic commit have several. A group with a `GroupId`
-//! is one replicated log on those nodes.
+//! Groups of replicas, each with its simulated operator. "Group" has two meanings here. A group numbered by a
+//! `usize` is a set of nodes, also called a site. Only worlds that test atomic commit have several sites. A
+//! group with a `GroupId` is one replicated log on the nodes of a site.
 
 use quorate_group::GroupId;
 use quorate_protocol::{Consensus, Membership, NodeId, Random};
@@ -20,7 +20,7 @@ use crate::node::replica::Replica;
 use crate::settings::options::Options;
 use crate::story::trace::Trace;
 
-/// See the [module](self).
+/// The simulated nodes that hold replicas, and their operators. See the [module](self).
 pub struct Cluster<C: Consensus> {
     pub base: Base<Node<C>>,
     /// The operator of each site.
@@ -31,8 +31,8 @@ pub struct Cluster<C: Consensus> {
 }
 
 /// Returns how many voters may be damaged at a time, assuming that `removals` voters are removed first. The
-/// undamaged voters must be able to elect a leader and to accept its proposals, and for every accepted value
-/// at least one of them must still hold it.
+/// undamaged voters must be able to elect a leader and to accept its proposals. Also, every accepted value
+/// must still be held by at least one of them.
 pub fn max_damaged(membership: &Membership, removals: usize) -> usize {
     let voters = membership.voters().nodes().len().saturating_sub(removals);
     let accept = match membership.write_quorum() as usize {
@@ -92,8 +92,8 @@ impl<C: Consensus> Cluster<C> {
         Cluster { base: Base { env, nodes }, operators, recovery: Recovery::default(), directory_index: 0 }
     }
 
-    /// Schedules the start of all nodes, of the nemesis (which injects the faults) and of the operators, and
-    /// the end of the faults.
+    /// Schedules the start of all nodes, the operators and the nemesis, which injects the faults. Also
+    /// schedules the end of the faults.
     pub fn start(&mut self) {
         for place in 0..self.base.nodes.len() {
             let delay = self.base.env.random.host.below(50_000);
@@ -105,7 +105,7 @@ impl<C: Consensus> Cluster<C> {
         self.schedule_operators();
     }
 
-    /// Handles all events but those of clients and watchers.
+    /// Handles all events except those of clients and watchers.
     pub fn handle(&mut self, event: Event, load: &mut dyn Load) {
         match event {
             Event::Node { node, life, event } => self.base.deliver(node, life, event),
@@ -134,8 +134,8 @@ impl<C: Consensus> Cluster<C> {
         if let Some((class, node, mut random)) = self.base.choose_fault()
             && !self.base.inject(class, node, &mut random)
         {
-            // If there is an object store, let it handle the class `wipe` (a lost disk): only the store knows
-            // whether the blocks on that disk can be lost safely.
+            // If the world has an object store, let the store handle `FaultClass::Wipe` (a lost disk): only
+            // the store knows whether the blocks on that disk can be lost safely.
             match class.group() == Group::Files
                 || class == FaultClass::Wipe && self.base.env.swarm.has_files()
             {
@@ -147,14 +147,14 @@ impl<C: Consensus> Cluster<C> {
         self.base.schedule_next_fault();
     }
 
-    /// Returns the running processes of the site with the number `group`.
+    /// Returns the running processes of one site. `group` is the number of the site, not a `GroupId`.
     pub fn hosts(&self, group: usize) -> impl Iterator<Item = &Host<C>> {
         let env = &self.base.env;
         let members = self.base.nodes.iter().filter(move |node| env.group_of(node.place) == group);
         members.filter_map(Node::host)
     }
 
-    /// Returns the running replicas of `group` on the nodes of `site`. The site's own log is
+    /// Returns the running replicas of `group` on the nodes of `site`. For the site's main log, pass
     /// [`FIRST_GROUP`](quorate_group::FIRST_GROUP).
     pub fn replicas(&self, site: usize, group: GroupId) -> impl Iterator<Item = (NodeId, &Replica<C>)> {
         self.hosts(site).filter_map(move |host| Some((host.process.id(), host.replicas.get(&group)?)))

@@ -17,7 +17,7 @@ use crate::node::ledger::data::{BALANCE, KeyHistories};
 use crate::settings::options::Options;
 use crate::story::trace::Trace;
 
-/// See the [module](self).
+/// The simulated world in which sites run atomic commit. See the [module](self).
 pub struct CommitWorld<C: Consensus> {
     cluster: Cluster<C>,
     clients: TransactionClients,

@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::settings::options::Options;
 use crate::story::trace::Trace;
 
-/// See the [module](self).
+/// A simulated group of replicas that runs the consensus protocol `C`; see the [module](self).
 pub struct ConsensusWorld<C: Consensus> {
     cluster: Cluster<C>,
     load: StoreLoad,

@@ -1,5 +1,4 @@
-//! Faults of disks. What may be done to a disk is limited by what a log can detect, see
-//! [`crate::node::disk_faults`].
+//! Injects disk faults. Only faults that the log can detect are injected; see [`crate::node::disk_faults`].
 
 use quorate_protocol::{Consensus, Random};
 use quorate_wal::Injection;

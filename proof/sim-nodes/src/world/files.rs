@@ -1,4 +1,5 @@
-//! The methods by which the world of files (the object store) creates a cluster and changes its members.
+//! The methods by which the simulated object store (the world of files) creates a cluster and changes its
+//! members.
 
 use std::ops::Range;
 
@@ -33,7 +34,8 @@ impl<C: Consensus> Cluster<C> {
         self.want_learner(0, id);
     }
 
-    /// Tells the operator to remove a member. Its node runs until it no longer votes in the first group.
+    /// Tells the simulated operator to remove a member. The member's node runs until it no longer votes in
+    /// the first group.
     pub fn remove_member(&mut self, id: u64) {
         self.operators[0].wanted.push(MemberChange::Remove { id, strict: false });
     }

@@ -140,8 +140,9 @@ impl<C: Consensus> Cluster<C> {
         changes.into_iter().for_each(|change| self.propose(0, group, &Command::Auth(Box::new(change))));
     }
 
-    /// Returns true if every keyspace has replicas on exactly the members that the directory names, none of
-    /// them is repairing its log, all follow the same leader, and no further move is planned.
+    /// Returns true if every keyspace has settled: its replicas are on exactly the members that the directory
+    /// names, no replica is repairing its log, all replicas follow the same leader, and no further move is
+    /// planned.
     pub(super) fn are_keyspaces_settled(&self) -> bool {
         let (env, members) = (&self.base.env, self.members_table(0));
         let is_complete = |listed: &DirectoryEntry| {

@@ -34,8 +34,8 @@ use crate::settings::options::Options;
 use crate::story::trace::{Trace, log};
 use writer::Writer;
 
-/// The world acts in rounds of half an election timeout. It waits `SETTLE_ROUNDS` before a probe, and the
-/// probe lasts `PROBE_ROUNDS`.
+/// The world acts at intervals of half an election timeout, here called rounds. It waits `SETTLE_ROUNDS`
+/// before a probe (a test of which groups accept writes), and the probe lasts `PROBE_ROUNDS`.
 const SETTLE_ROUNDS: u64 = 20;
 const PROBE_ROUNDS: u64 = 10;
 
@@ -52,13 +52,13 @@ pub struct OperationsWorld<C: Consensus> {
     writer: Writer,
     random: Random,
     /// The number of steps taken. The random steps are followed by two more: the first starts all members,
-    /// and the second runs the recovery from the lost members.
+    /// and the second recovers the cluster from the loss of members.
     steps: usize,
     next: Next,
     wait_rounds: u64,
-    /// The groups that served at the last probe. The set is cleared when a member fails.
+    /// The groups that accepted writes at the last probe. The set is cleared when a member fails.
     must_serve: BTreeSet<GroupId>,
-    /// The groups that the status reported as serving when the probe began.
+    /// The groups that the status reported as accepting writes when the probe (the test of that claim) began.
     said_to_serve: BTreeSet<GroupId>,
     /// The groups that had a replica on a lost disk. `given_up` has the groups that a recovery plan has
     /// declared lost.

@@ -1,9 +1,11 @@
-//! The operator of a group: changes the membership, transfers the leadership, replaces lost members.
+//! The simulated operator of a group, who changes the membership, transfers the leadership, and replaces lost
+//! members.
 //!
-//! It reads the members table of the most advanced node, as an operator would by asking the cluster. It
-//! proposes every change it wants as a command, again and again until the table shows it. A new node joins
-//! with an empty disk as a learner and is promoted once it has caught up. A lost node is replaced by a new
-//! one with a new id. Removed nodes keep running for a while, as they do in practice.
+//! The operator reads the members table of the node that has applied the most entries, as a person would by
+//! asking the cluster. It proposes each desired change as a command, again and again until the table shows
+//! the change. A new node joins with an empty disk as a learner and is promoted once it has caught up. A lost
+//! node is replaced by a new node with a new id. Removed nodes keep running for a while, as they do in
+//! practice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -173,7 +175,7 @@ impl<C: Consensus> Cluster<C> {
             }
         }
         // Rotate the list, so that each change comes first in turn. If a node accepts one proposal at a time,
-        // only the first change gets through, and it may depend on a later one.
+        // only the first change gets through, and that change may depend on a later change in the list.
         let count = self.operators[group].wanted.len();
         self.operators[group].wanted.rotate_left(count.min(1));
         self.update_endpoints(group, &members);
@@ -232,8 +234,8 @@ impl<C: Consensus> Cluster<C> {
         }
     }
 
-    /// Replaces the old voters by the new nodes once all of these have caught up. It may then schedule a
-    /// partition that separates the nodes that know the new membership from those that do not.
+    /// Replaces the old voters by the new nodes, once all new nodes have caught up. This function may then
+    /// schedule a network partition between the nodes that know the new membership and those that do not.
     fn complete_exchange(&mut self, group: usize, members: &Members) {
         let Some((new, old)) = &self.operators[group].exchange else { return };
         let ready = |id: &NodeId| members.get(id.0).is_some() && self.applied_index(*id) > 0;
@@ -259,8 +261,8 @@ impl<C: Consensus> Cluster<C> {
         }
     }
 
-    /// Updates the nodes that clients connect to. Also clears the damage mark of each lost node whose
-    /// replacement has become a voter.
+    /// Updates the list of nodes that clients connect to. Also removes a lost node from `env.damaged` once
+    /// its replacement has become a voter.
     fn update_endpoints(&mut self, group: usize, members: &Members) {
         let endpoints = members.iter().map(|member| place_of(NodeId(member.id)));
         let endpoints: Vec<usize> = endpoints.filter(|at| *at < self.base.nodes.len()).collect();
@@ -283,7 +285,7 @@ impl<C: Consensus> Cluster<C> {
     }
 }
 
-/// The operator's actions that the nemesis triggers.
+/// The operator's actions that are triggered by the nemesis, the simulator's fault injector.
 impl<C: Consensus> Cluster<C> {
     pub(super) fn change_membership(&mut self, node: usize, random: &mut Random) {
         let group = self.base.env.group_of(node);

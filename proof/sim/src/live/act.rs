@@ -2,10 +2,11 @@
 
 const LONGEST_PAUSE_US: u64 = 3_600_000_000;
 
-/// The largest amount of a transfer, so that no sum of balances can overflow.
+/// The largest amount of money in one transfer. The limit ensures that no sum of balances can overflow.
 const MOST_MONEY: i64 = 1_000_000_000;
 
-/// An action of a visitor. Nodes and sites are numbered from 1.
+/// An action that a visitor of the lab's web page performs on the simulated world. Nodes and sites are
+/// numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act {
     /// Kills the process; with `power`, unsynced writes are lost or torn.
@@ -84,7 +85,7 @@ impl Act {
         })
     }
 
-    /// Returns the numbers of the nodes or sites that the act refers to.
+    /// Returns the numbers of the nodes or sites that this action refers to.
     pub(super) fn places(&self) -> Vec<usize> {
         match self {
             Act::Crash { node, .. }

@@ -1,4 +1,4 @@
-//! The state of a node, as it is shown to a visitor.
+//! The state of a node, as it is shown to the viewer of a live simulation.
 //!
 //! | node | fields of its event `state` |
 //! |---|---|
@@ -27,10 +27,10 @@ use crate::node::ledger::data::account;
 use crate::story::event::role_name;
 use crate::story::json::{Object, array};
 
-/// The number of entries shown from the end of a log.
+/// The number of entries at the end of a log that are displayed.
 const SHOWN: u64 = 24;
 
-/// A node that can be shown.
+/// A node whose state can be displayed during a live simulation.
 pub trait Shown: SimNode {
     /// Returns a number that changes whenever the node's state changes, or `None` while the node is down.
     fn state(&self) -> Option<u64>;
@@ -38,8 +38,8 @@ pub trait Shown: SimNode {
     /// Returns the ticks until the node campaigns, if it is waiting for a leader.
     fn ticks_left(&self) -> Option<u64>;
 
-    /// Writes the node's state to `line`. Log entries that are in `shown` were sent before and are left out;
-    /// `shown` is then updated to the current entries.
+    /// Writes the node's state to `line`. `shown` lists the log entries that the viewer already has; they are
+    /// left out. Afterwards `shown` lists the current entries.
     fn describe(&self, shown: &mut Vec<LogId>, line: &mut Object);
 
     /// Starts the node, if it is down.

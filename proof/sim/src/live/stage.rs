@@ -1,4 +1,5 @@
-//! A world on which a visitor (the user of the lab in the browser) acts, generic over the kind of node.
+//! A world that a *visitor* can act on. The visitor is the user of the lab in the browser. The code is
+//! generic over the kind of node.
 
 use quorate_protocol::LogId;
 
@@ -13,7 +14,7 @@ use crate::story::json::Object;
 use crate::story::record::Recorder;
 use crate::story::trace::record;
 
-/// The client number of the visitor who acts on the world.
+/// The client number of the visitor: the user who acts on the world from the browser.
 pub const VISITOR: usize = 1000;
 
 /// The downtime of a crashed node: in effect, it stays down until the visitor starts it.
@@ -35,7 +36,7 @@ struct Seen {
     log: Vec<LogId>,
 }
 
-/// See the [module](self).
+/// A simulated world with which a user interacts. See the [module](self).
 pub struct Stage<W> {
     world: W,
     seen: Vec<Seen>,

@@ -1,4 +1,4 @@
-//! The requests that a visitor can make in each kind of world.
+//! The requests that a visitor (the user in the browser) can make in each kind of world.
 //!
 //! Two kinds of request appear only in the traces of interactive worlds: `Transfer`, with the fields `txn`,
 //! `from`, `to` and `amount`, and `LookUp`, with the field `key`.
@@ -26,13 +26,14 @@ use crate::verdict::commit::txn_of;
 use crate::world::commit::CommitWorld;
 use crate::world::consensus::ConsensusWorld;
 
-/// The time that a visitor's request takes to reach a node.
+/// The time that a request takes to reach a node. Requests come from the *visitor*: the user who controls the
+/// simulation from the browser.
 const REQUEST_US: u64 = 100;
 
-/// A world whose nodes can be shown.
+/// A world that can be shown in the browser, and that takes requests from the user there.
 pub trait Visitable: World<Node: Shown> {
-    /// Sends the visitor's request with this sequence number. Returns false if this world does not support
-    /// the request.
+    /// Sends a request of the browser's user, with the sequence number `number`. Returns false if this world
+    /// does not support the request.
     fn request(&mut self, act: &Act, number: u64) -> bool;
 }
 

@@ -52,7 +52,7 @@ pub struct Size {
     pub nodes: usize,
     /// The number of fault classes.
     pub classes: usize,
-    /// The number of actions of the nemesis.
+    /// The number of actions of the nemesis (the fault injector).
     pub actions: usize,
     pub clients: usize,
     pub watchers: usize,
@@ -84,8 +84,8 @@ pub struct Shrunk {
     pub runs: u64,
 }
 
-/// Every simplification is tried with at least this many rolls: runs that have the same settings but
-/// different random choices.
+/// Every simplification is tried with at least this many *rolls*. Rolls are runs that have the same settings
+/// but different random choices.
 const MIN_ROLLS: u64 = 12;
 
 /// The budget of events for one simplification is the total budget divided by this number. A simplification
@@ -96,7 +96,8 @@ const SHARES: u64 = 150;
 const BATCH: u64 = 4;
 
 /// Searches for a smaller run that fails like this one. `progress` receives the number of runs so far and the
-/// size of the smallest run that fails. The `actions` of that size are not up to date until the search ends.
+/// size of the smallest failing run. The field `actions` of that `Size` is not up to date until the search
+/// ends.
 pub fn shrink(failure: &Failure, effort: Effort, progress: &mut dyn FnMut(u64, &Size)) -> Shrunk {
     let began = Instant::now();
     let before = measure(failure);
@@ -163,8 +164,9 @@ impl Search<'_> {
         self.spent >= self.effort.events || self.until.is_some_and(|until| Instant::now() >= until)
     }
 
-    /// Runs the candidates, each for at most `max` events. Of those that violate the same property, keeps the
-    /// one with the fewest events as the best run. Returns false if there is none.
+    /// Runs the candidates, each for at most `max` events. Among those that violate the same property as the
+    /// original run, the one with the fewest events becomes the best run. Returns false if no candidate
+    /// violates that property.
     fn try_all(&mut self, mut candidates: Vec<Options>, max: u64) -> bool {
         if self.is_exhausted() {
             return false;
@@ -219,7 +221,7 @@ impl Search<'_> {
         options
     }
 
-    /// Step 3: tries fewer nodes, fewer fault classes and a smaller load.
+    /// Step 3 of shrinking: tries fewer nodes, fewer fault classes and a smaller load.
     fn simplify(&mut self) {
         loop {
             let before = self.best.options.clone();
@@ -270,8 +272,8 @@ impl Search<'_> {
         }
     }
 
-    /// Sets the numeric setting `name` to the first of these values that is below the current one and with
-    /// which the run still fails.
+    /// Tries these values in order for the numeric setting `name`, skipping those that are not below its
+    /// current value. Keeps the first value with which the run still fails.
     fn lower(&mut self, name: &'static str, values: &[u64]) {
         let Some(knob) = knobs::named(name) else { return };
         let present = (knob.get)(&self.best.options.swarm());
@@ -283,7 +285,7 @@ impl Search<'_> {
         }
     }
 
-    /// Step 1: shortens the fault phase.
+    /// Step 1 of shrinking: shortens the phase in which faults are injected.
     fn end_faults_earlier(&mut self) {
         if self.best.at_us < self.best.options.swarm().chaos_us {
             return;
@@ -291,7 +293,8 @@ impl Search<'_> {
         self.lower("chaos_us", &[200_000, 500_000, 1_000_000, 2_000_000, 4_000_000, 8_000_000]);
     }
 
-    /// Step 2: tries other random choices until these runs have used up a budget of `events` events.
+    /// Step 2 of shrinking: tries runs with other random choices, until they have used up a budget of
+    /// `events` events.
     fn reroll(&mut self, events: u64) {
         let last = self.spent + events;
         let mut next = self.best.options.plan.roll + 1;
@@ -304,7 +307,7 @@ impl Search<'_> {
         }
     }
 
-    /// Step 5: leaves out actions of the nemesis.
+    /// Step 5 of shrinking: leaves out actions of the nemesis (the fault injector).
     fn remove_actions(&mut self) {
         let mut actions: Vec<ActionId> = actions_of(&self.best.options).into_iter().collect();
         if actions.is_empty() {
@@ -346,7 +349,7 @@ const SIMPLER: &[(&str, &[u64])] = &[
     ("load.participants", &[2, 3]),
 ];
 
-/// Returns the actions of the nemesis in a run.
+/// Returns the ids of the actions that the nemesis (the fault injector) takes in a run.
 fn actions_of(options: &Options) -> BTreeSet<ActionId> {
     let mut actions = BTreeSet::new();
     let mut collect = |entry: &TraceEntry| {

@@ -1,5 +1,5 @@
-//! Tests of the world of Chord: correct code violates no property, the same seed gives the same run, and
-//! every planted bug is found within a thousand seeds.
+//! Tests of the simulated Chord ring: correct code violates no property, the same seed gives the same run,
+//! and every planted bug is found within a thousand seeds.
 
 use quorate_sim::{Effort, Failure, Fault, Options, Plant, Protocol, TraceEntry, explore, run, shrink};
 

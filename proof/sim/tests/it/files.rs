@@ -1,5 +1,5 @@
-//! Tests of the world of files: correct code violates no property, the same seed gives the same run, and
-//! every planted bug is found within a thousand seeds.
+//! Tests of the simulated object store (the world of files): correct code violates no property, the same seed
+//! gives the same run, and every planted bug is found within a thousand seeds.
 
 use std::collections::BTreeSet;
 
@@ -107,8 +107,8 @@ fn planted(seed: u64, plant: Plant) -> Options {
             options.nodes = Some(3);
             options.plan.allow("none").expect("a list of faults");
             // Retain many log entries, so that followers need no snapshots under this load. A replica that
-            // installs a snapshot never learns the outcome of the commands in it. Its requests would fail,
-            // which would violate the property Available.
+            // installs a snapshot never learns the outcome of the commands that the snapshot covers. Its
+            // requests would fail, which would violate the property `Available`.
             "files.has_lifecycle=1,files.has_versions=1,files.expiry_ms=100,files.buckets=1,\
              load.clients=10,chaos_us=2000000,timing.network_max_us=15000,retain_entries=1000"
         }
@@ -153,9 +153,9 @@ fn the_settings_of_rare_races_violate_nothing_without_the_bugs() {
     }
 }
 
-/// Volumes move away from members and back, and move twice during one upload. A member must not report a
-/// volume as complete because of the blocks that it had before the volume moved away. And a block must be
-/// sent again after each move.
+/// Volumes move away from members and back, and move twice during one upload. When a volume returns to a
+/// member, the blocks left from before the move must not make the member report the volume as complete. Also,
+/// an upload must send its block again after each move.
 #[test]
 fn overlapping_moves_lose_no_block_and_fail_no_upload() {
     let mut options = Options { nodes: Some(6), ..options(0) };

@@ -1,5 +1,5 @@
-//! Worlds with keyspaces: several groups on each node, which are created, move, become quiescent and are
-//! deleted.
+//! Tests of worlds with keyspaces. Each node has several groups, which are created, moved, left to become
+//! quiescent, and deleted.
 
 use quorate_sim::{Options, Plan, Protocol, explore, run};
 
@@ -39,8 +39,8 @@ fn seeds_that_found_bugs_pass() {
         (Protocol::Raft, 0),
         // A node whose directory was behind removed a replica that had become a voter again.
         (Protocol::Raft, 5),
-        // The preferred leader restarted and campaigned at once. That broke its promise to the current
-        // leader, whose read lease relied on the promise.
+        // The preferred leader restarted and campaigned at once, although it had promised the current leader
+        // to oppose any election for a while. The current leader's read lease relied on that promise.
         (Protocol::Paxos, 3455),
         (Protocol::Paxos, 5422),
         // A delayed report that a move was complete was mistaken for the report of a later move to the same
@@ -51,9 +51,10 @@ fn seeds_that_found_bugs_pass() {
         // A follower's acknowledgement of NEWLEADER was lost, and the leader did not repeat NEWLEADER as long
         // as the follower acknowledged proposals. See `protocols/zab/tests/scripts/lost_ack_leader.txt`.
         (Protocol::Zab, 4984),
-        // The recovery check waited for a leader of a keyspace that was deleted during the last failover.
+        // The simulator's check that the cluster recovers kept waiting for a keyspace to get a leader. But
+        // the keyspace had been deleted during the last failover.
         (Protocol::Paxos, 9456),
-        // The operator let a removed node keep running.
+        // The simulated operator left a node running after it had been removed from the cluster.
         (Protocol::Paxos, 262),
         (Protocol::Paxos, 594),
     ];

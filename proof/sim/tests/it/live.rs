@@ -6,7 +6,7 @@ fn options(protocol: Protocol, seed: u64) -> Options {
     Options { protocol, seed, ..Options::default() }
 }
 
-/// Runs for a virtual second, in steps of this length.
+/// Simulates one virtual second, in steps of `step_us`.
 fn in_steps(options: &Options, step_us: usize) -> ((u64, u64), Vec<u8>) {
     let mut live = Live::new(options);
     for time in (0..1_000_000).step_by(step_us) {

@@ -1,4 +1,4 @@
-//! The world of operations: an operator's random commands, and recoveries from lost disks.
+//! Tests the simulated world in which an operator issues random commands and recovers from lost disks.
 
 use quorate_sim::{Options, Plan, Protocol, explore, run};
 

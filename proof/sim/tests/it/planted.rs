@@ -33,8 +33,8 @@ const LOGS: &[&str] = &[
     "Acknowledged",
 ];
 
-/// The properties violated by a leader that lacks committed entries. Liveness is among them because followers
-/// that know these entries to be committed reject such a leader for ever.
+/// The properties that are violated if a leader lacks committed entries. Liveness is among them: a follower
+/// that knows these entries are committed rejects such a leader for ever.
 const HISTORIES: &[&str] =
     &["LeaderCompleteness", "CoreInvariant", "CommittedStable", "ChosenStays", "Acknowledged", "Liveness"];
 
@@ -66,8 +66,8 @@ const QUESTIONS: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,
                          timing.tail_us=50000,load.think_us=3000,load.read_percent=85,load.clients=8,\
                          faults.crash-after-read-index=80,faults.crash=20,faults.every_us=300000,timing.fifo=0";
 
-/// Settings for three nodes whose promises are in flight most of the time: disks are slow, power fails often,
-/// and every new leader is attacked or cut off.
+/// Settings for three nodes that nearly always have a promise in flight. Disks are slow, power fails often,
+/// and new leaders are crashed, paused or cut off.
 const PROMISES: &str = "chaos_us=8000000,tick_us=10000,load.patience_us=300000,timing.network_max_us=1000,\
                         timing.tail_us=50000,load.clients=2,load.read_percent=10,load.think_us=3000,\
                         load.watchers=0,faults.power=100,faults.partition=100,faults.isolate=0,\

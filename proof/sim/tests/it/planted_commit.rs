@@ -25,8 +25,8 @@ const STORM: &str = "chaos_us=8000000,tick_us=10000,load.think_us=5000,load.pati
 const CROWD: &str = "chaos_us=8000000,tick_us=10000,load.think_us=1000,load.clients=12,load.keys=2,load.read_percent=50,\
      load.patience_us=300000,timing.network_max_us=5000,timing.tail_us=50000";
 
-/// Runs `seeds` seeds, starting at `from`. Returns the failure of the lowest one that violates one of these
-/// properties.
+/// Runs `seeds` seeds, starting at `from`. Returns the failure of the lowest seed that violates one of
+/// `properties`.
 fn first(options: &Options, properties: &[&str], from: u64, seeds: u64) -> Option<Failure> {
     let mut failures: Vec<Failure> = Vec::new();
     explore(from..from + seeds, 2, options.clone(), |report| {
@@ -44,7 +44,7 @@ fn options(protocol: Protocol, plant: Option<Plant>, sites: Sites, set: &str) ->
     Options { protocol, plant, plan, sites: Some(sites), nodes: Some(4), ..Options::default() }
 }
 
-/// Asserts that some seed makes the planted bug violate one of `properties`. The seeds that start at `near`
+/// Asserts that some seed makes the planted bug violate one of `properties`. A few seeds from `near` upwards
 /// are tried first.
 fn find(protocol: Protocol, plant: Plant, sites: Sites, properties: &[&str], near: u64, set: &str) {
     assert!(plant.protocols().contains(&protocol), "{} is not a bug of {}", plant.name(), protocol.name());

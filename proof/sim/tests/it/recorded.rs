@@ -1,4 +1,4 @@
-//! Trace files have the documented format. They are read with an independent JSON parser.
+//! Tests that trace files have the documented format, by reading them with an independent JSON parser.
 
 use std::collections::{BTreeMap, BTreeSet};
 

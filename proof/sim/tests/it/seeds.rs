@@ -14,7 +14,7 @@ fn no_property_is_violated_and_every_fault_occurs() {
     });
     assert!(failures.is_empty(), "{}", failures[0]);
     assert_eq!(stats.runs, SEEDS);
-    // The classes of the group `files` occur only in the world of files, which has its own test.
+    // The fault classes in `Group::Files` occur only in the simulated object store, which has its own test.
     let classes = FaultClass::ALL.iter().filter(|class| class.group() != Group::Files);
     for fault in classes.flat_map(|class| class.counters()) {
         assert!(stats.faults[*fault as usize] > 0, "no run had {}", fault.name());
@@ -71,8 +71,8 @@ fn seeds_that_found_bugs_pass() {
         (Protocol::Paxos, 601_814),
         // A log that was recovering lost entries was truncated, and then no longer reported the loss.
         (Protocol::Zab, 612_639),
-        // Nodes accepted one proposal at a time, and the operator always began with a change that depended on
-        // another one, so neither was made.
+        // Nodes accepted only one proposal at a time. The simulated operator always proposed first a change
+        // that depended on a second change, so neither was ever made.
         (Protocol::Raft, 710_817),
         // Chunks of two snapshots were combined, because the first snapshots of two incarnations of a node
         // had the same number.

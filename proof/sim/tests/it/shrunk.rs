@@ -4,7 +4,7 @@ use quorate_sim::{
     ActionId, Effort, Failure, Options, Plan, Plant, TraceEntry, TraceEvent, explore, run, shrink,
 };
 
-/// Returns the first run in which a bug violates this property.
+/// Returns the failure of the first run in which the planted bug violates this property.
 fn failed(plant: Plant, property: &str) -> Failure {
     let mut failures: Vec<Failure> = Vec::new();
     explore(0..1_000, 2, Options { plant: Some(plant), ..Options::default() }, |report| {
@@ -17,7 +17,7 @@ fn failed(plant: Plant, property: &str) -> Failure {
     failures.into_iter().next().expect("the bug is found")
 }
 
-/// Parses a printed command.
+/// Parses a simulator command line, as it is printed to repeat a failed run.
 fn parse(command: &str) -> Options {
     let words = command.strip_prefix("cargo lab sim").expect("the simulator");
     let words: Vec<&str> = words.split_ascii_whitespace().collect();
@@ -81,7 +81,7 @@ fn the_result_does_not_depend_on_the_number_of_jobs() {
     assert_eq!(shrunk(1), shrunk(3));
 }
 
-/// Returns the periodic actions of the nemesis: time, id, class.
+/// Returns the time, id and fault class of each periodic action of the nemesis (the fault injector).
 fn actions(options: &Options) -> Vec<(u64, ActionId, &'static str)> {
     let mut actions = Vec::new();
     let mut collect = |entry: &TraceEntry| {

@@ -89,7 +89,7 @@ async fn connections_that_dawdle() {
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     // Open more connections than a peer listener keeps open. Each will slowly send the beginning of a frame
-    // (to the peer port) or of HTTP/2 (to the client port).
+    // (to the peer port) or of the HTTP/2 preface (to the client port).
     let mut idle: Vec<(TcpStream, &[u8])> = Vec::new();
     for _ in 0..300 {
         idle.push((connect(cluster.peer_port(leader)), FRAME));

@@ -34,7 +34,8 @@ fn blank(members: usize) -> Store {
     Store { cluster: Cluster::start(Store::setup(members, "raft")) }
 }
 
-/// Runs a backup into a folder in the cluster's home directory. Returns the folder, and the run as JSON.
+/// Makes a backup in a folder under the cluster's home directory. Returns the folder, and the command's JSON
+/// description of the backup.
 fn back_up(cluster: &Cluster) -> (PathBuf, Value) {
     let folder = cluster.home().join("backups");
     let run = json(&cluster.retry(&[0], &["backup", text(&folder), "-w", "json"], TIMEOUT));

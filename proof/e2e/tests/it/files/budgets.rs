@@ -1,5 +1,5 @@
-//! A member does not run out of resources, however many clients connect or buckets are requested. Also, a
-//! member that is told to stop first finishes its transfers.
+//! Tests that a member does not run out of resources, however many clients connect or buckets are requested.
+//! Also tests that a member finishes its transfers before it stops.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -61,7 +61,7 @@ fn head(line: &str, length: usize) -> String {
     format!("{line} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: {form}\r\nContent-Length: {length}\r\n\r\n")
 }
 
-/// Reads until the answer has this text.
+/// Reads from the socket until the answer contains `text`.
 fn expect(socket: &mut TcpStream, text: &str) {
     let (mut answer, mut piece) = (String::new(), [0; 1024]);
     while !answer.contains(text) {
@@ -122,7 +122,7 @@ fn strangers_cost_a_member_little_and_other_clients_nothing() {
     }
     let (before, large, openings) = (member.memory_bytes(), content("large", LARGE_BYTES), openings());
     let (mut open, mut peak) = (Vec::new(), 0);
-    // The last rounds open no new connections. They show how much memory the open connections keep using.
+    // The loop's last iterations open no new connections. They show how much memory the open ones keep using.
     for round in 0..scaled(3, 30) {
         let arriving = (open.len()..strangers).take(scaled(200, 100));
         open.extend(arriving.map(|at| send(cluster.s3_port(0), openings[at % openings.len()].as_bytes())));

@@ -9,8 +9,8 @@ use quorate_harness::s3::Request;
 
 use super::store::{BLOCK_BYTES, BUCKET, Store, content};
 
-/// How long the test pauses the member. This is longer than a member waits for a copy to finish before it
-/// begins its answer.
+/// How long the test pauses the member. It exceeds the time after which a member begins to answer an
+/// unfinished copy request.
 const PAUSE: Duration = Duration::from_millis(2_200);
 
 #[test]

@@ -9,8 +9,8 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use super::space::{RESERVE_BYTES, used_bytes};
 use super::store::{BUCKET, Store, content, scaled, small_blobs};
 
-/// Starts three members. The last has a full disk: less space is free than the reserve that a member leaves
-/// unused. The caller must drop the `Tmpfs` before the `Store`, so that it is unmounted before the
+/// Starts three members. The third has a full disk: its free space is below the reserve that a member always
+/// leaves unused. The caller must drop the `Tmpfs` before the `Store`, so that it is unmounted before the
 /// directories are removed.
 fn with_a_full_member() -> Option<(Store, Tmpfs)> {
     let mut cluster = Cluster::prepare(Store::setup(3, "raft").flag("--strict-reconfig-check=false"));

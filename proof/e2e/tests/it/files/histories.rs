@@ -50,7 +50,7 @@ struct History {
     /// The number of folders whose keys have been created so far.
     folders: Mutex<u64>,
     deleted: Mutex<BTreeSet<String>>,
-    /// The transactions, each with the ETags that it has listed, by key.
+    /// The recorded transactions. Each comes with the ETag of every key that it has listed.
     transactions: Mutex<Vec<(Transaction, BTreeMap<String, String>)>>,
     values_by_etag: Mutex<BTreeMap<String, u64>>,
 }
@@ -132,7 +132,8 @@ impl History {
         Ok(())
     }
 
-    /// Returns the current folder. The first client that needs a folder creates its keys.
+    /// Returns the current folder. When a new folder is due, the calling client first creates that folder's
+    /// keys.
     fn folder(&self, roaming: &mut Roaming) -> Folder {
         let mut folders = self.folders.lock().expect("a count");
         if self.requests.fetch_add(1, Ordering::SeqCst).is_multiple_of(FOLDER_REQUESTS) {
@@ -160,9 +161,9 @@ impl History {
         read.unwrap_or_else(|failure| assert!(failure.is_transient(), "{failure}"));
     }
 
-    /// Returns the history, in which each ETag of a listing has become a read of the corresponding value. If
-    /// no PUT or GET has returned an ETag, its value is unknown, and the read is left out. That is allowed
-    /// only for a key that had a write with an unknown outcome.
+    /// Returns the history, with each ETag in a listing converted to a read of the corresponding value. If a
+    /// listed ETag was never returned by a PUT or GET, its value is unknown, and the read is left out. That
+    /// is allowed only for a key that had a write with an unknown outcome.
     fn finish(self) -> Vec<Transaction> {
         let values = self.values_by_etag.into_inner().expect("a map");
         let recorded = self.transactions.into_inner().expect("a history");

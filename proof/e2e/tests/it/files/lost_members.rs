@@ -289,7 +289,8 @@ fn a_member_does_not_start_if_it_cannot_tell_whether_it_was_removed() {
     let mut cluster = Cluster::start(Store::setup(1, "raft"));
     cluster.await_write(&[0]);
     cluster.kill(0);
-    // The file `removed` records a removal. As a link to itself it is unreadable, even for the superuser.
+    // The file `removed` records that the member was removed from the cluster. Make it a symbolic link to
+    // itself, so that not even the superuser can read it.
     std::os::unix::fs::symlink("removed", cluster.data_dir(0).join("removed")).expect("a link");
     cluster.launch(0);
     cluster.member_mut(0).ends_with(1, &["cannot look for the record of a removal"]);

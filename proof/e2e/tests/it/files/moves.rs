@@ -17,7 +17,7 @@ quorate_harness::under_each_protocol!(a_new_member_gets_its_share_and_a_drained_
 /// The bucket that clients write to while members join or leave. Meanwhile they only read from [`BUCKET`].
 const BUSY: &str = "busy";
 
-/// Waits until no volume and no replica of a bucket moves, and no block is missing.
+/// Waits until all moves of volumes and bucket replicas have settled, and no block is missing.
 pub fn await_settled(store: &Store, at: usize) {
     let all_zero =
         |rows: &Value, field: &str| rows.as_array().expect("a list").iter().all(|row| row[field] == 0);

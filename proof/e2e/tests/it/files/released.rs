@@ -1,8 +1,8 @@
-//! Tests that all objects which release 0.3 has written are readable, and that members of that release can be
+//! Tests that all objects written by release 0.3 are readable, and that members of that release can be
 //! upgraded one by one while clients write.
 //!
-//! The tests need the folder `released-0.3`, next to the folder that `QUORATE_RELEASED` names. It contains
-//! that release's binary, the data directories that a killed `quorate dev` has left, and a description of
+//! The tests need the folder `released-0.3`, next to the folder named by `QUORATE_RELEASED`. `released-0.3`
+//! contains that release's binary, the data directories left by a killed `quorate dev`, and a description of
 //! their data (`content.json`).
 
 use std::path::{Path, PathBuf};
@@ -74,7 +74,7 @@ fn describe_version(client: &mut Client, bucket: &str, listed: &str) -> (String,
     (format!("{bucket}/{key} {version}"), described)
 }
 
-/// Describes everything that a member has in the object store, in the form of `content.json`.
+/// Describes the whole content of the object store, as one member serves it, in the format of `content.json`.
 fn describe(client: &mut Client) -> Map<String, Value> {
     let mut found = Map::new();
     for bucket in elements(&get(client, "/", &[]).text(), "Name") {
@@ -114,8 +114,8 @@ fn levels(table: &str) -> Vec<&str> {
     rows.filter_map(|row| row.split_whitespace().nth_back(1)).collect()
 }
 
-/// The cluster is started twice. The first start raises its level, so the second reads data that the current
-/// release has written at the new level.
+/// The cluster is started twice. The first start raises the cluster's level, so the second start reads data
+/// that the current release has written at the new level.
 #[test]
 fn the_data_of_release_0_3_open_whole() {
     let Some(release) = release() else { return };
@@ -145,7 +145,8 @@ fn the_data_of_release_0_3_open_whole() {
 }
 
 /// Writes and reads objects of all sizes, and returns them. Meanwhile it changes one key of another bucket,
-/// whose versioning it enables and suspends in turn. That key gets both numbered and null versions.
+/// and alternately enables and suspends that bucket's versioning. So that key gets both versions with ids and
+/// S3's `null` versions.
 fn load(writer: usize, mut roaming: Roaming, rounds: &AtomicUsize, is_enough: &AtomicBool) -> Objects {
     let mut objects = Objects::new();
     for round in (0..).take_while(|_| !is_enough.load(Ordering::SeqCst)) {

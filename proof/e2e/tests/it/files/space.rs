@@ -1,4 +1,4 @@
-//! Space is reclaimed, and a full disk stops nothing but uploads.
+//! Tests that the space of deleted data is reclaimed, and that a full disk stops only uploads.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

@@ -213,7 +213,8 @@ impl Store {
                 scope.spawn(move || work(number, roaming, is_enough))
             };
             let workers: Vec<_> = (0..threads).map(spawn).collect();
-            // Waits at least `least_ms`, and until more requests succeed. Returns false if all threads ended.
+            // Waits for `least_ms` or longer, until more requests succeed. Returns false if all threads have
+            // ended.
             let let_work = |least_ms: u64| {
                 let (end, before) =
                     (Instant::now() + Duration::from_millis(least_ms), successes.load(Ordering::SeqCst));

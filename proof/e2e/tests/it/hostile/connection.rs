@@ -26,7 +26,7 @@ const MAX_FRAME: usize = 16 << 10;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The outcome of a stream, including the case that it has not ended.
+/// How a stream has ended, or `Silence` if it has not ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamEnd {
     Answered,

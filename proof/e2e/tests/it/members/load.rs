@@ -1,4 +1,4 @@
-//! A light load while members come and go.
+//! A light load of puts that runs while members join and leave the cluster.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

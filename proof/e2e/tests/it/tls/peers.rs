@@ -91,8 +91,8 @@ fn members_make_certificates_themselves() {
     assert!(greet(cluster.peer_port(0), careless) > 0, "a peer port does not speak TLS");
 }
 
-/// A member that relays a call, because it has no replica of the keyspace, passes on the user that the
-/// caller's certificate names. It does not trust an identity that the caller merely claims.
+/// A member without a replica of the keyspace relays the call, along with the user name from the caller's
+/// certificate. The member does not trust an identity that the caller merely claims.
 #[test]
 fn a_certificate_names_the_user_of_a_keyspace_that_another_member_has() {
     certificates_name_users(&["--keyspace", "t"], &["--keyspace", "t"]);
@@ -104,7 +104,7 @@ fn a_certificate_names_the_clusters_user_in_a_closed_keyspace() {
 }
 
 /// Checks that a client's certificate identifies its user. `adding` has extra flags for the commands that add
-/// the users, and `enabling` has those for `auth enable`.
+/// the users. `enabling` has extra flags for `auth enable`.
 fn certificates_name_users(adding: &[&str], enabling: &[&str]) {
     let office = Office::new();
     office.server();

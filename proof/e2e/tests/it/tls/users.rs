@@ -102,8 +102,8 @@ async fn post(port: u16, settings: ClientSettings, token: &str) -> String {
     .await
 }
 
-/// Turns authentication on at a member, and checks its answers against [`ANSWERS`]. `names_users` is true if
-/// the member takes a certificate's common name as the user.
+/// Turns authentication on at a member, and checks the member's answers against [`ANSWERS`]. `names_users` is
+/// true if the member takes a certificate's common name as the user name.
 async fn check(office: &Office, port: u16, names_users: bool, is_genuine: bool, who: &str) {
     let alice = office.trusting(Some(&office.client("alice")));
     let first = raw::Raw::new(channel(port, alice.clone()).await.expect("a connection"));

@@ -1,5 +1,5 @@
-//! The *ledger*: the kind of group that holds the state of a site of atomic commit. Unlike a keyspace it can
-//! be read as of a timestamp, so it lets the simulator check every rule of `quorate-commit`.
+//! The *ledger*: the kind of group that holds the state of a site of atomic commit. Unlike a keyspace, a
+//! ledger can be read as of a timestamp, which lets the simulator check every rule of `quorate-commit`.
 
 use bytes::Bytes;
 use quorate_commit::{Effect, Event, Record, Resource};
@@ -13,12 +13,12 @@ use super::data::{BALANCE, Data, account};
 use crate::plant::CommitRules;
 
 pub struct LedgerState {
-    /// The store that holds the members table and the level.
+    /// The key-value store that holds the list of members and the cluster's level.
     store: State<MemoryStorage>,
     pub site: quorate_commit::State<Data>,
 }
 
-/// Adds the account of a new site to the initial state of its group.
+/// Adds a site's bank account, with its opening balance, to the initial state of the site's group.
 pub fn with_account(storage: MemoryStorage, site: usize) -> MemoryStorage {
     let site = quorate_commit::State::new(Data::with_accounts([account(site)].into_iter(), BALANCE));
     let mut state = LedgerState { store: State::restore(storage), site };

@@ -1,5 +1,5 @@
-//! The fuzzer's cases that write to a copy of a log. One writes to many groups, one writes to a dense and a
-//! sparse log, and one writes until the disk is full.
+//! The fuzzer's cases that write to a copy of a log. One writes to many groups, one writes to a dense log and
+//! a sparse log (which may have holes), and one writes until the disk is full.
 
 use std::collections::BTreeMap;
 
@@ -58,8 +58,8 @@ impl LogCopy<'_> {
         }
     }
 
-    /// Makes every kind of write to a dense and a sparse log, including writes that must be refused, then
-    /// often damages a frame.
+    /// Makes every kind of write to a dense log and a sparse log (which may have holes), including writes
+    /// that must be refused. In many cases it then damages a frame.
     pub(super) fn write_both_kinds(
         &self,
         copy: &MemoryDisk,

@@ -51,7 +51,8 @@ impl<C: Consensus> OperationsWorld<C> {
         }
     }
 
-    /// Takes the next step. Returns true if another may follow without a probe in between.
+    /// Takes the next step. Returns true if another step may follow without a probe (a test of which groups
+    /// accept writes) in between.
     pub(super) fn step(&mut self) -> bool {
         let survey = self.survey();
         let operations = self.cluster.base.env.swarm.operations;
@@ -64,7 +65,8 @@ impl<C: Consensus> OperationsWorld<C> {
             roll => {
                 let member = one_of(&mut self.random, &voters);
                 self.draw_step(roll, member, &survey);
-                // Always probe after a removal (roll 7 or 8): the removed member is not stopped before that.
+                // Always probe after a removal (roll 7 or 8), because the removed member keeps running until
+                // the probe.
                 return !(7..9).contains(&roll) && self.steps < operations && self.random.percent(35);
             }
         }

@@ -44,15 +44,15 @@ impl Writer {
         }
     }
 
-    /// Forgets those writes to `group` that none of its running replicas has, since a rebuild cannot bring
-    /// them back.
+    /// Forgets the writes to `group` that are on none of its running replicas. Rebuilding the group from
+    /// these survivors cannot bring such writes back.
     pub fn keep_surviving<C: Consensus>(&mut self, cluster: &Cluster<C>, group: GroupId) {
         self.acknowledged.entry(group).or_default().retain(|key| any_has(cluster, group, key));
     }
 
-    /// Returns an acknowledged write that one of these groups lacks. Only the replica with the highest
-    /// applied index is examined. After a rebuild that is the rebuilt replica, so other replicas that still
-    /// have their old state cannot hide a loss.
+    /// Returns an acknowledged write that one of these groups lacks. In each group, only the replica with the
+    /// highest applied index is examined. If the group was rebuilt from survivors, that is the rebuilt
+    /// replica. So other replicas that still have their old state cannot hide a loss.
     pub fn first_missing<C: Consensus>(
         &self,
         cluster: &Cluster<C>,

@@ -123,7 +123,7 @@ fn fill_buckets(cluster: &Secure) {
     send(s3, Request::new("PUT", "/rich").query("policy", "").body(policy.as_bytes()));
 }
 
-/// Returns all that clients can see of a bucket's versions.
+/// Describes everything that clients can see of a bucket's versions.
 fn describe_versions(s3: &mut Client, bucket: &str) -> Vec<String> {
     let listing = send(s3, Request::new("GET", &format!("/{bucket}")).query("versions", ""));
     let mut lines = Vec::new();
@@ -140,7 +140,7 @@ fn describe_versions(s3: &mut Client, bucket: &str) -> Vec<String> {
     lines
 }
 
-/// Returns all that clients can see of a cluster, apart from the bucket `busy`.
+/// Describes everything that clients can see of a cluster, apart from the bucket `busy`.
 fn describe(cluster: &Secure) -> Vec<String> {
     let mut lines =
         vec![cluster.ok(&["replicas", ROOT]), cluster.ok(&["files", "key", "list", "-w=json", ROOT])];
