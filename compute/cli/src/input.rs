@@ -40,8 +40,8 @@ pub fn pairs(cx: &Context, input: &str) -> Option<Dataset<(Text, Text)>> {
     Some(keys(cx, prefix, revision.parse().ok()?))
 }
 
-/// Returns the lines of an input, each with the path of its file. For keys of the store, a line is the key, a
-/// tab and the value, and the path is empty.
+/// Returns the lines of an input, each with the path of its file. If the input is the store's keys, each line
+/// consists of a key, a tab and the value, and the path is empty.
 #[track_caller]
 pub fn lines(cx: &Context, input: &str) -> Dataset<(Text, Text)> {
     match pairs(cx, input) {

@@ -73,7 +73,7 @@ impl Format {
 }
 
 /// Makes column names unique, because a join can return two columns with the same name. A repeated name gets
-/// the suffix `_2`, `_3` and so on, as it would in the header of a CSV file that is read.
+/// the suffix `_2`, `_3` and so on. The CSV reader treats repeated names in a header in the same way.
 fn with_unique_names(schema: &SchemaRef) -> SchemaRef {
     let mut fields: Vec<FieldRef> = vec![];
     for field in schema.fields() {
@@ -106,7 +106,7 @@ pub fn print(cx: &Context, query: &str, format: Format) -> Result<(), Error> {
     }
 }
 
-/// Calls a function with the values of each row as text.
+/// Calls `each` once for every row, with the row's values formatted as text.
 fn for_each_row(
     rows: &RecordBatch,
     mut each: impl FnMut(&mut dyn Iterator<Item = String>) -> io::Result<()>,

@@ -152,7 +152,8 @@ fn prompt(cx: &Context, format: Format) -> Result<(), quorate_cluster::Error> {
     }
 }
 
-/// Builds the answer as a job's output: lines with tabs between the columns, unless the query has a format.
+/// Builds a job's output from the query's result. Unless the query has a `format`, the output is lines with
+/// tabs between the columns.
 pub fn output(cx: &Context, query: &Query) -> Result<Built, Error> {
     query.register(cx)?;
     let text = query.query.as_deref().ok_or_else(|| Error::Engine("a job needs a query".into()))?;

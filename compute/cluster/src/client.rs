@@ -32,9 +32,9 @@ pub async fn submit(store: &Client, secret: &Secret, request: Request) -> Result
     let output = absolute(&output)?;
     let state = State::Queued;
     let record = Record { name, parameters, output, keys, partitions, build: build()?, attempts: 0, state };
-    // A signature covers the revision at which the key is created, which is not known yet. So, with a secret,
-    // the key is first created with a cancelled record, which no scheduler runs, and then gets the signed
-    // one.
+    // A signature covers the revision at which the key is created, which is not known yet. So if there is a
+    // secret, the key is first created with a cancelled record, which no scheduler runs. The signed record
+    // then replaces it.
     let reserved = Record { state: State::Cancelled, ..record.clone() };
     let value = serde_json::to_vec(if secret.is_set() { &reserved } else { &record })?;
     for number in 1.. {
@@ -91,10 +91,10 @@ pub fn decode(value: &[u8]) -> Result<Record, Error> {
     serde_json::from_slice(value).map_err(|error| Error::new(format!("the store has no job there: {error}")))
 }
 
-/// Shows a job's progress until it ends. Ctrl-C cancels it.
+/// Shows a job's progress until the job ends. Ctrl-C cancels the job.
 ///
 /// # Errors
-/// The job failed or was cancelled.
+/// Fails if the job fails or is cancelled.
 pub async fn wait(store: &Client, secret: &Secret, id: &str) -> Result<Record, Error> {
     let mut jobs = follow(store, JOBS).await?;
     let progress = follow(store, PROGRESS).await?;

@@ -1,6 +1,6 @@
 //! Serializes plans. A stage contains closures, which cannot be sent to another process. So a stage is
-//! encoded as the description of its job and its number within that job, and the receiver builds the job's
-//! stages again. This is why all processes must run the same build of the program.
+//! encoded as the description of its job, plus the stage's number within that job. The receiver builds the
+//! job's stages again. This is why all processes must run the same build of the program.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -31,11 +31,11 @@ use crate::task::for_user;
 const STAGE: &[u8] = b"quorate stage\n";
 const READER: &[u8] = b"quorate reader\n";
 
-/// The marker of the overflow-checked `sum` with which `quorate_dataset` replaces DataFusion's.
+/// Marks the overflow-checked `sum` that `quorate_dataset` uses in place of DataFusion's `sum`.
 const SUM: &[u8] = b"quorate sum";
 
-/// The marker of the other functions that `quorate_dataset` replaces: the overflow-checked operators, `min`
-/// and `max`. The decoder tells them apart by name.
+/// Marks the other functions that `quorate_dataset` replaces. These are `min`, `max`, and the
+/// overflow-checked operators. The decoder tells them apart by name.
 const CHECKED: &[u8] = b"quorate checked";
 
 /// The number of jobs whose stages are cached. The stages of other jobs are rebuilt when a task needs them.
@@ -51,7 +51,8 @@ pub struct Codec {
     others: BallistaPhysicalExtensionCodec,
 }
 
-/// The JSON header of an encoded stage. The stage's side data (`Setting::side`), if any, follows the header.
+/// The JSON header of an encoded stage. It is followed by any data that the driver has computed for the stage
+/// (`Setting::side`).
 #[derive(Deserialize, Serialize)]
 struct Header {
     job: String,

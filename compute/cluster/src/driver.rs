@@ -33,10 +33,12 @@ pub struct Driver {
     pub access: Access,
     pub jobs: Arc<Jobs>,
     pub scheduler: Scheduler,
-    /// This scheduler's election key and the key's create revision. It leads for as long as that key exists.
+    /// This scheduler's election key, and the revision at which that key was created. The scheduler leads for
+    /// as long as the key exists.
     pub leadership: (Vec<u8>, i64),
     pub lease: i64,
-    /// A folder for the temporary files of jobs, which all machines can reach. For `None`, see `folders`.
+    /// A folder for the temporary files of jobs, which all machines can reach. If it is `None`, the method
+    /// `folders` chooses a default.
     pub folder: Option<PathBuf>,
     pub executors: watch::Receiver<Keys>,
     /// The identity of this program's build: see [`crate::record::build`].
@@ -50,7 +52,7 @@ struct Held {
     entry: Entry,
 }
 
-/// The error that this scheduler no longer owns a job: the job was cancelled, or another scheduler leads.
+/// An error: this scheduler no longer owns the job, because the job was cancelled or another scheduler leads.
 struct Taken;
 
 impl Driver {
@@ -102,9 +104,9 @@ impl Driver {
         let Files { folder, counters, lineage, warnings, .. } = files;
         let seconds = begun.elapsed().as_secs_f64();
         self.set(held, State::Done { records, seconds, counters, lineage, warnings }).await?;
-        // Remove the temporary files only after the job is recorded as done. If the output goes into the
-        // store and this scheduler dies before then, the next scheduler needs the files to write the keys
-        // again.
+        // Remove the temporary files only after the job is recorded as done. If the output is written into
+        // the store as keys, and this scheduler dies before the job is done, the next scheduler needs the
+        // files to write the keys again.
         drop(Scratch(folder));
         Ok(Ok(()))
     }
@@ -203,8 +205,9 @@ impl Driver {
         Ok(Files { folder: partial.keep(), lineage, ..files })
     }
 
-    /// Returns the two folders of one attempt at a job: one for data that its tasks share, and one for output
-    /// files until all are complete. The second is beside `output`, so that renaming can publish the files.
+    /// Returns the two folders of one attempt at a job. The first holds data that the job's tasks share. The
+    /// second holds the output files until all are complete; it is beside `output`, so that renaming can
+    /// publish the files.
     fn folders(&self, output: &Path, attempt: &str) -> io::Result<(PathBuf, PathBuf)> {
         let scratch = match &self.folder {
             None if is_in_bucket(output) => hidden_beside(output, &format!("scratch-{attempt}"))?,
@@ -269,7 +272,8 @@ impl Drop for Scratch {
     }
 }
 
-/// Runs a job, and waits for its files. `lineage` is left empty for the caller to fill in.
+/// Runs a job, and waits until its files are written. The result's `lineage` is left empty for the caller to
+/// fill in.
 fn write_files(jobs: &Jobs, job: &Job, cx: &Context, folder: PathBuf) -> Result<Files, Error> {
     let Built { output, is_escaped, .. } = jobs.build(cx, job)?;
     let parts =

@@ -1,5 +1,5 @@
-//! Turns Ballista's state of a job into descriptions for users: the job's progress while it runs,
-//! and its lineage afterwards.
+//! Turns Ballista's state of a job into descriptions for users. While the job runs, that is its progress.
+//! Afterwards it is its lineage: where each stage ran, and what had to be computed again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,8 +101,8 @@ fn describe_tasks(tasks: &[TaskInfo], text: &mut String) {
             }
             Status::Running(_) => {}
             Status::Failed(status) => {
-                // Keep the first line of the error. Ballista's message for a lost executor has a prefix to
-                // drop.
+                // Keep only the first line of the error, and strip the prefix that Ballista adds to its
+                // message about a lost executor.
                 let cause = status.error.lines().next().unwrap_or_default();
                 let cause = cause.strip_prefix("Task failure due to ").unwrap_or(cause);
                 lost.entry(without_lease(cause)).or_default().extend(partitions);

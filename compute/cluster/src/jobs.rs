@@ -87,7 +87,7 @@ pub fn job_id(cx: &Context) -> String {
     cx.session().copied_config().get_extension::<Id>().map_or(String::new(), |id| id.0.clone())
 }
 
-/// The description of a job that all its tasks receive.
+/// The description of a job. Every task of the job receives it.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Job {
     pub id: String,

@@ -14,8 +14,8 @@ use tokio::runtime::Builder;
 use crate::error::Error;
 use crate::store::Access;
 
-/// The maximum number of keys in each of the ranges into which a prefix is split for parallel reading. A task
-/// reads a range page by page.
+/// For parallel reading, the keys with a prefix are split into ranges of at most this many keys. A task reads
+/// its range page by page.
 const RANGE_KEYS: i64 = 10_000;
 
 /// The number of keys in one response.
@@ -106,8 +106,8 @@ impl Reader {
     }
 }
 
-/// Blocks on a future, with a runtime of its own: steps are synchronous, and some run on threads outside any
-/// runtime.
+/// Blocks on a future, using a new runtime. The steps of a job are synchronous, and some of them run on
+/// threads outside any runtime.
 fn wait(work: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
     Builder::new_current_thread().enable_all().build()?.block_on(work)
 }

@@ -30,7 +30,7 @@ use crate::partitions::with_partitions;
 #[cfg(test)]
 mod simulation;
 
-/// The state of a stage that is kept across its attempts.
+/// The part of a stage's state that is kept when the stage is restarted.
 #[derive(Default)]
 struct Attempts {
     /// All tasks that were ever started, by number.
@@ -49,9 +49,10 @@ impl Lineage {
         Lineage { cluster, stages: Mutex::default() }
     }
 
-    /// Returns those tasks of a restarted stage whose output still exists, each with the executor that has
-    /// it. Usually these are the tasks that the next stage still lists as its inputs. For the last stage,
-    /// they are the tasks that wrote the latest output of each partition, if their executors are alive.
+    /// Returns the tasks of a restarted stage whose output still exists, each with the executor that has the
+    /// output. Usually these are the tasks that the next stage still lists as its inputs. The last stage has
+    /// no next stage, so there they are the tasks that wrote the latest output of each partition, if their
+    /// executors are alive.
     fn finished(
         &self,
         graph: &ExecutionGraphBox,
@@ -171,15 +172,15 @@ fn restore(stage: &mut RunningStage, tasks: &[TaskInfo], finished: &HashMap<usiz
         stage.partitions
     );
     if stage.output_links.is_empty() && done == stage.partitions {
-        // No output of the last stage is lost. But Ballista completes a stage only when one of its tasks
-        // ends, so run one partition again anyway.
+        // This is the last stage, and none of its output is lost. But Ballista completes a stage only when
+        // one of its tasks ends, so run one partition again anyway.
         is_done[0] = false;
     }
     stage.pending = PendingPartitions::empty(stage.partitions);
     stage.pending.reschedule((0..stage.partitions).filter(|partition| !is_done[*partition]));
 }
 
-/// Returns the reason why a task of an earlier attempt does not count.
+/// Describes why a task from an earlier attempt at a stage has left no usable output.
 fn lost(status: &Status) -> String {
     match status {
         Status::Successful(task) => format!("Executor {} lost", task.executor_id),
@@ -212,8 +213,8 @@ fn next_task(
         session_id: session.into(),
         key: TaskKey { job_id: job.clone(), stage_id: stage.stage_id, task_id },
         stage_attempt_num: stage.stage_attempt_num,
-        // Use the stage's attempt number here, too: an executor that cannot decode a task reports this field
-        // back as the stage's attempt number.
+        // Use the stage's attempt number here, too. If an executor cannot decode a task, it reports this
+        // field's value as the stage's attempt number.
         task_attempt: stage.stage_attempt_num,
         global_input_partition_ids: partitions,
         vcores_consumed: 1,

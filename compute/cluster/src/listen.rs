@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::error::Error;
 use crate::secret::{FLAG, Secret};
 
-/// How long to retry binding a port that is in use: its previous owner may still be exiting.
+/// How long to retry binding a port that is in use. The port's previous owner may still be exiting.
 const TAKEN: Duration = Duration::from_secs(5);
 
 #[derive(Args, Clone, Debug)]

@@ -14,7 +14,7 @@ use quorate_dataset::datafusion::physical_plan::sorts::sort_preserving_merge::So
 use quorate_dataset::datafusion::physical_plan::union::UnionExec;
 
 /// Returns a copy of a task's plan in which each stage knows the `partitions` that the task runs. `None`
-/// means all partitions, which is what the inputs of an operator that merges partitions get.
+/// means all partitions. If an operator merges partitions, its inputs get `None`.
 pub fn with_partitions(plan: &Plan, partitions: Option<&[usize]>) -> Plan {
     let inputs = plan.children().into_iter().enumerate();
     let inputs: Vec<Plan> =

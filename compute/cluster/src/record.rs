@@ -99,7 +99,8 @@ pub struct Files {
 }
 
 impl Record {
-    /// Returns this record as JSON, signed for the version of the key that follows `entry`.
+    /// Returns this record as signed JSON, to be written over `entry`. The signature is valid for the key's
+    /// next version.
     pub fn after(&self, id: &str, entry: &Entry, secret: &Secret) -> Result<Vec<u8>, Error> {
         secret.sign(&place(id, entry.created, entry.version + 1), self)
     }

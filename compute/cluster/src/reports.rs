@@ -83,7 +83,7 @@ pub fn counters(stages: &Stages) -> BTreeMap<String, u64> {
 /// Checks that each stage has read exactly the records that were written for it.
 ///
 /// # Errors
-/// Some stage has read more or fewer records than were written for it.
+/// Fails if some stage has read more or fewer records than were written for it.
 pub fn check(plan: &Plan, stages: &Stages) -> Result<(), String> {
     if let Some(exec) = plan.downcast_ref::<StageExec>()
         && let Some(reader) = stages.get(&exec.setting().node)

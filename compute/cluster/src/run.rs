@@ -1,5 +1,5 @@
-//! Runs a plan: the driver submits it to Ballista's scheduler in the same process, and fetches the result
-//! from the executors.
+//! Runs a query plan. The driver, which coordinates the job, submits the plan to Ballista's scheduler in the
+//! same process, and fetches the result from the executors.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -42,12 +42,14 @@ const ATTEMPTS: usize = 3;
 pub struct Scheduler {
     pub server: SchedulerServer<LogicalPlanNode, PhysicalPlanNode>,
     pub ended: Arc<dyn JobState>,
-    /// The runtime on which the scheduler runs. A driver has a runtime of its own, which ends with it.
+    /// The runtime on which the scheduler runs. Each job's driver has a separate runtime, which ends with the
+    /// driver.
     pub runtime: Handle,
     pub secret: Secret,
 }
 
-/// Runs the plans of one job on the cluster. Each run of a plan is a separate job for Ballista.
+/// Runs the query plans of one user's job on the cluster. Ballista sees each run of a plan as a separate job
+/// of its own.
 #[derive(Clone)]
 pub struct Run {
     pub scheduler: Scheduler,
@@ -59,7 +61,7 @@ pub struct Run {
     pub history: Arc<Mutex<History>>,
 }
 
-/// The accumulated progress and lineage of those plans of a job that have ended.
+/// The accumulated progress and lineage of a job's finished plans.
 #[derive(Default)]
 pub struct History {
     progress: Progress,
@@ -167,7 +169,7 @@ impl Run {
         Ok(Output { partitions, counters: reports::counters(&reports) })
     }
 
-    /// Follows one of Ballista's jobs to its end, and returns where its output is.
+    /// Waits for a Ballista job to end, and returns the locations of its output.
     async fn end(
         &self,
         id: &JobId,
@@ -208,7 +210,8 @@ impl Run {
         }
     }
 
-    /// Adds the progress and the lineage of a Ballista job that has ended to `history`.
+    /// Adds the progress and the lineage (a description of the stages) of a finished Ballista job to
+    /// `history`.
     async fn remember(&self, id: &JobId) {
         for _ in 0..100 {
             if let Ok(Some(graph)) = self.scheduler.ended.get_execution_graph(id).await {

@@ -191,7 +191,8 @@ async fn refuse(store: &Client, secret: &Secret, id: &str, record: Record, entry
     let _ = store.clone().txn(Txn::new().when([unchanged]).and_then([TxnOp::put(key, value, None)])).await;
 }
 
-/// Decodes the jobs, each with its entry. Values that are not records are ignored.
+/// Decodes the record of each job, and pairs it with the store's `Entry` that holds it. Skips values that do
+/// not decode.
 fn decoded(keys: &Keys) -> BTreeMap<String, (Record, Entry)> {
     let decode = |(id, entry): (&String, &Entry)| {
         serde_json::from_slice(&entry.value).ok().map(|record| (id.clone(), (record, entry.clone())))

@@ -33,8 +33,8 @@ pub struct Parent {
 }
 
 impl Parent {
-    /// Waits for Ctrl-C or SIGTERM. With `--with-parent`, it also returns when the standard input is closed,
-    /// which happens when the parent process exits or tells this one to.
+    /// Waits for Ctrl-C or SIGTERM. With `--with-parent`, also returns when the standard input is closed.
+    /// That happens when the parent process exits, or tells this process to exit.
     pub async fn ended(&self) {
         tokio::select! {
             () = ended() => {}

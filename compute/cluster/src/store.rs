@@ -114,8 +114,8 @@ impl From<&KeyValue> for Entry {
 /// The entries under a prefix, by key. The prefix is stripped from the keys.
 pub type Keys = BTreeMap<String, Entry>;
 
-/// Keeps a copy of the keys with a prefix up to date for as long as the receiver exists. A slow reader misses
-/// intermediate states, but never the last one.
+/// Copies the keys that have this prefix, and keeps the copy up to date for as long as the receiver exists. A
+/// slow reader misses intermediate states, but never the last one.
 pub async fn follow(client: &Client, prefix: &'static str) -> Result<watch::Receiver<Keys>, Error> {
     let mut client = client.clone();
     let (keys, revision) = read(&mut client, prefix).await?;

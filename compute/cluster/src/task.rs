@@ -59,7 +59,7 @@ pub fn reports_folder(shared: PathBuf, job: &JobId) -> PathBuf {
     shared.join(format!("reports-{job}"))
 }
 
-/// Returns the job's folder, or `None` if the plan has none of our stages.
+/// Returns the job's shared folder, or `None` if the plan contains no `StageExec`.
 fn shared_folder(plan: &Plan) -> Option<PathBuf> {
     if let Some(exec) = plan.downcast_ref::<StageExec>() {
         return Some(serde_json::from_str::<Job>(&exec.stage().job).ok()?.folder);
@@ -131,8 +131,9 @@ fn with_config(context: &TaskContext, config: SessionConfig) -> Arc<TaskContext>
     ))
 }
 
-/// Converts a task's error for the driver. The error's type matters, because Ballista decides by it whether
-/// to retry the task. The driver gets only the error's `Debug` text, so `for_user` embeds the message in it.
+/// Converts a task's error for the driver, which coordinates the job. The error's type matters, because it
+/// determines whether Ballista retries the task. The driver gets only the error's `Debug` text, so `for_user`
+/// embeds the message in that text.
 fn for_driver(error: DataFusionError) -> DataFusionError {
     let root = root(&error);
     if is_broken_transfer(root) {

@@ -41,7 +41,7 @@ impl<T: Row> Dataset<T> {
     /// columns of all its elements.
     ///
     /// # Errors
-    /// The number of column names differs from the number of columns in a record.
+    /// Fails if the number of column names differs from the number of columns in a record.
     pub fn to_table(&self, names: &[&str]) -> Result<DataFrame, Error> {
         Ok(self.engine.session.read_table(Arc::new(self.provider(names)?))?)
     }
@@ -49,7 +49,7 @@ impl<T: Row> Dataset<T> {
     /// Lets [`sql`](crate::Context::sql) read the dataset under this name, replacing any table of that name.
     ///
     /// # Errors
-    /// The number of column names differs from the number of columns in a record.
+    /// Fails if the number of column names differs from the number of columns in a record.
     pub fn register(&self, name: &str, columns: &[&str]) -> Result<(), Error> {
         self.engine.register(name, Arc::new(self.provider(columns)?))
     }

@@ -9,8 +9,8 @@ use tokio::sync::watch;
 
 use crate::error::Error;
 
-/// Tells the stages of a task when the task has ended, which is when the channel's sender is dropped. It is
-/// stored as an extension in the task's `SessionConfig`.
+/// Tells the stages of a task that the task has ended. The signal is that the channel's sender is dropped.
+/// This value is stored as an extension in the task's `SessionConfig`.
 pub struct Attempt(pub watch::Receiver<()>);
 
 impl Attempt {

@@ -37,7 +37,7 @@ pub enum Checked {
     Multiply,
     ShiftLeft,
     Negate,
-    /// See [`exact_cast`]. The second argument is a null of the wanted type.
+    /// Casts a value with [`exact_cast`]. The function's second argument is a null of the target type.
     Cast,
     /// Like `Cast`, but a value that does not fit becomes null.
     TryCast,

@@ -49,7 +49,8 @@ impl Context {
         Context(Arc::new(Engine::new(settings, Job::new(job, false), Some(cluster))))
     }
 
-    /// Creates a context for an executor, in which a job's function builds its stages again.
+    /// Creates a context for an executor of a cluster. The executor runs the job's function again in this
+    /// context, to rebuild the stages that the driver has built.
     pub fn replay(job: &str, settings: &Settings) -> Self {
         Context(Arc::new(Engine::new(settings, Job::new(job, true), None)))
     }
@@ -92,7 +93,7 @@ impl Context {
         self.columns(Step::here("csv_with"), Format::Csv, pattern, columns, options)
     }
 
-    /// Reads the named members of the objects in JSON files. The objects may be one per line, in an array, or
+    /// Reads the named fields of the objects in JSON files. The objects may be one per line, in an array, or
     /// concatenated.
     #[track_caller]
     pub fn json<T: Row>(&self, pattern: &str, columns: &[&str]) -> Dataset<T> {
@@ -186,7 +187,7 @@ impl Context {
         self.wait(async move { FileTable::new(&inputs, &pattern, options).await })
     }
 
-    /// Describes how the files of a pattern would be read as a table, and which of them would be skipped.
+    /// Describes how the files that match a pattern would be read as a table, and which would be skipped.
     pub fn describe(&self, pattern: &str, options: &Options) -> Result<Layout, Error> {
         let table = self.file_table(pattern, options)?;
         let mut layout = Arc::unwrap_or_clone(table.layout());
@@ -216,8 +217,9 @@ impl Context {
         })
     }
 
-    /// Returns the warnings about skipped or possibly misread input since the last
-    /// [`answer`](Context::answer) began. A local context has also written them to the standard error.
+    /// Returns the warnings that were issued since the last call of [`answer`](Context::answer) began. They
+    /// concern input that was skipped or possibly misread. A local context has also written them to standard
+    /// error.
     pub fn warnings(&self) -> Vec<String> {
         self.0.inputs.warnings.all()
     }

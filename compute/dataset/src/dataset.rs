@@ -19,7 +19,7 @@ use crate::step::{Flow, Step};
 /// Pushes all records of a partition into a sink.
 pub type Produce<T> = Arc<dyn Fn(&Task, &mut [Input], &mut dyn FnMut(T) -> Flow) -> Flow + Send + Sync>;
 
-/// A lazy collection of records: only an action runs the steps.
+/// A lazy collection of records. Its steps run only when an action, such as `collect`, needs the result.
 ///
 /// A dataset that is used twice is computed twice, unless it is [persisted](Dataset::persist).
 pub struct Dataset<T> {
@@ -28,8 +28,8 @@ pub struct Dataset<T> {
     /// The steps of the current stage: those applied to `inputs` so far.
     pub(crate) steps: Vec<Step>,
     pub(crate) produce: Produce<T>,
-    /// True if the records are exactly the output of the only input node. `node` can then return that node,
-    /// instead of adding a stage that decodes and encodes them.
+    /// True if the records are exactly the output of the only input node. The method `node` can then return
+    /// that input, instead of adding a stage that decodes and encodes the records.
     is_stored: bool,
 }
 
@@ -123,7 +123,7 @@ impl<T: 'static> Dataset<T> {
         })
     }
 
-    /// Like [`emit`](Dataset::emit), but an error of `f` ends the action with that error.
+    /// Like [`emit`](Dataset::emit), but `f` may fail. Its error then ends the whole computation.
     #[track_caller]
     pub fn try_emit<U: 'static, E: Display>(
         &self,

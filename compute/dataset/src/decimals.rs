@@ -66,7 +66,7 @@ impl ExprPlanner for Decimals {
     }
 }
 
-/// Converts the operand of a median to its [`median_type`]. This takes a function call instead of a `CAST`,
+/// Converts the operand of a median to its [`median_type`]. A function call is used instead of a `CAST`,
 /// because the operand's type is not known yet.
 fn median_operand(operand: Expr) -> Expr {
     Checked::MedianOperand.function().call(vec![operand])
@@ -90,10 +90,10 @@ pub fn is_inexact(from: &DataType, to: &DataType) -> bool {
     )
 }
 
-/// Casts a decimal to the nearest double, or a double to the decimal that it prints as.
+/// Casts a decimal to the nearest double, or a double to the decimal with the same printed digits.
 ///
 /// # Errors
-/// A value does not fit, unless `is_safe` asks for a null instead.
+/// Fails if a value does not fit. If `is_safe` is true, such a value becomes null instead.
 pub fn exact_cast(values: &ArrayRef, to: &DataType, is_safe: bool) -> Result<ArrayRef, ArrowError> {
     /// Doubles hold all whole numbers up to 2^53 exactly, and all powers of ten up to 10^22.
     const EXACT: (u128, i8) = (1 << 53, 22);

@@ -48,8 +48,8 @@ impl<'a, T: Row> Encoder<'a, T> {
     }
 }
 
-/// Returns the function that a stage runs: it calls `write`, and emits the records that `write`
-/// pushes as batches.
+/// Returns the function that a stage runs. That function calls `write`, which pushes records into an
+/// `Encoder`, and it emits those records in batches.
 pub fn encoded<T: Row>(
     write: impl Fn(&Task, &mut [Input], &mut Encoder<T>) -> Flow + Send + Sync + 'static,
 ) -> Run {

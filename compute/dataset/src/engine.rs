@@ -1,4 +1,4 @@
-//! Runs the actions of a context.
+//! The engine behind a `Context`. It runs *actions*: the calls that compute a dataset, such as `collect`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ use crate::stage::Threads;
 use crate::sum::sum;
 use crate::warnings::Warnings;
 
-/// The resources that a context may use.
+/// The resources that a dataset `Context` may use.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The number of partitions. At least one; by default, one for each processor.
@@ -45,7 +45,8 @@ pub struct Settings {
     /// memory. Data beyond it spills to disk. The limit does not cover the record that is being processed, or
     /// the values of one key in steps that need them all at once, such as `group_by_key`.
     pub memory_bytes: usize,
-    /// An existing folder for what does not fit into memory. By default the system's temporary folder.
+    /// An existing folder for data that does not fit into memory. The default is the system's temporary
+    /// folder.
     pub scratch: Option<PathBuf>,
 }
 
@@ -98,11 +99,11 @@ pub fn environment(settings: &Settings) -> Result<Arc<RuntimeEnv>, DataFusionErr
 }
 
 pub struct Engine {
-    /// The Tokio runtime. It is `None` only while the engine is being dropped.
+    /// The Tokio runtime. It is `None` if it could not be started, and while the engine is being dropped.
     runtime: Option<Runtime>,
     pub session: SessionContext,
-    /// The error of setting up the engine, if any. Actions report it, so code that only builds
-    /// datasets need not handle it.
+    /// The error that occurred while the engine was set up, if any. It is reported only when a dataset is
+    /// computed, so code that only defines datasets need not handle it.
     failure: Option<Error>,
     /// The job to which this engine's datasets belong. It numbers their stages.
     pub job: Job,
@@ -199,7 +200,7 @@ impl Engine {
         receive.recv().unwrap_or_else(|_| Err(Error::Context("the job panicked".into())))
     }
 
-    /// Collects all partitions of a node, in order.
+    /// Computes a node of the dataset graph, and returns the batches of all its partitions, in order.
     pub fn collect(&self, node: Arc<Node>) -> Result<Vec<Vec<RecordBatch>>, Error> {
         self.counters.lock().unwrap_or_else(PoisonError::into_inner).clear();
         let output = self.run(|| {

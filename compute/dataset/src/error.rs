@@ -1,7 +1,7 @@
 //! The errors of datasets, and where they occurred.
 //!
 //! Inside a plan, errors travel as DataFusion's error type, so that a cluster can still tell a lost machine
-//! from a broken job. An action turns them into an [`Error`].
+//! from a broken job. An action (a call that runs the plan) turns them into an [`Error`].
 
 use std::fmt;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use datafusion::error::DataFusionError;
 
 use crate::step::Step;
 
-/// Why an action failed. A failed action leaves no partial output.
+/// Why an action (a call that runs a dataset's plan) failed. A failed action leaves no partial output.
 #[derive(Clone, Debug)]
 pub enum Error {
     /// A step failed: its closure panicked, its command failed, or its input is missing or damaged.
@@ -33,8 +33,8 @@ impl Error {
     }
 }
 
-/// The error that a value does not fit the schema that was inferred from a sample of its file. The plan can
-/// run again after the types have been inferred from the whole file.
+/// The error for a value that does not fit its file's schema, which was inferred from only a sample of the
+/// file. The plan can run again after the types have been inferred from the whole file.
 #[derive(Clone, Debug)]
 pub struct SchemaMismatch {
     pub path: PathBuf,
@@ -69,7 +69,7 @@ impl SchemaMismatch {
     }
 }
 
-/// Wraps an error from reading an input in DataFusion's error type.
+/// Converts an error that occurred while reading an input into DataFusion's error type.
 pub fn unreadable(cause: impl fmt::Display) -> DataFusionError {
     Error::Engine(cause.to_string()).into()
 }

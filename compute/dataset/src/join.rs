@@ -67,7 +67,8 @@ impl<K: Key, W: Row> Matches<K, W> {
         self.latest.get(key).copied().unwrap_or(END)
     }
 
-    /// Prefetches the values at these indexes into the processor's cache, by reading the link of each.
+    /// Prefetches the values at these indexes into the processor's cache, by reading the list pointer that is
+    /// stored beside each value.
     fn fetch(&self, places: impl Iterator<Item = u32>) {
         let before = |at: u32| self.values.get(at as usize).map_or(0, |(_, before)| *before);
         black_box(places.map(before).fold(0, u32::wrapping_add));
@@ -85,7 +86,8 @@ impl<K: Key, W: Row> Matches<K, W> {
     fn into_rows(self) -> impl Iterator<Item = (K, W)> + Send {
         let Matches { latest, mut values, memory, .. } = self;
         latest.into_iter().flat_map(move |(key, mut at)| {
-            // The memory stays reserved until all rows have been emitted.
+            // Move the reservation into this closure, so that the memory stays reserved until all rows are
+            // emitted.
             let _ = &memory;
             let mut rows = vec![];
             while let Some((value, before)) = values.get_mut(at as usize) {

@@ -1,7 +1,7 @@
 //! Steps on key-value pairs that need a shuffle, because they bring the records of a key together.
 //!
-//! Combining and joining use hash tables. A table that does not fit into memory goes through DataFusion's
-//! sort instead, which spills, and the records are read back group by group.
+//! Combining and joining use hash tables. If a table does not fit into memory, the records go through
+//! DataFusion's sort instead, which spills to disk. They are then read back key by key.
 
 use std::sync::Arc;
 
@@ -112,7 +112,7 @@ impl<K: Key, V: Row> Dataset<(K, V)> {
         Dataset::read(&self.engine, Arc::new(node), 0, Step::here("sorted"))
     }
 
-    /// Sends each record to the partition whose number `f` returns for its key, modulo `partitions`.
+    /// Sends each record to partition number `f(key) % partitions`.
     #[track_caller]
     pub fn partition_by(
         &self,

@@ -113,7 +113,7 @@ pub struct FileOutput {
 }
 
 impl FileOutput {
-    /// Marks an output with one partition to be saved as a file, not as a folder.
+    /// Makes the output a single file instead of a folder. The output must have only one partition.
     pub fn into_file(self) -> Self {
         FileOutput { is_file: true, ..self }
     }
@@ -145,9 +145,9 @@ impl FileOutput {
             true => commit_file(&partial.path, &parts, folder),
             false => commit(&partial.path, &parts, self.extension, folder),
         };
-        // In a bucket, a rename whose request failed may still take effect later. Keep the partial
-        // folder in that case: a rename that ran while the folder is being removed would publish
-        // only some of the files.
+        // In a bucket, a rename may still take effect after its request has failed. So keep the partial
+        // folder. If it were being removed during such a late rename, only some of the files would be
+        // published.
         let is_refused = committed.as_ref().is_err_and(|error| error.kind() == ErrorKind::AlreadyExists);
         partial.is_kept = filesystem::is_in_bucket(folder) && !is_refused;
         committed.map_err(failed)?;

@@ -14,7 +14,8 @@ use datafusion::physical_plan::{ExecutionPlan, Partitioning};
 
 pub type Plan = Arc<dyn ExecutionPlan>;
 
-/// Brings records with the same leading columns together.
+/// Repartitions records so that those with equal values in the first `keys` columns land in the same
+/// partition.
 pub fn shuffle(input: Plan, keys: usize, partitions: usize) -> Result<Plan> {
     let keys = columns(&input.schema(), 0..keys);
     Ok(Arc::new(RepartitionExec::try_new(input, Partitioning::Hash(keys, partitions))?))

@@ -1,4 +1,4 @@
-//! Runs a plan in this process, or on the cluster if its context has one.
+//! Runs a query plan in this process, or on a cluster if the plan's `Context` has one.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use crate::hidden::DatasetExec;
 use crate::plan::Plan;
 use crate::source::inputs::Inputs;
 
-/// A cluster that runs a context's plans.
+/// A cluster that runs the query plans of a `Context`.
 pub trait Cluster: Send + Sync {
     /// Runs a plan to its end.
     fn run(&self, plan: Plan) -> BoxFuture<'static, Result<Output>>;

@@ -14,7 +14,7 @@ use crate::stage::{Input, Task};
 use crate::step::{Flow, Step};
 use crate::table::Table;
 
-/// The table of counts is flushed at this many distinct lines.
+/// The table that counts duplicate lines is flushed when it holds this many distinct lines.
 const COUNTED_LINES: usize = 1 << 18;
 
 /// The text before a line's first tab, and the text after it if the line has a tab.
@@ -53,7 +53,7 @@ impl Dataset<Text> {
     }
 }
 
-/// Reads the sorted lines, and passes each on as often as it was counted.
+/// Reads the sorted lines with their counts, and passes each line to `sink` `count` times.
 fn repeat(_: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(Text) -> Flow) -> Flow {
     while let Some(batch) = inputs[0].next()? {
         decode(&batch, 0, &mut |((key, value), count): (Split, u64)| {

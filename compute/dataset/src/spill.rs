@@ -1,9 +1,8 @@
-//! Files for what does not fit into memory.
+//! Temporary files for data that does not fit into memory.
 //!
-//! DataFusion's own spill files stay open until they are read. This module closes each file after writing it,
-//! and opens it again for reading. A shuffle writes one file for each record batch (see
-//! [`configuration`](crate::engine::configuration)), so it could otherwise exceed the process's limit on open
-//! files.
+//! DataFusion's own spill files stay open until they are read. A shuffle writes one file for each record
+//! batch (see [`configuration`](crate::engine::configuration)), so it could exceed the process's limit on
+//! open files. This module therefore closes each file after writing it, and opens it again for reading.
 
 use std::fs::{File, OpenOptions, metadata};
 use std::io;
@@ -20,8 +19,8 @@ use tokio_util::io::ReaderStream;
 
 const READ_BYTES: usize = 128 << 10;
 
-/// A temporary folder that is created with its first file. It is removed once this value and all
-/// its files are dropped.
+/// A temporary folder that is created when its first file is needed. The folder is removed once this value
+/// and all its files are dropped.
 pub struct SpillFolder {
     parent: PathBuf,
     folder: Mutex<Option<Arc<TempDir>>>,

@@ -1,4 +1,4 @@
-//! A stage: the user code between two shuffles, and what it sees while it runs.
+//! A stage, which is the user code between two shuffles, and the environment in which that code runs.
 //!
 //! User code is synchronous and may block, so each partition of a stage has a thread, and a bounded channel
 //! provides backpressure. When the channel's receiver is dropped, the thread notices at its next record
@@ -26,7 +26,7 @@ use crate::step::{Flow, Halt, Step};
 /// A stage's code, for one partition.
 pub type Run = Arc<dyn Fn(&Task, &mut [Input], &mut dyn FnMut(RecordBatch) -> Flow) -> Flow + Send + Sync>;
 
-/// What all partitions of a stage share.
+/// A stage: the user code between two shuffles. All partitions of the stage share this value.
 pub struct Stage {
     /// The job's name. With this name and the stage's `number`, another process can find this stage.
     pub job: Arc<str>,
@@ -107,8 +107,8 @@ pub struct Input {
     stream: SendableRecordBatchStream,
     runtime: Handle,
     out: Sender<Result<RecordBatch>>,
-    /// The step to blame for this input's errors, if the input is a source. Errors of other inputs pass
-    /// unchanged, because a cluster's recovery depends on their types.
+    /// If this input is a data source: the step to which its errors are attributed. Errors of other inputs
+    /// are passed on unchanged, because a compute cluster needs their original types to recover from them.
     pub source: Option<Step>,
 }
 

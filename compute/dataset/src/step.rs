@@ -1,8 +1,8 @@
 //! The steps of a dataset: their names in errors and lineage, and which step is reported when a closure
 //! panics.
 //!
-//! A fused chain of closures runs as one loop, so only the stack shows which closure panicked. Each closure
-//! is called under a guard that costs nothing until the stack unwinds through it: the innermost such guard
+//! Consecutive closures are fused into one loop, so only the stack shows which closure panicked. Each closure
+//! is called under a drop guard, which costs nothing unless a panic unwinds the stack. The innermost guard
 //! then saves its step for the error message. A second kind of guard (`with_record`) saves the record that
 //! was being processed.
 
@@ -93,8 +93,8 @@ pub fn with_record<R>(show: impl Fn() -> String, process: impl FnOnce() -> R) ->
 }
 
 impl Step {
-    /// Returns a step located at the caller. Every function between the user's code and this one must have
-    /// `#[track_caller]`.
+    /// Returns a step whose source location is the caller's. Every function between the user's code and this
+    /// one must have `#[track_caller]`.
     #[track_caller]
     pub fn here(name: &'static str) -> Self {
         Step { name, at: Location::caller() }

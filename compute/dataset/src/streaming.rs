@@ -1,5 +1,5 @@
-//! Runs commands as Hadoop Streaming runs its mappers and reducers: with variables that describe their task,
-//! and with counters reported on standard error.
+//! Runs commands the way Hadoop Streaming runs its mappers and reducers. Environment variables describe a
+//! command's task, and the command can update counters by writing to standard error.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -39,8 +39,8 @@ impl Streaming {
 
 impl Dataset<(Text, Text)> {
     /// Pipes the lines of each file through a separate run of the command. The records are pairs of a file
-    /// name and a line, as from [`named_text_file`](crate::Context::named_text_file). Lines without a file
-    /// name get one command per partition. No command runs if there are no lines.
+    /// name and a line, as from [`named_text_file`](crate::Context::named_text_file). For lines without a
+    /// file name, the command runs once per partition. No command runs if there are no lines.
     #[track_caller]
     pub fn stream(&self, streaming: Streaming) -> Dataset<Text> {
         let (step, produce) = (Step::here("pipe"), self.produce.clone());

@@ -36,7 +36,7 @@ use crate::error::Error;
 /// The type of integers while they are being added.
 const WIDE: DataType = DataType::Decimal128(38, 0);
 
-/// Returns the function that sessions know as `sum`.
+/// Returns the function that is registered as `sum` in DataFusion sessions.
 pub fn sum() -> AggregateUDF {
     AggregateUDF::from(Sum::default())
 }
@@ -191,7 +191,7 @@ impl Whole {
         Ok([Arc::new(wide.with_data_type(WIDE))])
     }
 
-    /// Returns the sum and the number of the values.
+    /// Returns the sum of the values and their count.
     fn total(&self, values: &ArrayRef) -> Result<(i128, u64)> {
         Ok(match &self.data_type {
             DataType::Int64 => total(values.as_primitive::<Int64Type>()),

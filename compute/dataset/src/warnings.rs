@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use parking_lot::Mutex;
 use quorate_reader::Layout;
 
-/// The maximum number of files that a warning names. The command `schema` shows all.
+/// The maximum number of files that a warning names. The command `schema` lists all of them.
 const NAMED_FILES: usize = 5;
 
 #[derive(Debug, Default)]
@@ -21,7 +21,8 @@ impl Warnings {
         Warnings { is_printed, given: Mutex::default() }
     }
 
-    /// Adds a warning. Each warning is given once, however often a plan is made.
+    /// Adds a warning. Duplicates are ignored, so a warning appears once even if a query is planned several
+    /// times.
     pub fn add(&self, text: String) {
         let mut given = self.given.lock();
         if !given.contains(&text) {

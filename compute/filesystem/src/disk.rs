@@ -1,4 +1,4 @@
-//! Finds the files that match a pattern, and publishes outputs, on a disk.
+//! The backend for a disk: it finds the files that match a pattern, and moves finished outputs into place.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -49,8 +49,8 @@ fn add_folder(found: &mut Matches, folder: &Path, depth: usize) -> io::Result<()
     Ok(())
 }
 
-/// Gives a file the name of the output, by creating a hard link. Unlike a rename, a link fails if
-/// another file has that name.
+/// Gives a file the name of the output, by creating a hard link. Unlike a rename, a link fails if another
+/// file has that name.
 pub fn publish_file(file: &Path, output: &Path) -> io::Result<()> {
     let identity = |path: &Path| path.symlink_metadata().map(|file| (file.dev(), file.ino()));
     if let Err(error) = fs::hard_link(file, output) {

@@ -1,4 +1,4 @@
-//! Reading and writing one file, wherever it is.
+//! Reading and writing one file, on a disk or in S3.
 
 use std::fs::{self, Permissions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -95,7 +95,8 @@ impl NewFile {
 }
 
 impl Write for NewFile {
-    /// Appends bytes. An error closes the file, so that it cannot be kept with a gap.
+    /// Appends bytes. An error closes the file, so that `keep` fails instead of keeping a file with missing
+    /// bytes.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut target = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let written = match target.as_mut().ok_or_else(closed)? {

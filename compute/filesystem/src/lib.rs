@@ -37,7 +37,7 @@ use crate::s3::Location;
 /// metadata of other tools.
 ///
 /// # Errors
-/// An I/O error, or no file matches.
+/// Fails on an I/O error, or if no file matches.
 pub fn find(pattern: &str) -> io::Result<Matches> {
     let found = Location::of(Path::new(pattern)).and_then(|location| match location {
         Some(location) => s3::matching(&location, pattern.ends_with('/')),
@@ -71,7 +71,8 @@ pub fn names_in(folder: &Path) -> io::Result<Vec<String>> {
 /// Returns the files of a folder, in order, without those whose names begin with `.` or `_`.
 ///
 /// # Errors
-/// An I/O error, or there is no such folder. In a bucket, a folder without files counts as missing.
+/// Fails on an I/O error, or if there is no such folder. In a bucket, a folder without files counts as
+/// missing.
 pub fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files: Vec<PathBuf> = match Location::of(folder)? {
         Some(location) => match &location.list()?.files[..] {
@@ -138,7 +139,7 @@ pub fn remove_folder(folder: &Path) -> io::Result<()> {
 /// Checks that an output can have this name.
 ///
 /// # Errors
-/// [`ErrorKind::AlreadyExists`] if a file or a folder has the name.
+/// Returns [`ErrorKind::AlreadyExists`] if a file or a folder has the name.
 pub fn check_free(output: &Path) -> io::Result<()> {
     let exists = match Location::of(output)? {
         Some(location) if location.is_root() => {
@@ -163,13 +164,15 @@ pub fn hidden_beside(output: &Path, suffix: &str) -> io::Result<PathBuf> {
 /// Anything else in `partial` is deleted: it comes from failed tasks, some of which may still be writing.
 ///
 /// # Errors
-/// [`ErrorKind::AlreadyExists`] if something else has the name of the output. After any other error in a
-/// bucket, a request that seemed to fail may still take effect, so the caller must leave `partial` as it is.
+/// Returns [`ErrorKind::AlreadyExists`] if something else has the name of the output. After any other error
+/// in a bucket, a request that seemed to fail may still take effect, so the caller must leave `partial` as it
+/// is.
 pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io::Result<()> {
     match (Location::of(partial)?, Location::of(output)?) {
         (Some(partial), Some(output)) => {
             s3::publish(&partial, names, &output)?;
-            // The output is published, so an error here must not fail the job. It leaves only hidden files.
+            // The output is published, so an error here must not fail the job. Only hidden files would
+            // remain.
             let _ = partial.remove_all();
             Ok(())
         }
@@ -178,7 +181,8 @@ pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io:
     }
 }
 
-/// Like [`publish`], but one file of `partial` becomes the new file `output`.
+/// Like [`publish`], but for a single file: the file `name` in the folder `partial` becomes the new file
+/// `output`.
 pub fn publish_file(partial: &Path, name: &str, output: &Path) -> io::Result<()> {
     match (Location::of(partial)?, Location::of(output)?) {
         (Some(partial), Some(output)) => {

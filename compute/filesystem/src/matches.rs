@@ -1,4 +1,4 @@
-//! The files that match a pattern, and the rules for them that hold both on a disk and in a bucket.
+//! The files that match a pattern, and the matching rules that are the same on a disk and in a bucket.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -25,7 +25,8 @@ pub struct Matches {
 }
 
 impl Matches {
-    /// Sorts the matches, and drops the bookkeeping files of other programs unless the pattern names them.
+    /// Sorts the matches. Drops the bookkeeping files of programs such as Hadoop and Spark, unless the
+    /// pattern names them explicitly.
     pub(crate) fn tidied(mut self, pattern: &Path) -> Self {
         let is_literal = self.files.iter().all(|file| below(&file.path, pattern).is_some());
         let is_fixed = |part: &Component| is_literal || !has_wildcard(&part.as_os_str().to_string_lossy());

@@ -1,14 +1,15 @@
-//! Rules for names, which hold on a disk and in a bucket.
+//! Rules for the names of files and folders. They apply both on a disk and in a bucket.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind};
 
 use glob::MatchOptions;
 
-/// The subfolder of a partial output in which the files get their final names. Tasks never write to it.
+/// The name of a subfolder of an unfinished output. Files get their final names there before the output is
+/// published. Tasks never write to this subfolder.
 pub const COMPLETE: &str = "complete";
 
-/// Returns the options for matching. As in a shell, `*` does not match a leading dot.
+/// Returns the options for matching glob patterns. As in a shell, `*` does not match a leading dot.
 pub fn match_options() -> MatchOptions {
     MatchOptions { require_literal_leading_dot: true, ..MatchOptions::default() }
 }

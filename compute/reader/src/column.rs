@@ -35,8 +35,8 @@ enum Builder {
     Microseconds(TimestampMicrosecondBuilder, TimestampShape),
     Nanoseconds(TimestampNanosecondBuilder, TimestampShape),
     Text(StringBuilder),
-    /// Times in JSON strings, kept as text. A time does not fit if its zone differs from
-    /// that of the `TimestampShape`.
+    /// Times in JSON strings, kept as text. The column refuses a time whose zone differs from the zone of the
+    /// `TimestampShape`.
     QuotedTime(StringBuilder, TimestampShape),
     /// Values of a declared type, collected as text and cast by Arrow in `finish`.
     Given(StringBuilder, DataType),

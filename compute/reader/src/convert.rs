@@ -70,8 +70,8 @@ pub fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError>
     })
 }
 
-/// Returns true if a cast can succeed and yet lose something. Rounding a fraction to the nearest
-/// floating-point number does not count as a loss.
+/// Returns true if a cast between these types can succeed and yet lose information. Rounding a fraction to
+/// the nearest floating-point number does not count as a loss.
 fn may_round(from: &DataType, to: &DataType) -> bool {
     let is_whole =
         from.is_integer() || matches!(from, DataType::Decimal128(_, 0) | DataType::Decimal256(_, 0));

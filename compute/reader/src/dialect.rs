@@ -10,10 +10,10 @@ use crate::records::{Dialect, Fault, Fields};
 /// often have commas in their numbers and texts.
 const SEPARATORS: &[u8] = b"\t;|,";
 
-/// The number of records of a sample that are examined.
+/// The maximum number of records to examine in a sample.
 const RECORDS: usize = 1000;
 
-/// How a file is written, and where its records begin.
+/// The inferred format of a CSV file, and the position at which its records begin.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SniffedCsv {
     pub dialect: Dialect,
@@ -180,8 +180,8 @@ impl SniffedCsv {
     }
 }
 
-/// Skips as many lines as the option `skip` says, and a line like `sep=;`, which tells spreadsheets the
-/// separator. Returns the offset after them, and that separator.
+/// Skips the number of lines given by `options.skip`, and then a line like `sep=;`, if there is one. (Such a
+/// line tells spreadsheets the separator.) Returns the offset after the skipped lines, and that separator.
 fn after_preface(sample: &[u8], options: &Options) -> (usize, Option<u8>) {
     let mut from = 0;
     for _ in 0..options.skip.unwrap_or(0) {
@@ -193,7 +193,8 @@ fn after_preface(sample: &[u8], options: &Options) -> (usize, Option<u8>) {
         [s, e, p, b'=', separator] if [*s, *e, *p].eq_ignore_ascii_case(b"sep") => {
             (from + end, Some(*separator))
         }
-        // The line is `sep=` and a tab. `trim_ascii_end` has removed the tab, so look for it in `rest`.
+        // The line consists of `sep=` and a tab. `trim_ascii_end` has removed the tab, so look for it in
+        // `rest`.
         [s, e, p, b'='] if [*s, *e, *p].eq_ignore_ascii_case(b"sep") && rest.get(4) == Some(&b'\t') => {
             (from + end, Some(b'\t'))
         }

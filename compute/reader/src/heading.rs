@@ -10,7 +10,7 @@ use crate::number::is_not_finite;
 use crate::options::{Notation, Options};
 use crate::tally::looks_like_number;
 
-/// A record of a sample.
+/// A record from the sample of a CSV file.
 pub struct Record {
     pub from: usize,
     pub to: usize,
@@ -45,13 +45,14 @@ pub struct Heading {
     /// Whether the header begins with `# `, as NumPy writes it.
     pub is_commented: bool,
     pub warnings: Vec<String>,
-    /// The option that would skip a possible title, to be suggested in an error about the number of fields.
+    /// The option that would skip lines that may be a title. An error about the number of fields suggests
+    /// this option.
     pub hint: Option<String>,
     /// A line that could be either a title or the header: its number, and the error message for it.
     pub doubt: Option<(u64, String)>,
 }
 
-/// The records of a sample.
+/// The records in the sample of a CSV file.
 pub struct Lines<'a> {
     pub records: &'a [Record],
     /// The index of the first record that has the most frequent number of fields.
@@ -98,7 +99,8 @@ impl Lines<'_> {
         heading
     }
 
-    /// Returns a warning if the first line was taken for a header but may be data, or the reverse.
+    /// Returns a warning if the first line was taken for a header but may be data, or was taken for data but
+    /// may be a header.
     fn doubt_of_header(&self, heading: &Heading, options: &Options) -> Option<String> {
         let Record { line, values, .. } = self.records.get(heading.title)?;
         if heading.has_header {

@@ -41,7 +41,7 @@ const SPOT_BYTES: u64 = 32 << 10;
 /// full content of all files, since the sample may have lacked the context that is needed to parse it.
 ///
 /// # Errors
-/// Names the file, the line and the cause.
+/// Fails if a file cannot be read or parsed. The error names the file, the line and the cause.
 pub fn infer(paths: &[PathBuf], format: Format, options: &Options, depth: Depth) -> Result<Layout, Error> {
     if format == Format::Json && options.notation != Notation::default() {
         // JSON has only one way to write numbers, so the notation is ignored.
@@ -51,8 +51,8 @@ pub fn infer(paths: &[PathBuf], format: Format, options: &Options, depth: Depth)
         Err(_) if depth == Depth::Sample => return infer(paths, format, options, Depth::All),
         schemas => schemas?,
     };
-    // If some files escape quotes with backslashes, assume that all do: probably one program wrote them, and
-    // the others had nothing to escape in their samples.
+    // If some files escape quotes with backslashes, assume that all do. One program probably wrote all the
+    // files, and the samples of the other files just had nothing to escape.
     let has_backslashes = |schema: &FileSchema| matches!(&schema.file.form, Form::Csv { dialect, .. } if dialect.has_backslashes);
     if options.has_backslashes.is_none()
         && schemas.iter().any(has_backslashes)
@@ -420,7 +420,7 @@ pub fn utf8(bytes: &[u8]) -> Result<&str, String> {
     })
 }
 
-/// Checks that a record has `width` fields, not counting empty ones at the end.
+/// Checks that a record has `width` fields. Further fields at the end are allowed if they are empty.
 pub fn check_width(fields: &Fields, record: &str, width: usize) -> Result<(), String> {
     if fields.len() == width {
         return Ok(());

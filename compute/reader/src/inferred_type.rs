@@ -60,7 +60,7 @@ impl InferredType {
     /// Parses a type from its name in SQL.
     ///
     /// # Errors
-    /// There is no such type.
+    /// Fails if no type has this name.
     pub fn named(name: &str) -> Result<Self, String> {
         let integer = Shape { whole: 18, ..Shape::default() };
         Ok(match name.to_ascii_lowercase().as_str() {
@@ -175,8 +175,8 @@ impl InferredType {
         }
     }
 
-    /// Returns this type with every inferred scalar type replaced by text, also within lists and objects.
-    /// Stored and declared types stay as they are.
+    /// Replaces every inferred scalar type by text, also within lists and objects. Types that a file stores
+    /// or that a user has declared stay as they are.
     pub fn as_text(self) -> Self {
         match self {
             InferredType::List(items) => InferredType::List(Box::new(items.as_text())),

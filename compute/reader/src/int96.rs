@@ -21,8 +21,8 @@ pub fn leaves(schema: &SchemaDescriptor) -> impl Iterator<Item = usize> {
     (0..schema.num_columns()).filter(|leaf| schema.column(*leaf).physical_type() == Type::INT96)
 }
 
-/// Returns true if all times of a leaf column are represented exactly in the unit: nanoseconds if
-/// `in_nanoseconds`, otherwise microseconds.
+/// Returns true if all timestamps of a leaf column can be represented exactly in the chosen unit. That unit
+/// is nanoseconds if `in_nanoseconds` is set, and microseconds otherwise.
 pub fn fits(
     file: impl ChunkReader + 'static,
     group: &RowGroupMetaData,
@@ -45,8 +45,9 @@ pub fn fits(
     }
 }
 
-/// Returns `field` with the unit of the leaf columns in `leaves` changed from nanoseconds to microseconds.
-/// `leaf` is the index of the field's first leaf column, and is advanced past its last one.
+/// Returns a copy of `field` in which the leaf columns listed in `leaves` use microseconds instead of
+/// nanoseconds. `leaf` must be the index of the field's first leaf column; the call advances it past the
+/// field's last leaf column.
 pub fn in_microseconds(field: &FieldRef, leaves: &[usize], leaf: &mut usize) -> FieldRef {
     let mut inner = |field: &FieldRef| in_microseconds(field, leaves, leaf);
     let data_type = match field.data_type() {

@@ -22,7 +22,7 @@ pub enum Token<'a> {
 }
 
 impl<'a> Token<'a> {
-    /// Returns the token of `json`, which must be a valid value.
+    /// Returns the token of `json`, which must be a valid JSON value.
     pub fn of(json: &'a str) -> Self {
         match json.as_bytes().first() {
             Some(b'"') => {
@@ -217,7 +217,8 @@ pub fn next(data: &[u8], is_last: bool, arrangement: Arrangement) -> Next {
 pub struct Brackets(usize);
 
 impl Brackets {
-    /// Records the brackets that [`next`] has skipped. `is_end` means that the file ends there.
+    /// Updates the depth from the brackets in `between`, the bytes that [`next`] has skipped. `is_end` means
+    /// that the file ends after these bytes.
     pub fn pass(&mut self, between: &[u8], is_end: bool) -> Result<(), &'static str> {
         for byte in between {
             match byte {
@@ -234,8 +235,8 @@ impl Brackets {
     }
 }
 
-/// Returns the length of the object at the start of `data`. If something other than an object is there, it is
-/// taken to end at the next punctuation, and the parser later reports the error.
+/// Returns the length of the object at the start of `data`. If `data` starts with anything else, that value
+/// is assumed to end at the next punctuation, and the parser later reports the error.
 fn value_length(data: &[u8]) -> Option<usize> {
     let (mut depth, mut at) = (0usize, 0);
     while let Some(byte) = data.get(at) {

@@ -1,5 +1,5 @@
-//! What is known of a table before it is read: how each of its files is written, and the columns of all of
-//! them together.
+//! The layout of a table, as known before the table is read: the format of each file, and the combined
+//! columns of all files.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -48,19 +48,19 @@ pub enum Form {
         has_header: bool,
         /// The offset of the first record.
         start: u64,
-        /// For each field, its column in the table. Fields without a column must be empty.
+        /// For each field, the index of its column in the table. Fields without a column must be empty.
         columns: Vec<Option<usize>>,
     },
     Json(Arrangement),
-    /// A single column that holds the lines.
+    /// A table with a single column, in which each line of the file is one row.
     Lines,
     Parquet {
         /// The size of each row group in bytes.
         groups: Vec<u64>,
-        /// For each column of the file, its column in the table.
+        /// For each column of the file, the index of the corresponding column in the table, if there is one.
         columns: Vec<Option<usize>>,
-        /// The leaf columns of the type INT96 that need nanoseconds. The others are read in microseconds,
-        /// which cover a wider range of dates.
+        /// The Parquet leaf columns of type INT96 (timestamps) that must be read in nanoseconds. The other
+        /// INT96 columns are read in microseconds, which cover a wider range of dates.
         nanoseconds: Vec<usize>,
     },
 }
@@ -76,7 +76,7 @@ pub struct FileLayout {
     pub cuts: Option<Vec<u64>>,
     /// The columns whose value comes from a folder name such as `year=2026`, each with that value.
     pub constants: Vec<(usize, String)>,
-    /// JSON member names that differ from their column's name only in case, each with that column.
+    /// The JSON keys that differ from a column's name only in case, each with the index of that column.
     pub aliases: Vec<(String, usize)>,
     /// Warnings for the user about what is skipped or guessed.
     pub warnings: Vec<String>,
@@ -124,7 +124,7 @@ impl fmt::Display for Witness {
     }
 }
 
-/// Returns the beginning of a text, for a message.
+/// Returns the beginning of `text` in quotes, for use in a message to the user.
 pub fn quoted(text: &str) -> String {
     const CHARS: usize = 40;
     let end = text.char_indices().nth(CHARS).map_or(text.len(), |(end, _)| end);
@@ -146,8 +146,8 @@ pub struct Layout {
     pub files: Vec<FileLayout>,
     pub columns: Vec<ColumnLayout>,
     pub notation: Notation,
-    /// Whether inference has examined all values. If not, the record boundaries are not known either, so a
-    /// file may be split at an offset that is only probably between two records.
+    /// Whether type inference has examined all values. If not, the record boundaries are not known either, so
+    /// the offsets at which a file is split are only guesses at such boundaries.
     pub is_complete: bool,
     /// Whether the user declared the columns. Other columns in the files are then ignored.
     pub is_declared: bool,

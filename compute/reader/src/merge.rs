@@ -14,14 +14,14 @@ use crate::{declared, given, partition};
 #[derive(Default)]
 pub struct Columns {
     pub all: Vec<ColumnLayout>,
-    /// A tally for each column.
+    /// For each column, counts of its values. They show whether a text column has mostly numbers.
     pub tallies: Vec<Tally>,
     /// The position of each column, by name.
     known: HashMap<String, usize>,
 }
 
 impl Columns {
-    /// Returns the position of the column with a name, adding the column if it is new.
+    /// Returns the position of the column called `name`, adding the column if it is new.
     pub fn position(&mut self, name: &str) -> usize {
         if let Some(at) = self.known.get(name) {
             return *at;
@@ -57,7 +57,7 @@ impl Columns {
     }
 
     /// Returns this table's spelling of a column name from another file, ignoring case: `ID` maps to `Id`.
-    /// `others` are all columns of that file. If that file has the name in several spellings, such as `id`
+    /// `others` lists all columns of that file. If that file has the name in several spellings, such as `id`
     /// and `ID`, `name` is returned unchanged.
     fn name_of(&self, name: &str, others: &[ColumnLayout]) -> String {
         let is_same = |column: &&ColumnLayout| column.name.eq_ignore_ascii_case(name);
@@ -108,8 +108,8 @@ impl Columns {
     }
 }
 
-/// Checks that a column's types in two files are compatible. Only stored types, as in Parquet files, can
-/// conflict: inferred types can always fall back to text.
+/// Checks that a column's types in two files are compatible. Types can conflict only if the files store them,
+/// as Parquet files do: inferred types can always fall back to text.
 fn check_types(known: &ColumnLayout, new: &ColumnLayout, path: &Path) -> Result<(), Error> {
     match (&known.seen, &new.seen, &known.witness) {
         (InferredType::Given(a), InferredType::Given(b), Some(witness))
@@ -131,11 +131,13 @@ pub struct FileSchema {
     pub nameless: Option<usize>,
 }
 
-/// Brings the columns of all files together by name.
+/// Merges the columns of all files by name.
 ///
 /// # Errors
-/// A CSV file shares no column name with the first file that has names, or it has no header and a different
-/// number of columns. Or no type holds a column's values from all files.
+/// Fails if:
+/// * a CSV file shares no column name with the first file that has column names;
+/// * a file has no header, and a different number of columns than that first file;
+/// * no type can hold a column's values from all files.
 pub fn merge(mut schemas: Vec<FileSchema>, options: &Options, is_complete: bool) -> Result<Layout, Error> {
     let is_declared = !options.columns.is_empty();
     let header = schemas.iter().find(|schema| schema.nameless.is_none() && !schema.columns.all.is_empty());

@@ -1,4 +1,4 @@
-//! Numbers as text: the precision that a type needs to hold them, and their parsing.
+//! Parses numbers from text, and determines the precision that a type needs to hold them.
 
 use std::cmp::max;
 
@@ -34,9 +34,10 @@ pub struct Shape {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum NumberType {
     Int64,
-    /// A floating-point number. Normally a later value with trailing zeros, such as 5.50, turns the column
-    /// into a decimal. `is_final` means that this cannot happen, because no decimal holds all the values seen
-    /// so far. A value such as 5.50 is then read as a floating-point number, too.
+    /// A floating-point number. Normally, a later value with trailing zeros, such as 5.50, turns the column
+    /// into a decimal. If `is_final` is set, the type can no longer change in this way, because no decimal
+    /// type holds all the values seen so far. A value such as 5.50 is then read as a floating-point number,
+    /// too.
     Float64 {
         is_final: bool,
     },
@@ -120,8 +121,8 @@ pub fn is_not_finite(text: &str) -> bool {
     matches!(unsigned, "NaN" | "nan" | "NAN" | "inf" | "Inf" | "INF" | "Infinity" | "infinity")
 }
 
-/// Returns the shape of a number, whose decimal separator (if any) is a point, or `None` if the text is not a
-/// number or is beyond the range of floating-point numbers.
+/// Returns the `Shape` of a number. Its decimal separator, if any, must be a point. Returns `None` if the
+/// text is not a number, or is beyond the range of floating-point numbers.
 pub fn shape(text: &str) -> Option<Shape> {
     /// This many digits distinguish any two floating-point numbers.
     const FLOAT_DIGITS: usize = 17;
@@ -191,8 +192,8 @@ pub fn float64(text: &str, is_final: bool) -> Option<f64> {
     short_float(text.as_bytes()).or_else(|| long_float(text, is_final))
 }
 
-/// Parses a number of up to 15 digits. An `f64` holds both the digits, as an integer, and the power of ten
-/// exactly, so their quotient is correctly rounded.
+/// Parses a number of up to 15 digits by dividing its digits, read as an integer, by a power of ten. Both
+/// operands are exact in an `f64`, so the quotient is correctly rounded.
 fn short_float(text: &[u8]) -> Option<f64> {
     const POWERS: [f64; 16] =
         [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
@@ -229,7 +230,7 @@ fn long_float(text: &str, is_final: bool) -> Option<f64> {
     value.map(|value: f64| if value.is_nan() { f64::NAN } else { value })
 }
 
-/// Parses a number into the integer that represents it in a decimal with `scale` digits after the point: 1.5
+/// Parses a number as a decimal with `scale` digits after the point, and returns the unscaled integer: 1.5
 /// with a scale of 2 gives 150.
 pub fn decimal(text: &str, scale: u8) -> Option<i128> {
     let Parts { is_negative, whole, fraction, has_exponent } = parts(text.as_bytes())?;

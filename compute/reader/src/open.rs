@@ -31,7 +31,8 @@ const OTHERS: [(&[u8], &str); 5] = [
 ];
 
 fn compression(head: &[u8]) -> Option<Compression> {
-    // Text can begin with BZh, too, so check the marker of the first block, or of the end of the stream.
+    // Plain text can begin with `BZh` too. So also check the marker that follows, which begins either the
+    // first block or the end of the stream.
     if let [b'B', b'Z', b'h', _, b'1', b'A', b'Y', ..] | [b'B', b'Z', b'h', _, 0x17, b'r', b'E', ..] = head {
         return Some(Compression::Bzip2);
     }
@@ -101,13 +102,14 @@ impl FileEncoding {
         Ok(Box::new(Decoded { input: bytes, decoder, bytes: vec![], text: vec![], at: 0, has_ended: false }))
     }
 
-    /// Opens a byte range of a file for which `is_plain` is true, skipping a byte order mark.
+    /// Opens a byte range of a file, skipping a byte order mark. `is_plain` must be true for the file.
     pub fn open_part(&self, path: &Path, from: u64, to: u64) -> io::Result<Box<dyn Read + Send>> {
         let from = if from == 0 { self.mark_bytes() } else { from };
         Ok(Box::new(File::open_range(path, from..to)?))
     }
 
-    /// Returns the offset at which the text of a plain file begins.
+    /// Returns the offset at which the text of an uncompressed UTF-8 file begins: after the byte order mark,
+    /// if any.
     pub fn mark_bytes(&self) -> u64 {
         if self.has_mark { 3 } else { 0 }
     }

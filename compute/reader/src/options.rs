@@ -13,11 +13,11 @@ pub enum Format {
     /// JSON objects: one on each line, all in an array, or simply concatenated.
     Json,
     Parquet,
-    /// Lines without columns.
+    /// Plain text, read as lines that are not split into columns.
     Text,
 }
 
-/// The format of dates that is accepted besides the ISO format, 2026-12-31.
+/// The date format to accept in addition to the ISO format (2026-12-31).
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub enum Dates {
     #[default]
@@ -59,15 +59,15 @@ pub struct Options {
     pub is_text: bool,
     /// Whether a row with nothing but separators is a row of nulls. Otherwise it is left out.
     pub keeps_empty_rows: bool,
-    /// Whether the files of a Delta Lake, Iceberg or Hudi table are read, although they include replaced
-    /// rows.
+    /// Whether to read a Delta Lake, Iceberg or Hudi table as plain files, ignoring its transaction log. The
+    /// result then includes rows that the table has since replaced.
     pub ignores_table_log: bool,
     /// All columns of the table, as the user has declared them. If empty, the columns are inferred.
     pub columns: Vec<(String, InferredType)>,
     /// The root folder of the table. A folder below it with a name such as `year=2026` adds the column
     /// `year`, which has the value 2026 for all files in that folder.
     pub root: Option<PathBuf>,
-    /// Whether text in Parquet files becomes `Utf8View`.
+    /// Whether text columns of Parquet files are read as Arrow's type `Utf8View`.
     pub has_views: bool,
 }
 
@@ -75,7 +75,7 @@ impl Options {
     /// Sets an option by its name, as users write it: `separator=;`, `header=no`, `type.zip=text`.
     ///
     /// # Errors
-    /// The name or value is unknown. The message lists the valid ones.
+    /// Fails if the name or the value is unknown. The message lists the valid choices.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         if let Some(column) = name.strip_prefix("type.") {
             self.types.insert(column.to_owned(), InferredType::named(value)?);

@@ -80,8 +80,8 @@ fn cause(error: ParquetError) -> String {
     }
 }
 
-/// Returns the metadata, extended by the Arrow type to which each column is decoded. `is_view` gets the
-/// position of a text column, and returns true to decode it as `Utf8View`.
+/// Returns the metadata, together with the Arrow type to which each column is decoded. `is_view` is called
+/// with the position of each text column, and returns true if the column is to be decoded as `Utf8View`.
 fn typed(
     metadata: Arc<ParquetMetaData>,
     nanoseconds: &[usize],

@@ -1,4 +1,5 @@
-//! Reads the splits that are assigned to one reader, and yields them as record batches.
+//! Reads the splits (parts of files) that are assigned to one reader, and yields their rows as record
+//! batches.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -17,10 +18,10 @@ use crate::split::Split;
 /// A batch ends at this many bytes of text, so that long records do not pile up.
 const BATCH_BYTES: u64 = 4 << 20;
 
-/// Reads the requested columns from a list of splits.
+/// Reads the requested columns from a list of splits (parts of files).
 ///
-/// A value that contradicts the layout is an [`Error`], and is never read as another value. If the layout was
-/// inferred from a sample, inferring it again from all values may give a layout that the value fits.
+/// A value that does not fit the table's `Layout` causes an [`Error`], and is never read as another value. If
+/// the layout was inferred from a sample, inferring it again from all values may resolve the error.
 pub struct Reader {
     layout: Arc<Layout>,
     splits: std::vec::IntoIter<Split>,
@@ -35,7 +36,7 @@ pub struct Reader {
     parquet: Option<Batches>,
 }
 
-/// The split that is being read.
+/// The state of reading one `Split`, which is a part of a file.
 struct Part {
     file: usize,
     text: Buffer<Box<dyn Read + Send>>,
@@ -125,7 +126,7 @@ impl Reader {
             .map_err(|error| Error::new(&self.layout.files[self.file].path, None, error))
     }
 
-    /// Appends records until a batch is full or the splits end, and returns how many.
+    /// Appends records until the batch is full or all splits are read. Returns the number of records.
     fn fill(&mut self) -> Result<usize, Error> {
         let (mut rows, mut bytes) = (0, 0);
         while rows < self.batch_rows && bytes < BATCH_BYTES {
@@ -237,8 +238,8 @@ impl Part {
                     }
                     rows += 1;
                 } else if !file.has_empty_rows {
-                    // Inference has not seen an empty row in this file. Fail, so that the caller can repeat
-                    // inference on the whole file, which warns the user that the row is skipped.
+                    // Schema inference saw no empty row in this file. Fail, so that the caller can repeat the
+                    // inference on the whole file. That pass warns the user that the row is skipped.
                     return Err(failed("a row has no value".into()));
                 }
             }
@@ -306,8 +307,8 @@ fn next_line(data: &[u8], is_last: bool) -> Next {
     }
 }
 
-/// Appends a value to a column that the record lacks. If the file is in a folder such as `year=2026` for that
-/// column, the value comes from the folder's name. Otherwise it is a null.
+/// Appends a value to a column for which the record has no field. If a folder in the file's path names the
+/// column, as `year=2026` does, the value comes from the folder's name. Otherwise it is a null.
 fn push_missing(file: &FileLayout, at: usize, column: &mut Column) -> Result<(), String> {
     let value = file.constant(at).unwrap_or_default();
     if column.push(value) {
@@ -327,7 +328,7 @@ fn push_object(
     // For each column of the table, its value.
     let mut values = vec![None; layout.columns.len()];
     for (at, (name, value)) in members.iter().enumerate() {
-        // Try the column at the member's own position first: most objects have the same order of members.
+        // Try the column at position `at` first: most JSON objects list their fields in the same order.
         let is_here = |column: &usize| layout.columns.get(*column).is_some_and(|column| column.name == *name);
         let column = Some(at).filter(is_here).or_else(|| (0..values.len()).find(is_here));
         let alias = || file.aliases.iter().find(|(alias, _)| alias == name).map(|(_, column)| *column);

@@ -222,8 +222,8 @@ impl<R: Read> Buffer<R> {
         if self.bytes.len() > Self::MOST_BYTES {
             return Err(io::Error::other("a record has more than 64 MiB, or a quote is never closed"));
         }
-        // Double the buffer for a record longer than a piece. The record is parsed from its start after each
-        // fill, and doubling keeps the total cost linear.
+        // If a record is longer than `PIECE_BYTES`, double the buffer. The record is parsed from its start
+        // after each fill, and doubling keeps the total cost linear.
         let wanted = self.bytes.len().max(Self::PIECE_BYTES) as u64;
         let read = self.input.by_ref().take(wanted).read_to_end(&mut self.bytes)?;
         self.has_ended = (read as u64) < wanted;

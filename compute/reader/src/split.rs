@@ -35,8 +35,8 @@ pub fn splits(layout: &Layout, partitions: usize) -> io::Result<Vec<Vec<Split>>>
     splits_of(layout, partitions, |_, _| true)
 }
 
-/// Like [`splits`], for some files and row groups only. `is_wanted` gets the indexes of a file and of a row
-/// group; a text file has only group 0.
+/// Like [`splits`], but only for the files and row groups that `is_wanted` selects. It is called with the
+/// index of a file and the index of a row group; a text file has only group 0.
 pub fn splits_of(
     layout: &Layout,
     partitions: usize,

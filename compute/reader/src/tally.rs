@@ -1,8 +1,8 @@
-//! Detects whether a text column was meant to have numbers or times. Users are warned when they order such a
-//! column, since it sorts as text.
+//! Detects whether a text column was meant to hold numbers or times. Users are warned when they sort by such
+//! a column, because its values are compared as text.
 
 /// A column with at most this many distinct non-numeric values, such as `NA` and `-`, still counts as mostly
-/// numbers, however often they occur. They are taken as placeholders for missing values.
+/// numeric, however often these values occur. They are treated as placeholders for missing values.
 const PLACEHOLDERS: usize = 3;
 
 /// This many values are enough to decide whether a text column has mostly numbers.
@@ -47,7 +47,7 @@ impl Tally {
     }
 }
 
-/// Returns true if a person would take a text for a number or a date: `1,5`, `$9.50`, `12 %`, `1e-400`,
+/// Returns true if a person would read `text` as a number or a date: `1,5`, `$9.50`, `12 %`, `1e-400`,
 /// `31.12.2026`. Returns false for codes such as `007`, months such as `2026-01` and times of day, since
 /// these sort correctly as text.
 pub fn looks_like_number(text: &str) -> bool {

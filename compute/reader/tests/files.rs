@@ -176,7 +176,7 @@ fn headers() {
         ("Sales\nby town\n\na|b\n1|2|\n", "a bigint, b bigint\n1 | 2"),
         ("# one\n# two, three\na;b\n1;2;\n", "a bigint, b bigint\n1 | 2"),
         ("x,inf\n1,2.5\n", "x bigint, inf double\n1 | 2.5"),
-        // Programs write an empty value as `""` where the line would otherwise be empty. That line is a row.
+        // Programs write an empty value as `""` if the line would otherwise be blank. Such a line is a row.
         ("x\n1\n\"\"\n2\n", "x bigint\n1\n-\n2"),
         ("x,y\n1,2\n\"\",\"\"\n,\n\n3,4\n", "x bigint, y bigint\n1 | 2\n- | -\n3 | 4"),
         ("", ""),
@@ -308,8 +308,8 @@ fn compression_and_encodings() {
     assert!(read(&[&broken[..broken.len() - 12]], Format::Csv, "").is_err());
 }
 
-/// A reader fails on a value that the sample has missed and that does not fit the layout. Inference from all
-/// values then finds a layout that works.
+/// A reader fails on a value that does not fit the types inferred from a sample. Inference from all values
+/// then finds a layout that works.
 #[test]
 fn late_values() {
     let long = "x".repeat(1000);

@@ -96,7 +96,8 @@ fn fields_are_those_of_the_csv_library() {
             .map(|_| {
                 let mut field =
                     || (0..random.below(5)).map(|_| parts[random.below(parts.len())]).collect::<String>();
-                // The fixed letters keep a record from looking like an empty line or a title.
+                // The fixed letters keep the reader from skipping a record as an empty line or as a title
+                // above the table.
                 vec!["x".to_owned(), field() + "y", field(), "z".to_owned()]
             })
             .collect();

@@ -105,12 +105,12 @@ fn answers_have_the_format_that_is_asked_for() {
         printed(&[&ask[..], &["--output", &output]].concat());
         assert_eq!(lines(Path::new(&output)), expected);
         assert_eq!(names(Path::new(&output)), [format!("part-00000.{extension}")]);
-        // An answer without rows still has its heading, except in JSON.
+        // A result without rows still has its header line, except in JSON.
         let heading = if format == "json" { "" } else { &expected[..expected.find("1").unwrap()] };
         let heading = heading.trim_end_matches("| ");
         assert_eq!(printed(&["sql", &query("WHERE id > 9"), "--table", &table, "--format", format]), heading);
     }
-    // A statement without an answer prints nothing.
+    // A statement without a result, such as `CREATE VIEW`, prints nothing.
     let view = "CREATE VIEW v AS SELECT 2 AS x; SELECT * FROM v";
     assert_eq!(printed(&["sql", view, "--format", "csv"]), "x\n2\n");
     let output = compute(&["sql", "SELECT 1", "--format", "csv", "--output-keys", "/x"]);

@@ -123,7 +123,7 @@ impl Cluster {
         command
     }
 
-    /// Sets the variables of a command, so that it reaches this store and no other.
+    /// Sets the environment variables of a command, so that it reaches this store and no other.
     pub fn configure(&self, command: &mut Command) {
         command.env("ETCDCTL_ENDPOINTS", &self.url).env_remove("QUORATE_COMPUTE_SECRET_FILE");
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"AWS_"))
@@ -279,7 +279,8 @@ impl Gate {
             && (1..=ended).all(|at| is_there(format!("ended-{at}")))
     }
 
-    /// Returns the process id of the executor whose task was number `at` to reach the gate, counted from 1.
+    /// Returns the process id of the executor that ran the `at`-th task to reach the gate. `at` counts from
+    /// 1.
     pub fn executor(&self, at: usize) -> u32 {
         let id = fs::read_to_string(self.0.path().join(format!("began-{at}/executor"))).unwrap();
         id.trim().parse().unwrap()

@@ -1,4 +1,4 @@
-//! Generates test data of many shapes from a seed, and has the helpers that the tests share.
+//! Helpers that the tests share, including a seeded generator of test data of many shapes.
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 pub type Pair = (Text, u64);
 
-/// SplitMix64.
+/// The SplitMix64 pseudorandom number generator.
 pub struct Random(pub u64);
 
 impl Random {
@@ -47,7 +47,7 @@ pub fn with_partitions(partitions: usize) -> Context {
     Context::with(&Settings { partitions, memory_bytes: 256 << 20, scratch: None })
 }
 
-/// Runs a check for all contexts and shapes.
+/// Runs `check` in every context, on every shape of test data that `shapes` generates.
 pub fn for_all(seed: u64, check: impl Fn(&Context, Vec<Pair>)) {
     for cx in &*CONTEXTS {
         for pairs in shapes(seed) {

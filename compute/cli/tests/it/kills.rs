@@ -56,8 +56,8 @@ impl Scene {
         json!({ "files": self.texts.path().join("*"), "commands": commands }).to_string()
     }
 
-    /// Starts the job, and waits until a task of `stage` is held at its gate. If `stage` is not 0, the first
-    /// `free` tasks of that stage pass the gate without waiting.
+    /// Starts the job, and waits until a task of `stage` is blocked at that stage's `Gate`. If `stage` is not
+    /// 0, the first `free` tasks of that stage pass the gate without waiting.
     fn begin(&mut self, stage: usize, free: usize) {
         let (first, later) = (self.first.command(0), self.later.command(free));
         let mut commands = [&*first, "cat", "cat"];
@@ -73,7 +73,7 @@ impl Scene {
         if stage > 0 {
             self.first.open();
             self.wait_until("the stage waits", |scene| scene.later.has(free + 1, free));
-            // A task ends a little later than its command, so give the free tasks time to finish.
+            // A task ends a little after its command, so give the tasks that passed the gate time to finish.
             std::thread::sleep(Duration::from_millis(300));
         }
     }
@@ -103,7 +103,7 @@ impl Scene {
         let found = String::from_utf8(output.stdout).unwrap();
         assert_eq!(sorted(&found), sorted(&expected));
         assert!(expected.lines().count() > 3);
-        // The scheduler must not have rerun the whole job, which it does if records were lost or read twice.
+        // The scheduler reruns the whole job if records were lost or read twice. That must not have happened.
         assert!(!self.cluster.says("scheduler-0", "it runs again"));
         self.cluster.printed(&["lineage", &format!("{}-1", self.job)])
     }

@@ -17,8 +17,8 @@ use crate::data::{below, folder};
 struct Proxy {
     url: String,
     pings: Mutex<Vec<Instant>>,
-    /// The number of lease renewals. Renewals are the only requests that share an HTTP/2 stream, so the proxy
-    /// counts every message that is not the first of its stream.
+    /// The number of lease renewals. All renewals travel on one HTTP/2 stream, whereas every other request
+    /// has a stream of its own. So the proxy counts every message that is not the first of its stream.
     renewals: AtomicUsize,
     connections: AtomicUsize,
     /// Whether the proxy acts like a machine that has lost power: connections stay open, but get no answers.
@@ -104,8 +104,8 @@ fn an_executor_outlives_one_of_the_stores_machines() {
     let busy = usize::from(renewals(1) > renewals(0));
     let before = renewals(1 - busy);
     proxies[busy].is_gone.store(true, Ordering::Relaxed);
-    // Wait for six renewals. By then, a lease without renewals would have expired, and unanswered pings have
-    // closed the old connection.
+    // Wait for six renewals. That takes long enough for an unrenewed lease to expire, and for the old
+    // connection to be closed because its pings go unanswered.
     wait_until("the lease is renewed through the other proxy", || renewals(1 - busy) >= before + 6);
     assert!(!cluster.says("executor-0", "lost the connection"));
     assert!(!cluster.says("scheduler-0", "is gone"));
@@ -116,8 +116,8 @@ fn an_executor_outlives_one_of_the_stores_machines() {
     last.passes_pings.store(true, Ordering::Relaxed);
     last.is_gone.store(true, Ordering::Relaxed);
     wait_until("the executor has noticed", || cluster.says("executor-0", "lost the connection"));
-    // The executor reconnects at most once in 1.75 s, and its lease lasts 5 s, so four attempts are an upper
-    // bound. A slow machine only lowers the number.
+    // The executor reconnects at most once every 1.75 s, and its lease lasts 5 s, so it makes at most four
+    // attempts. A slow machine only lowers the number.
     let attempts = last.connections.load(Ordering::Relaxed) - before;
     assert!(attempts <= 4, "it dialled {attempts} times before it gave up its lease");
 }

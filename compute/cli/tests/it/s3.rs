@@ -170,8 +170,8 @@ fn a_cluster_needs_no_common_folder() {
     assert!(!expected.is_empty());
 }
 
-/// While a job's task is held at a gate, another writer creates a folder with the name of the job's output.
-/// The job must then fail, and leave that folder as it is.
+/// While a job's task is blocked by the test, another writer creates a folder with the name of the job's
+/// output. The job must then fail, and leave that folder as it is.
 #[test]
 fn an_output_is_hidden_until_the_end_and_replaces_nothing() {
     for fault in [None, Some(Fault::AnswersRenames("501 Not Implemented"))] {
@@ -311,8 +311,8 @@ fn errors_name_their_cause() {
     }
 }
 
-/// Covers a race: the scheduler's watch may report the job as done before the write of that state has
-/// returned. The job's temporary files must still be removed.
+/// Covers a race. The scheduler writes that a job is done, and its watch may report that change before the
+/// write has returned. The job's temporary files must still be removed.
 #[test]
 fn jobs_that_write_keys_leave_no_files() {
     let (mut cluster, bucket) = start();

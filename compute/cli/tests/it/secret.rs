@@ -103,7 +103,7 @@ fn ask_as_stranger(cluster: &Cluster) -> [String; 2] {
 
 #[test]
 fn the_ports_answer_no_stranger() {
-    // Without a secret, both requests reach their services, which say what is wrong with them.
+    // If the cluster has no secret, both requests reach their services, which reject them as invalid.
     let [work, data] = ask_as_stranger(&start(None, 1));
     assert!(work.contains("metadata") && data.contains("No such file"), "{work}\n{data}");
     let files = files();
@@ -126,8 +126,8 @@ fn the_ports_answer_no_stranger() {
 fn an_open_port_is_said_at_the_start() {
     let files = files();
     for role in ["scheduler", "executor"] {
-        // The warning comes first. The missing certificate then ends the process before it listens or
-        // connects.
+        // The warning about authentication is printed first. The missing certificate then ends the process
+        // before it listens or connects.
         let warns = |flags: &[&str]| {
             files.run(&[&[role, "--cacert", "missing"], flags].concat()).errors.contains("no authentication")
         };

@@ -52,7 +52,7 @@ fn every_step_gives_what_it_gives_in_one_process() {
     // line ending, and a last line without a line ending.
     let many: String = (0..2000).map(|number| format!("{} {number}\n", number % 90)).collect();
     let all = [&*many, &"same\n".repeat(500), &"a long line ".repeat(100_000), "\na\r\nb\n\nc"].concat();
-    // Most partitions of the first input are empty.
+    // The input `one` has a single line, so most of its partitions are empty.
     let data = [("one", "x"), ("all", &*all)];
     let folder = folder(&data.map(|(name, text)| (name, text.as_bytes())));
     for (name, _) in data {
@@ -108,7 +108,8 @@ fn executors_run_commands_only_if_they_are_allowed_to() {
     assert_eq!(names(folder.path()), ["in"]);
 }
 
-/// Different builds must refuse to work together: they might make different stages for the same job.
+/// Different builds of the program must refuse to work together: they might divide the same job into
+/// different stages.
 #[test]
 fn different_builds_do_not_meet() {
     let mut cluster = Cluster::start(program(), 0);
@@ -172,8 +173,8 @@ fn cancelling_a_job_kills_its_commands() {
     assert!(!client.wait().unwrap().success());
 }
 
-/// Simulates a scheduler that died after a job's files were complete: once before it renamed any of them, and
-/// once after it renamed the first.
+/// Simulates a scheduler that died after a job's output files were written. In one case it had renamed none
+/// of the files yet, and in the other case only the first.
 #[test]
 fn the_next_scheduler_completes_an_output() {
     let cluster = Cluster::start(program(), 1);
@@ -224,7 +225,7 @@ fn keys_are_read_at_one_revision_and_written() {
         lines.sort();
         assert_eq!(lines, ["/in/a\tx y", "/in/b\ty"]);
     }
-    // Together these values are larger than a transaction may be.
+    // Together, these values exceed the size limit of a transaction.
     let large = "v".repeat(900_000);
     let folder = folder(&[("large", format!("a\t{large}\nb\t{large}\n").as_bytes())]);
     let copy = ["mapreduce", "--input", &below(&folder, "large"), "--map", "cat", "--reduce", "cat"];

@@ -31,7 +31,7 @@ fn commands_without_lines_do_not_start() {
 fn a_map_command_starts_for_each_file() {
     let many = "x\n".repeat(100_000);
     let folder = folder(&[("a", b"1\n2\n" as &[u8]), ("b", many.as_bytes()), ("c", b"3\n"), ("d", b"4")]);
-    // A command need not read all its input; the next command starts regardless.
+    // A map command need not read all its input; the command for the next file starts regardless.
     let map = r#"read first; echo "$mapreduce_map_input_file	$first""#;
     let arguments = ["mapreduce", "--input", &below(&folder, ""), "--map", map, "--reduce", "cat"];
     let expected =
@@ -39,7 +39,7 @@ fn a_map_command_starts_for_each_file() {
     let found = printed(&arguments);
     let found: Vec<&str> = sorted(&found).into_iter().filter(|line| !line.ends_with('x')).collect();
     assert_eq!(found, expected);
-    // The map command fails for the second of the three files.
+    // The map command fails for the second file, `b`.
     let map = r#"cat >/dev/null; case $mapreduce_map_input_file in */b) exit 3; esac"#;
     let output = compute(&["mapreduce", "--input", &below(&folder, ""), "--map", map, "--reduce", "cat"]);
     let error = text(output.stderr);
@@ -120,8 +120,8 @@ fn a_terminal_shows_how_a_job_gets_on() {
         );
         text(Command::new("script").args(["-qec", &job, "/dev/null"]).output().unwrap().stdout)
     };
-    // On a busy machine the program may stall for a second. Its progress line then skips a second, or appears
-    // even for a short job. So wrong output is retried, up to four times, if the run took a second too long.
+    // On a busy machine the program may stall. Its progress line then skips a second, or appears even for a
+    // short job. So a run with wrong output is repeated, up to four times, if it took an extra second.
     let check = |seconds: f64, is_right: fn(&str) -> bool| {
         for _ in 0..5 {
             let begun = Instant::now();

@@ -72,7 +72,7 @@ fn numbers(cx: &Context) -> Dataset<(u64, u64)> {
     cx.parallelize(0..100u64).map(|number| (number % 7, number))
 }
 
-/// SplitMix64.
+/// The random number generator SplitMix64.
 struct Random(u64);
 
 impl Random {

@@ -112,8 +112,8 @@ number!(f32, Float32Array, Float32Builder, Float32);
 number!(f64, Float64Array, Float64Builder, Float64);
 number!(bool, BooleanArray, BooleanBuilder, Boolean);
 
-/// Implements `Row` for `Reverse` of integers. The stored values must sort in the same order as the records,
-/// so their bits are inverted.
+/// Implements `Row` for an integer type wrapped in `Reverse`. The stored values must sort in the same order
+/// as the records, so their bits are inverted.
 macro_rules! reversed {
     ($type:ty, $array:ident, $builder:ident, $data_type:ident) => {
         impl Row for Reverse<$type> {

@@ -1,4 +1,4 @@
-//! Stores a tuple as the columns of its parts, side by side.
+//! Stores a tuple by placing the columns of its elements side by side.
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;

@@ -47,7 +47,7 @@ pub fn take_options(statement: &mut Statement) -> Result<Allowed> {
 }
 
 /// Returns an error if the plan copies to an existing file or a non-empty folder, unless `allowed` permits
-/// that. Otherwise returns the plan, with an added check that numbers copied to JSON are finite.
+/// that. Otherwise returns the plan. If the plan writes JSON, a check is added that all numbers are finite.
 pub async fn guarded(plan: LogicalPlan, allowed: Allowed) -> Result<LogicalPlan> {
     if !matches!(plan, LogicalPlan::Copy(_) | LogicalPlan::Analyze(_)) {
         return Ok(plan);

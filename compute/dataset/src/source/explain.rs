@@ -54,8 +54,8 @@ pub fn explain(statement: &Statement, tables: &[FileTable], error: DataFusionErr
     }
 }
 
-/// Returns the message for a function that rejects its argument's type. If the argument is a column that was
-/// inferred as text, the message names the value that made the column text.
+/// Returns the error message for a function that rejects its argument's type. If the argument is a column
+/// whose type was inferred as text, the message quotes the value that caused this inference.
 fn wrong_argument(statement: &Statement, tables: &[FileTable], function: &str) -> String {
     let mut arguments = vec![];
     for_each_expression(&mut statement.clone(), &mut |expression| {

@@ -27,8 +27,8 @@ const FOUND_OUT: [&str; 4] =
 #[derive(Debug)]
 struct Factory {
     format: Format,
-    /// DataFusion's own factory. It handles all writes, and those reads that use an option which
-    /// `quorate_reader` lacks.
+    /// DataFusion's own factory. It handles all writes. It also handles a read if `quorate_reader` does not
+    /// support one of the table's options.
     other: Arc<dyn TableProviderFactory>,
 }
 
@@ -117,7 +117,7 @@ impl TableProviderFactory for Factory {
     }
 }
 
-/// A table with fixed columns. Each query lists its files anew, since `INSERT` may have added some.
+/// A table with fixed columns. Each query lists the table's files again, since `INSERT` may have added some.
 #[derive(Debug)]
 struct Declared {
     pattern: String,

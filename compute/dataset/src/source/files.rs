@@ -61,8 +61,8 @@ impl Source for ColumnFiles {
     }
 }
 
-/// Selects `columns`, casts them to a record's `types`, and names them as a record's
-/// columns: `c0`, `c1` and so on.
+/// Selects `columns` and casts them to `types`, the types of a record's fields. Names the results `c0`, `c1`
+/// and so on, like the columns of any record.
 pub fn typed(table: DataFrame, columns: Vec<Expr>, types: &[(DataType, bool)]) -> Result<DataFrame> {
     if columns.len() != types.len() {
         let (given, wanted) = (columns.len(), types.len());

@@ -1,4 +1,4 @@
-//! What a context remembers of its inputs, from one plan to the next.
+//! The state that a dataset context keeps about its input files, from one query plan to the next.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -19,7 +19,8 @@ use crate::error::{SchemaMismatch, unreadable};
 use crate::source::find::Files;
 use crate::warnings::Warnings;
 
-/// The files of a table and their inferred layout, which `complete` can replace with a better one.
+/// The files of a table and their inferred layout. The method `complete` can replace the layout with one that
+/// is inferred from all values.
 pub struct FileLayouts {
     files: Files,
     format: Format,
@@ -46,12 +47,13 @@ impl FileLayouts {
     }
 }
 
-/// The state of a context's inputs, as an extension of the session's configuration.
+/// The state that a context keeps about its input files. It is stored as an extension of DataFusion's session
+/// configuration.
 pub struct Inputs {
     scratch: PathBuf,
     /// Pipes can be read once only, so their content is kept in files.
     pipes: Mutex<BTreeMap<PathBuf, (PathBuf, TempDir)>>,
-    /// Files in which a sample was not enough to find the types.
+    /// The files for which a sample was not enough to infer the column types.
     mismatched: Mutex<BTreeSet<PathBuf>>,
     tables: Mutex<Vec<Weak<FileLayouts>>>,
     pub warnings: Arc<Warnings>,
@@ -73,8 +75,8 @@ impl Inputs {
         inputs.unwrap_or_else(|| Arc::new(Inputs::new(std::env::temp_dir(), Arc::default())))
     }
 
-    /// Infers the layout of files from a sample. If a sample of one of them has already led to a wrong type,
-    /// all values are read instead.
+    /// Infers the layout of files from a sample. If sampling has already led to a wrong type for one of these
+    /// files, all values are read instead.
     pub async fn infer(&self, files: &Files, format: Format, options: &Options) -> Result<Layout> {
         let depth = if self.has_mismatch(&files.paths) { Depth::All } else { Depth::Sample };
         infer_files(files, format, options, depth).await
@@ -109,7 +111,7 @@ impl Inputs {
         tables.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Returns the column names of all tables of files that are in use.
+    /// Returns the column names of all file-backed tables that are still in use.
     pub fn names(&self) -> Vec<String> {
         let names = |table: &Arc<FileLayouts>| {
             table.layout().columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>()

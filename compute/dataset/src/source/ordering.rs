@@ -1,5 +1,5 @@
-//! Warns if a query orders or compares a column that holds numbers or times, but was inferred as text because
-//! of some other values. Text has a different order: "9.5" is greater than "100".
+//! Warns if a query orders or compares a column of numbers or times that was inferred as text, because some
+//! of its values are of another type. Text has a different order: "9.5" is greater than "100".
 
 use std::sync::Arc;
 
@@ -80,14 +80,14 @@ fn compared(expression: &Expr) -> Vec<&Expr> {
     }
 }
 
-/// Traces an expression of a plan node back to the files. Returns each file column whose values the
-/// expression yields unchanged.
+/// Traces an expression of a plan node back to the input files. Returns the columns of those files that the
+/// expression passes through unchanged.
 fn sources(node: &LogicalPlan, expression: &Expr) -> Vec<ColumnLayout> {
     match expression {
         Expr::Alias(alias) => sources(node, &alias.expr),
-        // Look through casts to text, and also through casts to integers, which DataFusion inserts when text
-        // is compared with an integer. The warning is needed there, too: a failed cast names the first value
-        // that is not an integer, such as 1.5, and not the value that made the column text.
+        // Look through casts to text and to integers. DataFusion inserts the latter when text is compared
+        // with an integer. Such a comparison needs the warning too: if the cast fails, its error names the
+        // first non-integer, such as 1.5, and not the value that caused the column to be inferred as text.
         Expr::Cast(cast) if cast.field.data_type().is_string() || cast.field.data_type().is_integer() => {
             sources(node, &cast.expr)
         }

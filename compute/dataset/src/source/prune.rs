@@ -25,7 +25,7 @@ pub fn is_possible(layout: &Layout) -> bool {
     layout.files.iter().any(|file| matches!(file.form, Form::Parquet { .. }) || !file.constants.is_empty())
 }
 
-/// Returns the splits that each partition has to read.
+/// Returns, for each partition, the splits (parts of files) that it has to read.
 pub async fn splits(state: &dyn Session, layout: Arc<Layout>, filters: &[Expr]) -> Result<Vec<Vec<Split>>> {
     let (predicate, partitions) = (predicate(state, &layout, filters), state.config().target_partitions());
     blocking(move || {

@@ -81,11 +81,11 @@ impl Failed {
         Err(explain(&self.statement, &files, error))
     }
 
-    /// Plans the statement with empty columns typed as numbers. By default a column without any value is
-    /// text, which the statement may not accept.
+    /// Plans the statement with empty columns treated as numeric. By default a column without any value has
+    /// the type text, which may cause a type error in the statement.
     async fn plan_with_empty_columns(&self, tables: &[FileTable]) -> Result<Option<LogicalPlan>> {
-        /// The maximum number of attempts. Each types another subset of the empty columns as numbers, and the
-        /// first attempt types all of them so.
+        /// The maximum number of attempts. Each attempt treats a different subset of the empty columns as
+        /// numeric. The first attempt treats all of them as numeric.
         const CHOICES: usize = 64;
         let empty = |table: &FileTable| -> Vec<String> {
             let columns = table.layout().columns.clone().into_iter().filter(is_empty);
@@ -108,9 +108,9 @@ impl Failed {
         Ok(None)
     }
 
-    /// Turns each empty column back into text if the statement can still be planned that way. A needless
-    /// numeric type does harm: if text is compared or combined with the column, DataFusion casts that text to
-    /// a number.
+    /// Changes each empty column back from numeric to text, if the statement can still be planned that way. A
+    /// needless numeric type does harm: if text is compared or combined with the column, DataFusion casts
+    /// that text to a number.
     async fn plan_with_fewer_numbers(&self, mut plan: LogicalPlan, mut numbers: Vec<String>) -> LogicalPlan {
         for name in numbers.clone() {
             let fewer: Vec<String> = numbers.iter().filter(|other| **other != name).cloned().collect();
@@ -125,7 +125,8 @@ impl Failed {
         self.plan_with(|table| Some(table.with_empty_numbers(empty_columns))).await
     }
 
-    /// Plans the statement, replacing each table of files for which `other` returns a substitute.
+    /// Plans the statement. `other` is called for each file-based table, and may return a table to use in its
+    /// place.
     async fn plan_with(&self, other: impl Fn(&FileTable) -> Option<FileTable>) -> Result<LogicalPlan> {
         let (catalogs, defaults) = (MemoryCatalogProviderList::new(), &self.state.config().options().catalog);
         for (name, table) in &self.tables {

@@ -95,7 +95,8 @@ impl Source for Columns {
         self.0.describe()
     }
 
-    /// Returns false, as for [`Rows`]: a query may contain shuffles, whose errors must keep their types.
+    /// Returns false, as for [`Rows`]. A query may contain shuffles, and their errors must not be wrapped,
+    /// since a cluster's recovery depends on the errors' types.
     fn is_leaf(&self) -> bool {
         false
     }
@@ -152,10 +153,10 @@ pub struct DatasetTable {
 }
 
 impl DatasetTable {
-    /// Creates a table of a node's records, with these column names.
+    /// Creates a table of the records of a plan node, with these column names.
     ///
     /// # Errors
-    /// There must be a name for each column.
+    /// Fails if the number of names differs from the number of columns.
     pub fn new(node: Arc<Node>, types: Vec<(DataType, bool)>, names: &[&str]) -> Result<Self> {
         if names.len() != types.len() {
             let (names, types) = (names.len(), types.len());

@@ -26,9 +26,9 @@ pub fn check(found: &Matches) -> Result<(), String> {
     concurrently(&Vec::from_iter(tops), refusal).map(drop)
 }
 
-/// Returns the folders that could hold the log of a table with files in `folder`: the nearest folder, from
-/// `folder` upwards, that is not a partition (`name=value`). If that folder is named `data`, as in Iceberg,
-/// its parent is returned, too.
+/// Returns the folders that could hold the log of a table whose files are in `folder`. One candidate is the
+/// nearest folder, from `folder` upwards, that is not a partition (`name=value`). If that folder is named
+/// `data`, as in Iceberg, its parent is a candidate too.
 fn possible_tops(folder: &Path) -> impl Iterator<Item = &Path> {
     let is_partition =
         |folder: &Path| folder.file_name().is_some_and(|name| name.as_encoded_bytes().contains(&b'='));

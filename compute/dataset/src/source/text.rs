@@ -1,9 +1,9 @@
-//! Text files, as lines.
+//! Reads text files as lines.
 //!
-//! The plan's leaf is a table of splits, each a file and a range of bytes. Both DataFusion and Ballista can
-//! divide such a table among tasks. All files together are split into as many equal parts as there are
-//! partitions; the lines keep their order. A line belongs to the split in which it begins. A file that is
-//! compressed or not in UTF-8 is not split.
+//! The leaf of the query plan is a table of *splits*. Each split is a file and a range of bytes in it. Both
+//! DataFusion and Ballista can divide such a table among tasks. The files, taken together, are cut into one
+//! equal part for each partition; the lines keep their order. A line belongs to the split in which it begins.
+//! A file that is compressed or not in UTF-8 is not cut.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -30,11 +30,12 @@ use crate::source::inputs::{Inputs, blocking};
 use crate::stage::{Input, Task};
 use crate::step::{Flow, Halt, Step, beginning, with_record};
 
-/// A path, and the byte range in which the split's lines begin.
+/// A part of a file: the file's path, and a byte range. The split consists of the lines that begin in that
+/// range.
 type Split = (String, u64, u64);
 
-/// The end offset of a split that is read to the end of its file, because the file is compressed or not in
-/// UTF-8, and its decoded length is unknown.
+/// The end offset of a split that extends to the end of its file. It is used for a file that is compressed or
+/// not in UTF-8, because the decoded length of such a file is unknown.
 const UNKNOWN: u64 = u64::MAX;
 
 pub struct TextFiles(pub String);
@@ -88,7 +89,7 @@ fn splits(paths: &[PathBuf], partitions: usize) -> Result<Vec<Vec<Split>>> {
     Ok(splits)
 }
 
-/// Emits the lines of a partition's splits, each with its file's path.
+/// Emits the lines of a partition's splits (byte ranges of files), each with the path of its file.
 pub fn read(step: Step, task: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(&str, &str) -> Flow) -> Flow {
     while let Some(batch) = inputs[0].next()? {
         decode(&batch, 0, &mut |(path, from, to): Split| {
@@ -111,7 +112,8 @@ pub fn read(step: Step, task: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(
     Ok(())
 }
 
-/// Calls `each` for every line of a block. Lines end with `\n` or `\r\n`, which the last line may lack.
+/// Calls `each` for every line of a block. Lines end with `\n` or `\r\n`, but the last line may have no line
+/// ending.
 fn for_each_line(block: &[u8], mut each: impl FnMut(usize, &[u8]) -> Flow) -> Flow {
     let mut from = 0;
     while from < block.len() {
@@ -134,9 +136,10 @@ struct Lines {
     file: BufReader<Box<dyn Read + Send>>,
     at: u64,
     to: u64,
-    /// The block that was returned last, if it was longer than the buffer.
+    /// The block of lines that was returned last, if it was longer than the read buffer.
     long: Vec<u8>,
-    /// The length of the last block, if it came from the buffer. `next` first consumes this many bytes.
+    /// The length of the last block of lines, if that block came from the read buffer. The method `next`
+    /// begins by consuming this many bytes.
     used: usize,
 }
 

@@ -94,7 +94,7 @@ impl Accumulator for Total {
     }
 }
 
-/// The sums of many groups.
+/// The running sums of all groups of a `GROUP BY`.
 pub struct Totals {
     sums: Vec<i128>,
     nulls: NullState,

@@ -1,7 +1,7 @@
 //! Lists a folder with ListObjectsV2.
 //!
-//! `object_store` fails a whole listing for one key that is not a valid path, such as `in//b.log`. This
-//! module instead collects such keys in `Listing::unusable`.
+//! The `object_store` crate fails a whole listing if a single key is not a valid path, such as `in//b.log`.
+//! This module instead collects such keys in `Listing::unusable`.
 
 use std::collections::HashSet;
 use std::io;

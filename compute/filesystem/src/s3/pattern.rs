@@ -1,4 +1,4 @@
-//! Matches a pattern against objects, as it would match them if they were files on a disk.
+//! Matches a pattern against S3 objects, as if they were files on a disk.
 //!
 //! Only the folders that could contain a match are listed, each with a request of its own.
 
@@ -19,11 +19,11 @@ use crate::s3::publish::{STARTED, SUCCESS};
 const RECURSIVE: &str = "**";
 
 /// Returns the objects that match a pattern. If the pattern itself names an existing object or folder, it is
-/// taken literally. `is_folder` says that the pattern ends with a slash, and so matches no file itself.
+/// taken literally. `is_folder` means that the pattern ends with a slash, so that it can match only folders.
 pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
     let mut found = Matches::default();
-    // List first, because the answer to a HEAD has no body that explains an error. A denied listing is
-    // tolerated if the pattern names an object: reading one needs no permission to list.
+    // List first, because a failed HEAD request has no body to explain the error. A denied listing is
+    // tolerated if the pattern names an object: reading an object needs no permission to list.
     let listing = match pattern.list() {
         Err(error) if error.kind() != ErrorKind::PermissionDenied || pattern.head().is_err() => {
             return Err(error);
@@ -74,8 +74,8 @@ pub fn matching(pattern: &Location, is_folder: bool) -> io::Result<Matches> {
     Ok(found)
 }
 
-/// Returns a path for messages: the folder, joined with a name from `Listing::unusable` whose special
-/// characters are escaped.
+/// Joins `folder` and a name from `Listing::unusable` into a path for messages. Special characters in the
+/// name are escaped.
 fn shown(folder: &Location, name: &str) -> PathBuf {
     format!("{}/{}", folder.path().display(), name.escape_debug()).into()
 }
@@ -92,8 +92,8 @@ fn add_folder(found: &mut Matches, folder: &Location, listing: Listing, depth: u
     folders.iter().zip(listings).try_for_each(|(below, listing)| add_folder(found, below, listing, depth + 1))
 }
 
-/// Adds each file of a folder if `is_wanted` accepts its name. Fails if there are such files and the folder
-/// is an output that is not yet completely published.
+/// Adds each file of a folder if `is_wanted` accepts its name. Fails if any file is wanted but the folder
+/// holds a job's output that is not yet completely published.
 fn add_files(
     found: &mut Matches,
     folder: &Location,

@@ -24,7 +24,8 @@ use crate::s3::location::Location;
 use crate::s3::request::run;
 use crate::s3::upload::Upload;
 
-/// The object that reserves an output for one attempt. It names that attempt's partial folder.
+/// The object that reserves an output for one attempt. It contains the name of the folder in which that
+/// attempt has written its unpublished files.
 pub const STARTED: &str = ".started";
 
 /// Hadoop's mark of a complete output.
@@ -33,11 +34,11 @@ pub const SUCCESS: &str = "_SUCCESS";
 /// The maximum number of objects that one rename of a folder moves. A larger output is copied instead.
 const RENAMED_OBJECTS: usize = 10_000;
 
-/// The largest object that the server is asked to copy. A larger one is downloaded and uploaded again,
-/// because the server would not answer the copy request in time, and S3 copies at most 5 GiB.
+/// The size of the largest object that the server is asked to copy. A larger object is downloaded and
+/// uploaded again, because the server would not answer the copy request in time, and S3 copies at most 5 GiB.
 const SERVER_COPY_BYTES: u64 = 1 << 30;
 
-/// The present and the final name of a file.
+/// The current name of a file, and its final name in the output.
 type Names = (String, String);
 
 pub fn publish(partial: &Location, names: &[Names], output: &Location) -> io::Result<()> {
@@ -117,10 +118,10 @@ fn by_renaming(partial: &Location, names: &[Names], output: &Location) -> io::Re
     }
 }
 
-/// Returns true if the rename to `output` has already happened. That is possible after an error, if
-/// the answer was lost or another process was faster. Files move from `partial` to its subfolder
-/// [`COMPLETE`] and then to `output`. The three folders are checked in that order, so that a
-/// concurrent move cannot hide a file.
+/// Returns true if the rename to `output` has already happened. The rename may have happened despite an
+/// error, if the answer was lost or another process was faster. Files move from `partial` to its subfolder
+/// [`COMPLETE`] and then to `output`. The three folders are checked in that order, so that a concurrent move
+/// cannot hide a file.
 fn was_renamed(partial: &Location, names: &[Names], output: &Location) -> io::Result<bool> {
     let is_left = |file: &Location| names.iter().any(|(name, _)| name == file.name());
     Ok(!partial.list()?.files.iter().any(is_left) && !partial.join(COMPLETE)?.exists()? && output.exists()?)

@@ -1,7 +1,7 @@
-//! Runs requests for callers that block.
+//! Runs async requests for callers that block.
 //!
-//! Requests have a runtime of their own. So connections outlive the runtime of a job, and transfers continue
-//! while the job's threads are busy computing.
+//! The requests run on an async runtime of their own. So connections outlive the runtime of a job, and
+//! transfers continue while the job's threads are busy computing.
 
 use std::io;
 use std::sync::LazyLock;
@@ -47,7 +47,7 @@ impl<T> Drop for Pending<T> {
     }
 }
 
-/// Runs a request to its end.
+/// Runs a request, and blocks until it has finished.
 pub fn run<T: Send + 'static>(
     request: impl Future<Output = io::Result<T>> + Send + 'static,
 ) -> io::Result<T> {

@@ -1,7 +1,8 @@
-//! The S3 server that the `AWS_*` variables name.
+//! The S3 server that the `AWS_*` environment variables specify.
 //!
-//! Credentials come from these variables alone. `object_store` would ask the machine's metadata service if it
-//! had no credentials, so it is always given some, and never reads the environment itself.
+//! Credentials come from these variables alone. Without credentials, `object_store` would ask the machine's
+//! metadata service, so this module always passes credentials to it. `object_store` never reads the
+//! environment itself.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -20,7 +21,7 @@ use crate::s3::request::runtime;
 /// The timeout for one request with its body. No request carries more than a piece of an object.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a request that fails with a transient error is retried.
+/// How long to keep retrying a request after transient errors.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
@@ -93,7 +94,7 @@ impl HttpConnector for Shared {
 }
 
 impl Server {
-    /// Returns the server of this process.
+    /// Returns the S3 server that this process is configured to use.
     pub fn get() -> io::Result<&'static Server> {
         SERVER.as_ref().map_err(|error| io::Error::other(error.to_string()))
     }

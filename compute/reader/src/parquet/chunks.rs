@@ -47,8 +47,8 @@ impl Chunks {
         ranges.into_iter().map(read).collect::<Result<_>>().map(Chunks)
     }
 
-    /// Returns the bytes from `offset` to the end of the fetched part that contains it. Fails if these are
-    /// fewer than `length` bytes.
+    /// Returns the bytes from `offset` to the end of the fetched part that contains that offset. Fails if
+    /// there are fewer than `length` such bytes.
     fn rest(&self, offset: u64, length: usize) -> Result<Bytes> {
         let rest = self.0.iter().rev().find_map(|(from, part)| {
             let at = usize::try_from(offset.checked_sub(*from)?).ok()?;

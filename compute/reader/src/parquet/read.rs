@@ -20,7 +20,7 @@ use crate::split::Split;
 
 pub struct Batches {
     layout: Arc<Layout>,
-    /// The remaining splits, each of which is one row group.
+    /// The parts of files that remain to be read. Each is one row group.
     splits: std::vec::IntoIter<Split>,
     projection: Vec<usize>,
     schema: SchemaRef,
@@ -28,7 +28,7 @@ pub struct Batches {
     /// The file that is being read.
     file: usize,
     footer: Option<ArrowReaderMetadata>,
-    /// The decoded columns of that file, each as its index in the table.
+    /// The columns that are decoded from the current file, each as its index in the table.
     decoded: Vec<usize>,
     group: Option<ParquetRecordBatchReader>,
 }
