@@ -1,7 +1,8 @@
-//! The fuzzer: libFuzzer, which calls one decoder again and again and prefers inputs that reach new code.
+//! The fuzzer's binary. It uses libFuzzer, which calls one decoder again and again and prefers inputs that
+//! reach new code.
 //!
-//! `cargo xtask fuzz` builds this with instrumentation and runs it; `docs/develop/checking.md` has the rest.
-//! `FUZZ_TARGET` names the decoder, and `FUZZ_SEEDS` a directory for the seed inputs.
+//! `cargo xtask fuzz` builds this binary with instrumentation and runs it; see `docs/develop/checking.md`.
+//! The variable `FUZZ_TARGET` names the decoder, and `FUZZ_SEEDS` names a directory for the seed inputs.
 #![no_main]
 
 mod memory;

@@ -21,10 +21,10 @@ pub fn command(arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs cargo at the root.
+/// Runs Cargo at the workspace's root.
 ///
 /// # Errors
-/// Cargo cannot be run, or fails.
+/// Fails if Cargo cannot be run, or exits with an error.
 pub fn cargo(arguments: &[&str]) -> Result<(), String> {
     match command(arguments).status() {
         Ok(status) if status.success() => Ok(()),

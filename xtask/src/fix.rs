@@ -12,7 +12,7 @@ use crate::{codegen, ratchet};
 /// Applies all automatic corrections.
 ///
 /// # Errors
-/// A tool fails, or a file cannot be written.
+/// Fails if a tool fails, or if a file cannot be written.
 pub fn run() -> Result<(), String> {
     cargo(&["fmt", "--all"])?;
     cargo(&["fmt", "--manifest-path", "compute/Cargo.toml", "--all"])?;

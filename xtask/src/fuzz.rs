@@ -28,7 +28,7 @@ const USAGE: &str = "usage: cargo xtask fuzz [TARGET…] [--seconds N]";
 /// Runs each named target, or all targets, for some time.
 ///
 /// # Errors
-/// An input makes a target fail, or the arguments are wrong.
+/// Fails if the fuzzer finds an input that makes a target fail, or if the arguments are wrong.
 pub fn run(arguments: &[&str]) -> Result<(), String> {
     let (targets, seconds) = match arguments {
         [targets @ .., "--seconds", seconds] => (targets, seconds.parse().map_err(|_| USAGE)?),

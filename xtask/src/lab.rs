@@ -30,7 +30,7 @@ const PORT: u16 = 8931;
 /// Builds the page, and serves it until Ctrl-C. With `--build`, it only builds the page.
 ///
 /// # Errors
-/// A build or the server fails. For a missing prerequisite, the message says how to get it.
+/// Fails if a build or the server fails. For a missing prerequisite, the message says how to get it.
 pub fn run(arguments: &[&str]) -> Result<(), String> {
     let port = match arguments {
         [] => Some(PORT),

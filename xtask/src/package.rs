@@ -24,7 +24,7 @@ const OUTPUT: &str = "target/package";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Files of `packaging/` as they are installed: source, destination, and whether it is a program.
+/// The files to install from `packaging/`, each as source, destination, and whether it is executable.
 const FILES: [(&str, &str, bool); 12] = [
     ("packaging/backup", "lib/quorate/backup", true),
     ("packaging/quorate.service", "lib/systemd/system/quorate.service", false),
@@ -49,7 +49,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
 /// Builds the binary with this Cargo profile, and packs it as an archive and as a Debian package.
 ///
 /// # Errors
-/// A step fails. If a program is missing, the message names it.
+/// Fails if any step fails. If a required program is missing, the message names it.
 pub fn run(profile: &str) -> Result<(), String> {
     cargo(&["build", "--locked", "--package", "quorate", "--profile", profile, "--target-dir", "target"])?;
     let binary = root().join("target").join(profile).join("quorate");
@@ -107,7 +107,8 @@ fn copy_pages(source: &Path, destination: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Packs the tree into an archive, after pointing its systemd units to `/usr/local`, the install prefix.
+/// Packs the folder `name` into an archive. First changes the paths in its systemd units to `/usr/local`,
+/// where the archive will be unpacked.
 fn archive(output: &Path, name: &str) -> Result<(), String> {
     let units = output.join(name).join("lib/systemd/system");
     for unit in ["quorate.service", "quorate-backup.service"] {

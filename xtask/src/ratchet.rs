@@ -41,7 +41,8 @@ pub enum Item {
     Tuples,
 }
 
-/// The size of each item, and a line number for findings: where the item begins, or where the table lists it.
+/// Maps each item to its size and a line number for error reports. The line is where the item begins in its
+/// source file, or where `xtask/ratchet.txt` lists it.
 type Sizes = BTreeMap<Item, (usize, usize)>;
 
 impl Item {
@@ -121,7 +122,8 @@ fn parse(text: &str) -> Result<Sizes, Finding> {
     Ok(sizes)
 }
 
-/// Compares the tree with the table.
+/// Compares the sizes of the files and functions in the source tree with the exceptions in
+/// `xtask/ratchet.txt`.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let allowed = match parse(tree.text(TABLE).unwrap_or("")) {
         Ok(allowed) => allowed,
@@ -173,7 +175,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Returns the table with every entry lowered to the item's current size, if that changes the table.
+/// Returns a new text for `xtask/ratchet.txt`, in which every allowed size is lowered to the item's current
+/// size. Returns `None` if nothing changes.
 pub fn lowered(tree: &Tree) -> Result<Option<String>, String> {
     let Some(text) = tree.text(TABLE) else { return Ok(None) };
     let allowed = parse(text).map_err(|finding| finding.to_string())?;

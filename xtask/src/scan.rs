@@ -25,9 +25,9 @@ pub struct Source {
 pub struct Function {
     /// The function's name, as written.
     pub name: String,
-    /// The line of its `fn`, from 1.
+    /// The number of the line that has the function's `fn`. Lines are numbered from 1.
     pub line: usize,
-    /// The number of lines from that line to the closing brace, inclusive.
+    /// The number of lines from the function's `fn` to its closing brace, inclusive.
     pub lines: usize,
 }
 
@@ -115,7 +115,7 @@ pub fn words<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 
     })
 }
 
-/// Returns the line of a byte, from 1.
+/// Returns the number of the line that contains the byte at offset `at`. Lines are numbered from 1.
 pub fn line_of(text: &str, at: usize) -> usize {
     1 + text.as_bytes()[..at].iter().filter(|&&byte| byte == b'\n').count()
 }

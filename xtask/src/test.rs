@@ -22,7 +22,8 @@ const NO_SKIPS: &str = "QUORATE_TEST_NO_SKIPS";
 /// Runs all test suites, and then lists the skipped tests.
 ///
 /// # Errors
-/// Says which tests fail.
+/// Fails if a suite fails, or if tests are skipped while `QUORATE_TEST_NO_SKIPS` is set. The error lists
+/// these failures.
 pub fn run() -> Result<(), String> {
     let scratch = Scratch::create()?;
     println!("test data in {}", scratch.path().display());

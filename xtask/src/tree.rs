@@ -31,7 +31,7 @@ impl Tree {
     /// Reads the workspace.
     ///
     /// # Errors
-    /// A directory or file that cannot be read.
+    /// Fails if a directory cannot be read.
     pub fn read() -> Result<Tree, String> {
         let mut tree = Tree::default();
         tree.enter(&root(), "")?;
@@ -81,12 +81,12 @@ impl Tree {
         self.texts.get(path).map(String::as_str)
     }
 
-    /// Returns every text with its path, in order.
+    /// Returns the path and content of every text file, sorted by path.
     pub fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
         self.texts.iter().map(|(path, text)| (path.as_str(), text.as_str()))
     }
 
-    /// Returns the texts whose paths end with `end`, in order.
+    /// Returns the path and content of every text file whose path ends with `end`, sorted by path.
     pub fn ending(&self, end: &str) -> impl Iterator<Item = (&str, &str)> {
         self.texts().filter(move |(path, _)| path.ends_with(end))
     }
@@ -119,7 +119,7 @@ impl Tree {
 pub struct Package<'a> {
     /// The path of the folder, without a final slash.
     pub folder: &'a str,
-    /// The name in the manifest, without `quorate-`. If the manifest has no name, it is the folder's.
+    /// The name in the manifest, without `quorate-`. If the manifest has no name, the folder's name is used.
     pub name: &'a str,
     /// The text of the manifest.
     pub manifest: &'a str,

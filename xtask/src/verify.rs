@@ -6,8 +6,7 @@
 //! | the platform knows no service, and no service knows another | [`layers`] |
 //! | crates stay small | [`crate_size`] |
 //! | files and folders inside a crate import each other in layers, not in circles | [`imports`] |
-//! | files and functions stay small; the listed exceptions and the number of tuple bindings may only shrink |
-//! [`ratchet`] |
+//! | files and functions stay small; the listed exceptions and the number of tuple bindings may only shrink | [`ratchet`] |
 //! | every module opens with a doc comment; no unfinished code | [`style`] |
 //! | no doc comment only repeats a name | [`comments`] |
 //! | comments and documents are at most 110 columns wide | [`width`] |
@@ -34,7 +33,7 @@ use crate::finding::Finding;
 use crate::tree::Tree;
 use crate::{codegen, ratchet};
 
-/// A rule: a function from the tree to its violations.
+/// The check of one rule: a function that returns the rule's violations in the source tree.
 type Check = fn(&Tree) -> Vec<Finding>;
 
 const CHECKS: [Check; 11] = [
@@ -54,7 +53,8 @@ const CHECKS: [Check; 11] = [
 /// Runs all checks, and prints their findings.
 ///
 /// # Errors
-/// Says how many findings there are, if any.
+/// Fails if there are findings, with a message that gives their number. Also fails if the source tree cannot
+/// be read, or if the check of the generated code fails.
 pub fn run() -> Result<(), String> {
     let tree = Tree::read()?;
     let mut findings: Vec<Finding> = CHECKS.iter().flat_map(|check| check(&tree)).collect();

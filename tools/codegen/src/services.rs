@@ -7,8 +7,8 @@ use std::sync::mpsc::Sender;
 use heck::ToSnakeCase;
 use prost_build::{Method, Service, ServiceGenerator};
 
-/// Collects the services from `prost`, so that their code can be generated outside it. The formatter of
-/// `prost` would spread each row of a generated table over many lines.
+/// Collects the gRPC services that `prost` has parsed, so that their code can be generated outside `prost`.
+/// Otherwise the formatter of `prost` would spread each row of a generated table over many lines.
 pub struct Collector(pub Sender<Service>);
 
 impl ServiceGenerator for Collector {

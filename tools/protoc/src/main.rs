@@ -18,8 +18,8 @@ use std::process::ExitCode;
 
 use prost::Message;
 
-/// The version that this program reports. Callers only conclude from it that proto3's `optional` needs no
-/// flag.
+/// The version that this program reports. Callers use the version only to conclude that proto3's `optional`
+/// works without a flag.
 const VERSION: &str = "libprotoc 29.0";
 
 /// The parsed command line.

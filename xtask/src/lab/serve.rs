@@ -16,13 +16,13 @@ const TYPES: [(&str, &str); 6] = [
     ("wasm", "application/wasm"),
 ];
 
-/// The timeout of an idle connection: a browser keeps connections open that it does not use.
+/// The timeout for idle connections. It is needed because a browser keeps unused connections open.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves the files of `folder` on the loopback address until the process ends.
 ///
 /// # Errors
-/// The port is taken.
+/// Fails if it cannot listen on the port, for example because the port is taken.
 pub fn until_stopped(folder: &Path, port: u16) -> Result<(), String> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
         .map_err(|error| format!("cannot listen on port {port}: {error}; choose another with --port"))?;
@@ -61,13 +61,13 @@ fn answer(folder: &Path, mut socket: TcpStream) -> std::io::Result<()> {
     socket.write_all(&body)
 }
 
-/// Returns the file that a URL's path names, if that is below the folder.
+/// Returns the file for the URL path `target`, or `None` if the path could lead out of `folder`.
 fn below(folder: &Path, target: &str) -> Option<PathBuf> {
     let path = Path::new(target.trim_start_matches('/'));
     path.components().all(|part| matches!(part, Component::Normal(_))).then(|| folder.join(path))
 }
 
-/// Returns the type and the content of a file of the page.
+/// Returns the MIME type and the content of the requested file.
 fn find(folder: &Path, target: &str) -> Option<(&'static str, Vec<u8>)> {
     let mut path = below(folder, target)?;
     if path.is_dir() {

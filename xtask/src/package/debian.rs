@@ -18,7 +18,7 @@ const MAINTAINER: &str = "The Quorate authors <authors@quorate.invalid>";
 /// Builds the package from `tree`, the directory of the files to install in `/usr`.
 ///
 /// # Errors
-/// A step fails. If a program is missing, the message names it.
+/// Fails if any step of the build fails. If a required program is missing, the message names it.
 pub fn build(output: &Path, tree: &Path) -> Result<(), String> {
     let missing = |error| format!("{error}\nthis needs Debian's packages dpkg and binutils");
     let architecture = capture(Command::new("dpkg").arg("--print-architecture")).map_err(missing)?;

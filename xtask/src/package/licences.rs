@@ -21,7 +21,7 @@ type Library = [String; 3];
 /// Returns one text that lists all libraries in the binary with their licences.
 ///
 /// # Errors
-/// A library's licence cannot be found.
+/// Fails if a library's licence cannot be found.
 pub fn collect() -> Result<String, String> {
     let tree = output(&[
         "tree",
@@ -61,8 +61,8 @@ pub fn collect() -> Result<String, String> {
     Ok(out)
 }
 
-/// Returns the standard MIT terms for a library that is published without a licence text, and so without a
-/// copyright notice. `None` for any other licence.
+/// Returns the standard MIT terms, or `None` if `licence` is not MIT. They are for a library that is
+/// published without a licence text, and so without a copyright notice.
 fn standard_terms(licence: &str, repository: &str) -> Option<String> {
     let ours = include_str!("../../../LICENSE-MIT");
     let terms = &ours[ours.find("Permission is hereby granted").filter(|_| licence == "MIT")?..];

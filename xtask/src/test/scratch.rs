@@ -15,8 +15,10 @@ const NEEDED_BYTES: u64 = 8 << 30;
 pub struct Scratch(PathBuf);
 
 impl Scratch {
+    /// Creates a directory for the tests' data.
+    ///
     /// # Errors
-    /// The directory cannot be created.
+    /// Fails if the directory cannot be created.
     pub fn create() -> Result<Scratch, String> {
         let is_in_memory = std::env::var_os("TMPDIR").is_none() && is_suitable(&describe_mount(MEMORY));
         let parent = if is_in_memory { PathBuf::from(MEMORY) } else { std::env::temp_dir() };

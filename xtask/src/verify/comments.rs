@@ -53,7 +53,7 @@ fn name(item: &str) -> Option<&str> {
     names.into_iter().find(|word| !KEYWORDS.contains(word))
 }
 
-/// Returns true if every word of a comment is a filler or a part of the name.
+/// Returns true if every word of a comment is in `FILLERS` or is a part of the name.
 fn repeats(comment: &str, name: &str) -> bool {
     let parts = parts(name);
     let stem = |word: &str| word.strip_suffix('s').unwrap_or(word).to_owned();

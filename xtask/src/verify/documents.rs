@@ -13,7 +13,7 @@ use crate::finding::Finding;
 use crate::scan::Source;
 use crate::tree::Tree;
 
-/// A word in backticks that starts with one of these is a path.
+/// A word in backticks is taken for a path if it starts with one of these folders.
 const FOLDERS: [&str; 11] = [
     "protocols/",
     "platform/",

@@ -117,7 +117,7 @@ fn between_folders<'a>(
     })
 }
 
-/// Returns the folder directly below `source` that holds a file.
+/// Returns the top-level folder of `source` that contains the file `path`.
 fn folder<'a>(path: &'a str, source: &str) -> Option<&'a str> {
     path.strip_prefix(source)?.split_once('/').map(|(folder, _)| folder)
 }

@@ -30,7 +30,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Returns the remedy if a crate in the folder `from` may not depend on a crate in the folder `to`.
+/// If a crate in the folder `from` may not depend on a crate in the folder `to`, returns advice on how to
+/// avoid the dependency.
 fn violation(from: &str, to: &str) -> Option<&'static str> {
     if from.starts_with("platform/") || from.starts_with("protocols/") {
         let is_above = to.starts_with("services/") || to.starts_with("store/");

@@ -1,10 +1,10 @@
-//! Checks that every module opens with a doc comment (its *essay*), and that no unfinished code is left.
+//! Checks that every module opens with a doc comment, and that no unfinished code is left.
 
 use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};
 use crate::tree::Tree;
 
-/// Macros that stand for code not written or not meant to stay.
+/// Macros that mark unfinished code or temporary debugging code.
 const MACROS: [&str; 3] = ["todo", "unimplemented", "dbg"];
 
 /// Comment markers for postponed work. They are split, so that the check does not find them in this file.

@@ -1,4 +1,4 @@
-//! Resolves the paths in a crate's code to the files that define what they name.
+//! Resolves each path in a crate's code to the file that defines the named item.
 //!
 //! Source: the Rust reference, chapters "Paths" and "Use declarations".
 //!
@@ -25,7 +25,7 @@ struct Module<'a> {
     reexports: BTreeMap<String, Path>,
 }
 
-/// The files of a crate by the paths of their modules.
+/// The files of a crate, keyed by module path.
 pub struct Modules<'a>(BTreeMap<Path, Module<'a>>);
 
 /// A path in the code, with its byte offset.
@@ -77,7 +77,7 @@ impl<'a> Modules<'a> {
         imports
     }
 
-    /// Returns the file that defines what a path names, following at most `reexports` re-exports.
+    /// Returns the file that defines the item at `path`. Follows at most `reexports` re-exports.
     fn resolve(&self, path: &[String], reexports: usize) -> Option<&'a str> {
         let (length, module) =
             (0..=path.len()).rev().find_map(|length| Some((length, self.0.get(&path[..length])?)))?;
@@ -125,7 +125,7 @@ fn uses(code: &str, own: &[String]) -> Vec<Use> {
     found
 }
 
-/// Calls `each` with every path of a use tree and the name it gets.
+/// Calls `each` for every path in a `use` tree, with the name under which that path is imported.
 fn expand(tree: &str, prefix: &mut Vec<String>, each: &mut impl FnMut(&[String], &str)) {
     let tree = tree.trim();
     let length = prefix.len();
