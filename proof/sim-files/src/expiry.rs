@@ -105,8 +105,8 @@ impl Lifecycle<'_> {
             for (rank, version) in versions.iter().enumerate() {
                 let is_gone = after.version(key, version.summary.sequence).is_none();
                 // While versioning is suspended, a new delete marker overwrites the key's null version (the
-                // one with the id `null`). If that version is not the current one, its disappearance is no
-                // expiry.
+                // one with the id `null`). If that version is not the current one, it disappears without
+                // having expired.
                 let is_replaced = version.summary.is_null && added.is_some_and(|new| new.summary.is_null);
                 let has_expired =
                     if rank == 0 { is_gone || added.is_some() } else { is_gone && !is_replaced };

@@ -16,6 +16,7 @@ mod pool;
 mod prune;
 mod restore;
 mod save;
+mod schedule;
 mod sealed;
 mod session;
 mod verify;

@@ -1,12 +1,12 @@
 //! `quorate backup DIR`: makes one backup run. If a group cannot be saved, the manifest records the failure,
 //! and the other groups are still saved.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 use std::{fs, mem, thread};
 
 use bytes::Bytes;
@@ -18,6 +18,7 @@ use tonic::Code;
 
 use super::folder::{FORMAT, Folder, is_dated_after};
 use super::pool::{Adder, Name, Pool, Sink};
+use super::schedule::{self, Saver};
 use super::session::{Session, has_code, in_parallel};
 use super::{Group, Result, census, failed, sealed, summary};
 use crate::commands::files::{bytes, counted};
@@ -71,7 +72,6 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
         let group = Group::of(Some(saved))?;
         let Some(entry) = entry else { continue };
         if !entry.failure.is_empty() {
-            session.warn(format_args!("{group}: {}", entry.failure));
             incomplete.push(group.to_string());
         }
         manifest.entries.push(pb::BackupEntry { group: Some(saved.clone()), ..entry });
@@ -86,15 +86,6 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
     Err(ClientError::Input(format!("run {name} is incomplete; all is saved but {}", incomplete.join(", "))))
 }
 
-/// Returns the kinds and names of the groups that have no majority. Trying to save such a group would delay
-/// all others for a minute. If the cluster's status is not available, returns no groups, so that all are
-/// tried.
-fn without_majority(session: &Session) -> BTreeSet<(String, String)> {
-    let groups = session.call(&pb::ClusterStatusRequest::default()).unwrap_or_default().groups.into_iter();
-    let stuck = groups.filter(|group| matches!(group.state(), State::NoQuorum | State::NoCopy));
-    stuck.map(|group| (group.kind, group.name)).collect()
-}
-
 fn show(session: &Session, name: &str, manifest: &pb::BackupManifest, copied: u64) -> Result<()> {
     let mut json = summary(name, manifest);
     json["copied_bytes"] = copied.into();
@@ -104,39 +95,58 @@ fn show(session: &Session, name: &str, manifest: &pb::BackupManifest, copied: u6
     session.output.show(&json, format!("Run {name} has {groups}, {size}; {} were copied\n", bytes(copied)))
 }
 
-impl Run<'_> {
-    /// Saves the groups, and returns the result of [`Self::save`] for each, in their order. Groups without a
-    /// majority are postponed until all others are saved. They then have the time `OUTAGE_GRACE` to regain
-    /// their majority.
-    fn save_all(&self, groups: &[pb::SavedGroup]) -> Result<Vec<Option<pb::BackupEntry>>> {
-        let no_majority = pb::BackupEntry { failure: NO_MAJORITY.into(), ..Default::default() };
-        let mut entries = vec![Some(no_majority); groups.len()];
-        let mut pending = Vec::from_iter(0..groups.len());
-        let mut number = 0;
-        let mut deadline = None;
-        loop {
-            let stuck = without_majority(self.session);
-            for at in mem::take(&mut pending) {
-                let group = Group::of(Some(&groups[at]))?;
-                if stuck.contains(&(group.noun().to_owned(), group.name.to_owned())) {
-                    pending.push(at);
-                    continue;
-                }
-                number += 1;
-                self.session.begin(format!("saving {group} ({number} of {})", groups.len()), None);
-                entries[at] = self.save(group)?;
-            }
-            let Some(&first) = pending.first() else { return Ok(entries) };
-            if deadline.is_none() {
-                let group = Group::of(Some(&groups[first]))?;
-                let seconds = OUTAGE_GRACE.as_secs();
-                self.session.warn(format_args!("waiting up to {seconds} s for a majority of {group}"));
-            }
-            if Instant::now() > *deadline.get_or_insert_with(|| Instant::now() + OUTAGE_GRACE) {
-                return Ok(entries);
-            }
-            thread::sleep(OUTAGE_GRACE / 30);
+/// The groups of a run, and their entries for the manifest so far.
+struct Progress<'a> {
+    run: &'a Run<'a>,
+    groups: Vec<Group<'a>>,
+    /// The entry of each group that has been tried; `None` if the group has been deleted.
+    entries: BTreeMap<usize, Option<pb::BackupEntry>>,
+}
+
+impl Saver for Progress<'_> {
+    fn without_majority(&mut self) -> Option<BTreeSet<usize>> {
+        let status = self.run.session.call(&pb::ClusterStatusRequest::default()).ok()?;
+        let stuck =
+            status.groups.iter().filter(|group| matches!(group.state(), State::NoQuorum | State::NoCopy));
+        let stuck: BTreeSet<(&str, &str)> = stuck.map(|group| (&*group.kind, &*group.name)).collect();
+        let is_stuck = |at: &usize| stuck.contains(&(self.groups[*at].noun(), self.groups[*at].name));
+        Some((0..self.groups.len()).filter(is_stuck).collect())
+    }
+
+    fn save(&mut self, at: usize) -> Result<()> {
+        let session = self.run.session;
+        let group = self.groups[at];
+        session.begin(format!("saving {group} ({} of {})", self.entries.len() + 1, self.groups.len()), None);
+        let entry = self.run.save(group)?;
+        if let Some(failed) = entry.as_ref().filter(|entry| !entry.failure.is_empty()) {
+            session.warn(format_args!("{group}: {}", failed.failure));
         }
+        self.entries.insert(at, entry);
+        Ok(())
+    }
+
+    fn on_wait(&mut self, at: usize) {
+        let seconds = OUTAGE_GRACE.as_secs();
+        self.run
+            .session
+            .warn(format_args!("waiting up to {seconds} s for a majority of {}", self.groups[at]));
+    }
+}
+
+impl Run<'_> {
+    /// Saves the groups, and returns the result of [`Self::save`] for each, in their order.
+    fn save_all(&self, groups: &[pb::SavedGroup]) -> Result<Vec<Option<pb::BackupEntry>>> {
+        let groups = groups.iter().map(|group| Group::of(Some(group))).collect::<Result<Vec<_>>>()?;
+        let count = groups.len();
+        let mut progress = Progress { run: self, groups, entries: BTreeMap::new() };
+        schedule::save_all(&mut progress, count, OUTAGE_GRACE)?;
+        let entry = |(at, group): (usize, &Group<'_>)| {
+            progress.entries.remove(&at).unwrap_or_else(|| {
+                self.session.warn(format_args!("{group}: {NO_MAJORITY}"));
+                Some(pb::BackupEntry { failure: NO_MAJORITY.into(), ..Default::default() })
+            })
+        };
+        Ok(progress.groups.iter().enumerate().map(entry).collect())
     }
 
     /// Saves a group, and returns its entry for the backup's manifest. If saving fails, the entry records the

@@ -53,7 +53,10 @@ impl Recover {
         match (has_work, self.apply) {
             (false, _) => {}
             (true, false) => {
-                eprintln!("Nothing has changed. To carry this out, repeat the command with --apply.")
+                eprintln!(
+                    "Switch the lost members off: if they are only cut off, they may still take writes."
+                );
+                eprintln!("Nothing has changed. To carry this out, repeat the command with --apply.");
             }
             (true, true) => {
                 context.until_moved(await_rebuilds(&calls, &plan)).await?;
