@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 
 use super::load::KeyOrder;
 
-/// Measure a running cluster
+/// Measure the throughput and latency of a running cluster
 #[derive(Debug, Clone, Args)]
 pub struct BenchArgs {
     #[command(subcommand)]
@@ -17,7 +17,7 @@ pub(super) enum Op {
     Put(PutArgs),
     /// Read one key per call (linearizable unless --serializable)
     Range(RangeArgs),
-    /// Read one key per call, linearizable, and put one now and then
+    /// Mix linearizable reads with puts (see --puts), one key per call
     Mix(MixArgs),
     /// Put one key in each of several keyspaces, atomically
     Transaction(TransactionArgs),
@@ -30,7 +30,7 @@ pub(super) struct TransactionArgs {
     /// The keyspaces, separated by commas
     #[arg(long, value_delimiter = ',', required = true, value_name = "NAME,…")]
     pub(super) across: Vec<String>,
-    /// Wait for the outcome, not for the results
+    /// Wait only until each transaction is committed, not for the results of its puts
     #[arg(long)]
     pub(super) outcome_only: bool,
 }
@@ -45,10 +45,10 @@ pub(super) struct PutArgs {
 pub(super) struct RangeArgs {
     #[command(flatten)]
     pub(super) common: Common,
-    /// Serializable reads: from the member's own state, without a quorum
+    /// Use serializable reads: the member answers from its own state, without asking a quorum
     #[arg(long)]
     pub(super) serializable: bool,
-    /// Put every key of the key space before reading
+    /// Write all keys (see --key-space) before the reads begin
     #[arg(long)]
     pub(super) fill: bool,
 }
@@ -57,26 +57,26 @@ pub(super) struct RangeArgs {
 pub(super) struct MixArgs {
     #[command(flatten)]
     pub(super) common: Common,
-    /// Percentage of puts
+    /// Percentage of the calls that are puts
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(0..=100))]
     pub(super) puts: u64,
 }
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct Common {
-    /// Clients, each with one call in flight
+    /// Number of concurrent clients, each with one call in flight
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(super) clients: u32,
-    /// Connections shared by the clients [default: a quarter of the clients, at most 100]
+    /// Number of connections that the clients share [default: a quarter of --clients, at most 100]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(super) connections: Option<u32>,
-    /// Counted calls
+    /// Number of calls to measure
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) total: u64,
-    /// Calls before these that are not counted
+    /// Number of warm-up calls to make before measuring
     #[arg(long, default_value_t = 1_000)]
     pub(super) warmup: u64,
-    /// Time between an answer and the next calls on its connection, in milliseconds
+    /// Milliseconds that a connection waits after an answer before it sends more calls
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=10_000))]
     pub(super) pause_ms: u64,
     /// Size of each value, in bytes
@@ -88,28 +88,29 @@ pub(super) struct Common {
     /// Number of different keys
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) key_space: u64,
-    /// Order of the keys
+    /// Order in which the keys are used
     #[arg(long, value_enum, default_value_t = KeyOrder::Random)]
     pub(super) keys: KeyOrder,
-    /// Connections held besides, on which nothing happens
+    /// Number of extra connections that stay open but idle
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=100_000))]
     pub(super) idle_connections: u32,
-    /// Connections held besides that send one byte a second
+    /// Number of extra connections that each send one byte per second
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=100_000))]
     pub(super) slow_connections: u32,
-    /// Load the leader only
+    /// Send all calls to the leader
     #[arg(long)]
     pub(super) target_leader: bool,
-    /// Seed for keys and values
+    /// Random seed for keys and values
     #[arg(long, default_value_t = 1)]
     pub(super) seed: u64,
-    /// Ids of the server processes to measure [default: those that listen on local endpoints]
+    /// Process IDs of the servers whose processor time and memory are measured [default: the local processes
+    /// that listen on the endpoints]
     #[arg(long, value_delimiter = ',')]
     pub(super) pids: Vec<u32>,
     /// Give up after this many seconds without any answer
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub(super) timeout: u64,
-    /// Print one JSON object
+    /// Print the results as one JSON object
     #[arg(long)]
     pub(super) json: bool,
 }

@@ -1,4 +1,5 @@
-//! HTTP/2 header blocks, as far as a gRPC client of one method needs them.
+//! Encodes and decodes HTTP/2 header blocks (HPACK). It implements only the parts needed by a gRPC client
+//! that calls a single method.
 //!
 //! Source: RFC 7541. Sending: nearly all requests of a connection have the same headers, so the first block
 //! adds the long headers to the server's dynamic table, and every later block refers to each of them with one

@@ -1,8 +1,8 @@
 //! The client's half of HTTP/2 for unary gRPC calls, as a state machine without I/O: bytes in, bytes out.
 //!
-//! Source: RFC 9113. The load tool shares the machine with the servers it measures, and a general client
-//! costs more processor time per call than the servers do. Here a call is two frames appended to a buffer,
-//! and a batch of responses is one pass over the received bytes.
+//! Source: RFC 9113. The load tool shares the machine with the servers it measures, and a general-purpose
+//! client costs more processor time per call than the servers do. Here a call is two frames appended to a
+//! buffer, and a batch of responses is parsed in one pass over the received bytes.
 //!
 //! Simplifications: responses are never throttled (the client announces the largest stream window and refills
 //! the connection window in large steps), and received header blocks need no dynamic table (see

@@ -5,8 +5,9 @@
 //! with every server of etcd's API. It usually shares the machine with the servers, so it is built to use
 //! little processor time ([`http2`]), and it prints how much it has used.
 //!
-//! A run: connect; with `--fill`, put every key once; make `--warmup` calls that are not counted, then
-//! `--total` calls that are. The servers' processor time covers the counted calls only.
+//! The tool first connects and, with `--fill`, puts every key once. It then makes `--warmup` calls that are
+//! not measured, and `--total` calls that are. The processor time reported for the servers covers only the
+//! measured calls.
 //!
 //! This is a separate crate so that it can be compiled with more optimisation than the binary's other
 //! commands need.

@@ -1,9 +1,9 @@
-//! The requests: one prepared message whose key is patched in place for every call.
+//! The load tool's requests. One message is encoded in advance, and its key is overwritten in place for every
+//! call.
 //!
 //! Keys are decimal numbers of fixed width with leading zeros, so that all requests of a run have the same
 //! size, the keys form one contiguous range, and a person can look one up. The value is one block of
-//! pseudorandom bytes for the whole run, as in etcd's own load tool: compression gains nothing inside a
-//! value.
+//! pseudorandom bytes for the whole run, as in etcd's own load tool: a single value cannot be compressed.
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, request_op};
@@ -14,9 +14,9 @@ use super::args::Common;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum KeyOrder {
-    /// Uniformly distributed, with repetition.
+    /// Pick each key at random, with equal probability; keys can repeat
     Random,
-    /// In ascending order, wrapping around.
+    /// Use the keys in ascending order, and start again after the last key
     Sequential,
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct Load {
     /// The gRPC path of `request`. All calls go to this path, except those made with `other`.
     pub(crate) path: &'static str,
     request: Request,
-    /// A second method, and its share of the calls in percent.
+    /// A second kind of request, and its share of the calls in percent.
     other: Option<(Request, u64)>,
     keys: KeySpace,
     order: KeyOrder,

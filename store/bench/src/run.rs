@@ -1,12 +1,12 @@
 //! The load: each client makes one call at a time on one connection.
 //!
-//! One thread drives all connections. A connection is a task that waits for its socket, processes all answers
-//! that have arrived, starts the next call of each answered client, and sends them in one write; tasks
-//! exchange nothing. The latency of a call runs from when its request enters the send buffer to when its
-//! answer is decoded.
+//! One thread drives all connections. Each connection has a task. The task waits for its socket, processes
+//! all answers that have arrived, and starts the next call of each client that got an answer. It sends these
+//! calls in one write. The tasks do not communicate with each other. The latency of a call runs from when its
+//! request enters the send buffer to when its answer is decoded.
 //!
 //! If a connection breaks, its calls in flight count as errors and are not repeated, and its clients continue
-//! at the next endpoint.
+//! at the next endpoint in the list.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
-//! Processor time and peak memory of the servers of a run, if they run on this machine.
+//! Processor time and peak memory of the servers in a benchmark, if they run on this machine.
 //!
 //! Source: Linux's /proc. A server is found by the port it listens on: `/proc/net/tcp` gives the socket's
-//! inode, and the process that holds it has a link to it under `/proc/<pid>/fd`. Processor time is fields 14
-//! and 15 of `/proc/<pid>/stat`, peak memory is `VmHWM` of `/proc/<pid>/status`.
+//! inode, and the process that holds the socket has a link to that inode under `/proc/<pid>/fd`. Processor
+//! time is fields 14 and 15 of `/proc/<pid>/stat`, peak memory is `VmHWM` of `/proc/<pid>/status`.
 //!
 //! Caveats: processes of other users cannot be inspected; on other systems than Linux nothing is found. Peak
 //! memory counts from the start of the process, not of the run.

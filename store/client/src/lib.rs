@@ -1,8 +1,9 @@
 //! A client of a cluster: connections, the login, and typed calls.
 //!
-//! Reads go from endpoint to endpoint until one answers ([`Client::read`]). A write goes to the next endpoint
-//! only if no connection could be made. If a write was sent and its answer is lost, the client cannot tell
-//! whether it was applied, so repeating the write is the user's decision ([`ClientError::Unknown`]).
+//! A read is tried at one endpoint after another until one answers ([`Client::read`]). A write goes to the
+//! next endpoint only if no connection could be made. If a write was sent and its answer is lost, the client
+//! cannot tell whether it was applied, so repeating the write is the user's decision
+//! ([`ClientError::Unknown`]).
 //!
 //! | module | content |
 //! |---|---|
@@ -76,7 +77,8 @@ struct Settings {
     keyspace: Option<AsciiMetadataValue>,
     /// The consistency of reads; `None` for linearizable reads.
     consistency: Option<AsciiMetadataValue>,
-    /// If true (`--force`), the server skips its guards against making data unavailable.
+    /// If true (`--force`), the server skips the checks that refuse commands that would make data
+    /// unavailable.
     is_forced: bool,
     dial_timeout: Duration,
     deadline: Deadline,
@@ -86,7 +88,7 @@ struct Settings {
     tuning: Tuning,
 }
 
-/// A client of a cluster. It shares its connections with its clones.
+/// A client of a cluster. Clones share their connections.
 #[derive(Clone)]
 pub struct Client {
     settings: Settings,
@@ -214,7 +216,7 @@ impl Client {
         Client { settings, session: self.session.clone() }
     }
 
-    /// Returns a client whose commands override the server's guards against making data unavailable.
+    /// Returns a client whose commands the server runs even if they would make data unavailable (`--force`).
     pub fn forced(&self) -> Client {
         Client {
             settings: Settings { is_forced: true, ..self.settings.clone() },
@@ -241,7 +243,7 @@ impl Client {
         self.with_timeout(self.settings.deadline.timeout)
     }
 
-    /// Returns a client for one command, whose answers share one deadline.
+    /// Returns a client for one command. All of the command's calls share one deadline.
     pub fn for_one_command(&self) -> Client {
         self.with_deadline(Deadline::for_all_answers(self.settings.deadline.timeout))
     }

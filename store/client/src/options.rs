@@ -25,28 +25,30 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Connection")]
 pub struct Options {
-    /// Servers to ask, in this order, separated by commas [default: 127.0.0.1:2379]
+    /// Servers to try, in this order, separated by commas [default: 127.0.0.1:2379]
     #[arg(long, global = true, env = "ETCDCTL_ENDPOINTS", value_name = "URL,…")]
     pub(crate) endpoints: Vec<Endpoints>,
-    /// User to log in as; the password is prompted for unless one is given
+    /// User to log in as; prompts for the password if no password is given
     #[arg(long, global = true, env = "ETCDCTL_USER", hide_env_values = true, value_name = "NAME[:PASSWORD]")]
     pub(crate) user: Option<Secret>,
-    /// Password of --user; other processes can read it here, so prefer the variable or the file
+    /// Password of --user. Other processes can see command lines, so prefer ETCDCTL_PASSWORD or
+    /// --password-file
     #[arg(long, global = true, env = "ETCDCTL_PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<Secret>,
     /// File with the password of --user in its first line
     #[arg(long, global = true, env = "ETCDCTL_PASSWORD_FILE", value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
-    /// Token to send instead of a login; other processes can read it here, so prefer the variable
+    /// Token to send instead of logging in. Other processes can see command lines, so prefer
+    /// ETCDCTL_AUTH_JWT_TOKEN
     #[arg(long, global = true, env = "ETCDCTL_AUTH_JWT_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     pub(crate) auth_jwt_token: Option<Secret>,
-    /// The keyspace to talk to [default: the default one]
+    /// The keyspace (a separate set of keys in the cluster) to use [default: the keyspace `default`]
     #[arg(long, global = true, env = "QUORATE_KEYSPACE", value_name = "NAME")]
     pub(crate) keyspace: Option<AsciiMetadataValue>,
-    /// Longest time for a connection to be made
+    /// Timeout for connecting to a server
     #[arg(long, global = true, env = "ETCDCTL_DIAL_TIMEOUT", default_value = "2s", value_parser = duration)]
     dial_timeout: Duration,
-    /// Longest time for all answers of a command, once there is a connection [default: 10s]
+    /// Timeout for the whole command, starting once it is connected [default: 10s]
     #[arg(long, global = true, env = "ETCDCTL_COMMAND_TIMEOUT", value_name = "TIME", value_parser = duration)]
     command_timeout: Option<Duration>,
     #[command(flatten)]

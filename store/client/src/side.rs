@@ -85,13 +85,13 @@ macro_rules! side {
 }
 
 side!(
-    /// Where the data comes from.
+    /// The flags for the source cluster.
     From,
     "from",
     "Servers of the source, separated by commas"
 );
 side!(
-    /// Where the data goes.
+    /// The flags for the target cluster.
     To,
     "to",
     "Servers of the target; the port of a keyspace leads to that keyspace"

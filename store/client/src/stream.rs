@@ -7,8 +7,8 @@
 //!
 //! | layer | place | effect |
 //! |---|---|---|
-//! | [`ReadToEnd`] | under TLS | writes do not fail once the server has closed; what it said is read first |
-//! | [`Greeted`] | above TLS | reports the server's first bytes: only those prove that it accepts the client |
+//! | [`ReadToEnd`] | under TLS | writes do not fail once the server has closed; the server's last message is read first |
+//! | [`Greeted`] | above TLS | reports the server's first bytes: only these bytes prove that the server has accepted the client |
 
 use std::io;
 use std::pin::Pin;

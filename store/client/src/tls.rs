@@ -13,17 +13,17 @@ use tokio_rustls::client::TlsStream;
 
 use crate::options::truth;
 
-/// How servers are verified, and what they are shown. For endpoints with `https://`.
+/// How the client verifies servers, and which certificate it presents. For endpoints with `https://`.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "TLS")]
 pub struct TlsOptions {
-    /// Authorities that have signed the servers' certificates [default: the system's]
+    /// CA certificates used to verify the servers [default: the system's]
     #[arg(long, global = true, env = "ETCDCTL_CACERT", value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// Certificate to show to servers
+    /// Client certificate to present to the servers
     #[arg(long, global = true, env = "ETCDCTL_CERT", value_name = "FILE", requires = "key-file")]
     cert: Option<PathBuf>,
-    /// Key of --cert
+    /// Private key for --cert
     #[arg(
         id = "key-file",
         long = "key",
@@ -33,10 +33,10 @@ pub struct TlsOptions {
         requires = "cert"
     )]
     key: Option<PathBuf>,
-    /// Talk to any server, whatever its certificate says
+    /// Do not verify the servers' certificates
     #[arg(long, global = true, env = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY", value_parser = truth)]
     insecure_skip_tls_verify: bool,
-    /// false: use TLS for endpoints without a scheme, also without any of the flags above
+    /// Set to false to use TLS for endpoints without http:// or https://, even with no other TLS flag
     #[arg(
         long,
         global = true,
@@ -51,7 +51,7 @@ pub struct TlsOptions {
 }
 
 impl TlsOptions {
-    /// Returns these options with the given files in place of their own.
+    /// Returns these options with the CA file and the key pair replaced, where a replacement is given.
     pub(crate) fn with(self, cacert: Option<PathBuf>, pair: Option<(PathBuf, PathBuf)>) -> TlsOptions {
         let (cert, key) = pair.map_or((self.cert, self.key), |(cert, key)| (Some(cert), Some(key)));
         TlsOptions { cacert: cacert.or(self.cacert), cert, key, ..self }

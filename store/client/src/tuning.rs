@@ -13,13 +13,13 @@ const SHORTEST_PING_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Rarely needed")]
 pub struct Tuning {
-    /// Say which calls are made, where, and how they end
+    /// Print each call, its endpoint and its result
     #[arg(long, global = true, env = "ETCDCTL_DEBUG", value_parser = truth)]
     pub(crate) debug: bool,
-    /// Interval of pings while an answer is awaited; at least 10s
+    /// Time between pings while waiting for a response; at least 10s
     #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIME", default_value = "10s", value_parser = duration)]
     keepalive_time: Duration,
-    /// Longest time for the answer to a ping
+    /// How long to wait for the response to a ping
     #[arg(
         long,
         global = true,
@@ -28,19 +28,19 @@ pub struct Tuning {
         value_parser = duration
     )]
     pub(crate) keepalive_timeout: Duration,
-    /// Longest request that is sent [default: no limit]
+    /// Maximum size of a request [default: no limit]
     #[arg(long, global = true, env = "ETCDCTL_MAX_REQUEST_BYTES", value_name = "BYTES")]
     max_request_bytes: Option<usize>,
-    /// Longest answer that is accepted [default: no limit]
+    /// Maximum size of a response [default: no limit]
     #[arg(long, global = true, env = "ETCDCTL_MAX_RECV_BYTES", value_name = "BYTES")]
     max_recv_bytes: Option<usize>,
     /// Not supported: name the servers with --endpoints
     #[arg(long, short = 'd', global = true, env = "ETCDCTL_DISCOVERY_SRV", value_name = "DOMAIN")]
     discovery_srv: Option<String>,
-    /// Without effect, like the next one: they belong to --discovery-srv
+    /// Has no effect; accepted for compatibility with etcdctl
     #[arg(long, global = true, env = "ETCDCTL_DISCOVERY_SRV_NAME", value_name = "NAME")]
     discovery_srv_name: Option<String>,
-    /// Without effect
+    /// Has no effect; accepted for compatibility with etcdctl
     #[arg(
         long,
         global = true,

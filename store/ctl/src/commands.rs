@@ -95,8 +95,8 @@ struct Context {
 const MOVE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 impl Context {
-    /// Awaits `done`, which tracks a move of replicas. The limit is `--command-timeout` if that is given, and
-    /// otherwise an hour. The members continue the move even if this times out.
+    /// Awaits `done`, which tracks a move of replicas. The timeout is `--command-timeout`, or an hour by
+    /// default. The members continue the move even after a timeout.
     async fn until_moved<T>(
         &self,
         done: impl Future<Output = Result<T, ClientError>>,
@@ -183,7 +183,7 @@ impl Command {
 /// The flag of the commands that can take replicas away.
 #[derive(Debug, Clone, Copy, clap::Args)]
 struct Force {
-    /// Go on even if that leaves data unavailable, or with too few replicas
+    /// Proceed even if data would become unavailable or have too few replicas
     #[arg(long)]
     force: bool,
 }
@@ -197,15 +197,15 @@ impl Force {
 /// A key, or a range of keys.
 #[derive(Debug, Clone, clap::Args)]
 struct Keys {
-    /// The key, or the first of a range
+    /// The key, or the first key of a range
     key: OsString,
-    /// End of the range, itself excluded
+    /// End of the range (exclusive)
     #[arg(conflicts_with_all = ["prefix", "from_key"])]
     range_end: Option<OsString>,
     /// All keys that begin with KEY (with an empty KEY: all keys)
     #[arg(long, conflicts_with = "from_key")]
     prefix: bool,
-    /// All keys from KEY on
+    /// All keys greater than or equal to KEY, in byte order
     #[arg(long)]
     from_key: bool,
 }

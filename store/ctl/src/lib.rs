@@ -1,8 +1,8 @@
-//! The client commands of the `quorate` binary: `get`, `put`, `lock`, `member` and all others of [`Command`],
-//! and [`follow`].
+//! The client commands of the `quorate` binary: every variant of [`Command`], such as `get`, `put`, `lock`
+//! and `member`, and also the command [`follow`].
 //!
-//! Invariant: the commands use the API only, and this crate does not depend on the server. `snapshot restore`
-//! writes a data directory, so the binary supplies that step as a [`RestoreFn`].
+//! Invariant: the commands use only the API, and this crate does not depend on the server. `snapshot restore`
+//! needs the server's code to write a data directory, so the binary supplies that step as a [`RestoreFn`].
 #![forbid(unsafe_code)]
 
 mod commands;

@@ -5,38 +5,39 @@ use std::path::PathBuf;
 /// Makes the data directory that the flags describe. The error is the message for the user.
 pub type RestoreFn = fn(&Restore) -> Result<(), String>;
 
-/// Make the data directory of a member of a new cluster
+/// Create the data directory for a member of a new cluster from a snapshot
 #[derive(Debug, Clone, clap::Args)]
 pub struct Restore {
-    /// What `snapshot save` has stored
+    /// Snapshot file written by `snapshot save`
     pub file: PathBuf,
-    /// The directory to make; [default: NAME.etcd]
+    /// Data directory to create [default: NAME.etcd]
     #[arg(long)]
     pub data_dir: Option<String>,
-    /// Directory for the log [default: inside the data directory]
+    /// Directory for the write-ahead log [default: inside the data directory]
     #[arg(long)]
     pub wal_dir: Option<String>,
     /// The member's name
     #[arg(long, default_value = "default")]
     pub name: String,
-    /// All members of the new cluster
+    /// All members of the new cluster, as NAME=PEER_URL, separated by commas
     #[arg(long, default_value = "default=http://localhost:2380")]
     pub initial_cluster: String,
     #[arg(long, default_value = "etcd-cluster")]
     pub initial_cluster_token: String,
-    /// This member's URLs in --initial-cluster
+    /// This member's peer URLs, as listed in --initial-cluster
     #[arg(long, default_value = "http://localhost:2380")]
     pub initial_advertise_peer_urls: String,
     /// The consensus protocol of the new cluster
     #[arg(long, default_value = "raft")]
     pub protocol: String,
-    /// Accept a file without a hash: a copy of a member's file `db`
+    /// Do not verify the snapshot's hash; needed for a copy of a member's `db` file, which has no hash
     #[arg(long)]
     pub skip_hash_check: bool,
-    /// Add this to the last revision, so that it is greater than any that a client has seen
+    /// Add this number to the snapshot's revision, so that it exceeds every revision that clients have seen
     #[arg(long, default_value_t = 0)]
     pub bump_revision: u64,
-    /// Compact everything up to the last revision, so that clients watch anew; needs --bump-revision
+    /// Compact the history up to the new revision, so that clients must restart their watches; needs
+    /// --bump-revision
     #[arg(long, requires = "bump_revision")]
     pub mark_compacted: bool,
 }

@@ -2,7 +2,8 @@
 //!
 //! `serve` is special: it takes etcd's flags in etcd's syntax ([`crate::flags`]). If the binary is invoked
 //! under the name `etcd`, it acts as `serve`, for scripts that expect that name. All other commands are
-//! parsed by clap, which [`etcdctl_compat`] adapts to the command lines that etcdctl accepts.
+//! parsed by clap, with the help of [`etcdctl_compat`] for the command lines that etcdctl accepts and clap
+//! does not.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -48,16 +49,16 @@ enum Command {
     Client(quorate_ctl::Command),
     Follow(Box<quorate_ctl::follow::Follow>),
     Bench(quorate_bench::BenchArgs),
-    /// Print the completions of a shell
+    /// Print a tab-completion script for a shell
     #[command(visible_alias = "completion")]
     Completions {
         /// For example: quorate completions bash > /etc/bash_completion.d/quorate
         shell: clap_complete::Shell,
-        /// Without effect
+        /// Ignored; accepted for compatibility with etcdctl
         #[arg(long)]
         no_descriptions: bool,
     },
-    /// Print the version, in etcd's and in etcdctl's words
+    /// Print the version, in the formats of both `etcd --version` and `etcdctl version`
     Version,
     #[command(hide = true)]
     Manual(manual::Manual),
@@ -148,7 +149,7 @@ fn without_shared_flags(command: clap::Command, note: Option<&'static str>) -> c
     }
 }
 
-/// If the unknown command is one of etcdctl's, returns advice on what to use instead.
+/// If the unknown command is an etcdctl command, returns advice on what to use instead.
 fn instead(error: &clap::Error) -> Option<&'static str> {
     use clap::error::{ContextKind, ContextValue};
     if error.kind() != ErrorKind::InvalidSubcommand {

@@ -4,8 +4,8 @@
 //! others over TCP; only the process is shared. Member i (from 0) serves clients on the client port plus
 //! `10 * i`, peers on the port after that, and [`s3`] on a third port. Without `--data-dir` the data lives in
 //! a new temporary directory that is removed at the end. With `--tls`, certificates are created in the data
-//! directory, and the members accept no connection without a client certificate. With a [`command`], the
-//! cluster stops when the command exits.
+//! directory, and the members accept no connection without a client certificate. If the user gives a
+//! [`command`] to run, the cluster stops when that command exits.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -41,7 +41,7 @@ const MAX_NODES: u16 = 9;
 /// Run a whole cluster in this process, for trying things out
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Dev {
-    /// Number of nodes [default: 3, or as many as --data-dir has]
+    /// Number of nodes [default: 3, or the number of nodes already in --data-dir]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_NODES)))]
     nodes: Option<u16>,
     /// The consensus protocol
@@ -51,32 +51,34 @@ pub(crate) struct Dev {
         value_parser = PossibleValuesParser::new(Protocol::NAMES).try_map(|name| name.parse::<Protocol>())
     )]
     protocol: Protocol,
-    /// Write quorum, where the protocol supports it [default: a majority]
+    /// Number of nodes that must store each write; for --protocol paxos [default: a majority]
     #[arg(long)]
     write_quorum: Option<u32>,
-    /// Client port of the first node; the others use steps of 10, peer ports are one higher
+    /// Client port of the first node; each further node adds 10. A node's peer port is its client port plus 1
     #[arg(long, default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=65_400))]
     client_port: u16,
-    /// S3 port of the first node; the others use steps of 10 [default: the client port plus 7, or any free
-    /// one]
+    /// S3 port of the first node; each further node adds 10 [default: the client port plus 7, or a free port
+    /// if that port is in use]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_400))]
     s3_port: Option<u16>,
-    /// Make certificates, and ask clients and peers for them
+    /// Use TLS: generate certificates, and require a certificate from every client and peer
     #[arg(long)]
     tls: bool,
-    /// Keyspaces to create beside the default one, separated by commas
+    /// Keyspaces (separate sets of keys) to create in addition to `default`, separated by commas
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
     keyspaces: Vec<String>,
-    /// Directory for the data, which is kept [default: a temporary directory, removed at the end]
+    /// Directory in which to keep the data across runs [default: a temporary directory, removed at the end]
     #[arg(long)]
     data_dir: Option<PathBuf>,
     /// Least severe level of log lines to show
     #[arg(long, value_enum, default_value_t = Level::Error)]
     log_level: Level,
-    /// Give COMMAND the endpoint and the key of S3 in AWS's variables, instead of its own credentials
+    /// Set the AWS_* environment variables of COMMAND to this cluster's S3 endpoint and access key,
+    /// overriding your own AWS credentials
     #[arg(long, requires = "command")]
     aws_env: bool,
-    /// End the cluster with this command, which finds it in ETCDCTL_ENDPOINTS; for example: quorate put a b
+    /// Run this command, and stop the cluster when the command exits. The command gets the cluster's
+    /// addresses in ETCDCTL_ENDPOINTS. For example: quorate dev -- quorate put a b
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }

@@ -1,8 +1,9 @@
 //! How a process that runs members ends: by a signal, or because a member cannot continue.
 //!
-//! SIGINT and SIGTERM request a graceful stop, with exit code 0. A second signal ends the process at once. A
-//! member that cannot continue, for example after a disk failure, has already stopped acknowledging. The
-//! process then ends without a graceful stop, which would write its in-memory state to that disk.
+//! SIGINT and SIGTERM request a graceful stop, with exit code 0. A second signal ends the process at once. If
+//! a member cannot continue, for example after a disk failure, it has already stopped acknowledging writes.
+//! The process then ends without a graceful stop, because a graceful stop would write the member's in-memory
+//! state to the failed disk.
 
 use std::io;
 use std::sync::mpsc::{self, Receiver, Sender};

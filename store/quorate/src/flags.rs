@@ -6,11 +6,11 @@
 //! environment variable: `ETCD_` and its name in capitals with `_` for `-`. A flag on the command line takes
 //! precedence over its variable, and an empty variable counts as unset.
 //!
-//! [`Effect`] separates flags that are harmless to ignore from those that are not. Manifests written for etcd
-//! carry many flags that tune something that does not exist here; they are accepted with a warning. Other
-//! unsupported flags are refused, because the operator would rely on their effect, such as encryption or the
-//! discovery of a cluster. Starting without that effect is worse than not starting. A flag set to its default
-//! is always accepted.
+//! [`Effect`] separates flags that are harmless to ignore from those that are not. Deployment manifests
+//! written for etcd often tune parts of etcd that Quorate does not have. Such flags are accepted with a
+//! warning. Other unsupported flags are refused, because the operator would rely on their effect, such as
+//! encryption or the discovery of a cluster. Starting without that effect is worse than not starting. A flag
+//! set to its default is always accepted.
 //!
 //! If the command line cannot be parsed, the process prints the usage and exits with code 2, as etcd does. If
 //! the command line is parsed but refused, the exit code is 1.

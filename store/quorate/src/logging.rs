@@ -1,5 +1,5 @@
-//! The log of a process that runs members: lines on standard error, on standard output or in files, as text
-//! or as JSON.
+//! Diagnostic logging for a process that runs members. Lines go to standard error, standard output or files,
+//! as text or as JSON.
 //!
 //! Members log through `tracing`. Libraries log at `warn` and above only, whatever `--log-level` says. A
 //! thread that logs never waits for an output, because each output has a [`queue`]. Call [`flush`] before the

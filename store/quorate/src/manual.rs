@@ -1,9 +1,9 @@
 //! `quorate manual`: the man pages, and `docs/operate/flags.md`, generated from the definitions that parse
 //! the command line.
 //!
-//! The command is hidden: `cargo xtask package` and `cargo xtask flags` call it. It is part of the binary
-//! because only the binary knows all commands, and so that the man pages in a package always match its
-//! binary. The command makes the binary less than 1 % larger.
+//! The command is hidden: `cargo xtask package` and `cargo xtask flags` call it. It is part of the binary for
+//! two reasons: only the binary knows all commands, and the man pages in a package then always match that
+//! package's binary. The command makes the binary less than 1 % larger.
 
 use std::fs;
 use std::io::{self, Write};
@@ -14,10 +14,10 @@ use clap_mangen::Man;
 
 use crate::flags;
 
-/// Write the man pages, or print the reference of the flags of `serve`
+/// Write the man pages, or print the flag reference for `serve`
 #[derive(Debug, clap::Args)]
 pub(crate) struct Manual {
-    /// The directory for the man pages; without it, the flags are printed as Markdown
+    /// The directory for the man pages. If omitted, the flags of `serve` are printed as Markdown
     directory: Option<PathBuf>,
 }
 

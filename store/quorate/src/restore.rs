@@ -1,5 +1,5 @@
-//! `quorate snapshot restore`: a data directory from a snapshot of etcd or Quorate, with the flags of
-//! `etcdutl`.
+//! `quorate snapshot restore`: creates a data directory from a snapshot of etcd or Quorate. The command takes
+//! the same flags as etcd's tool `etcdutl`.
 
 use quorate_ctl::Restore;
 use quorate_server::{Revisions, Snapshot};

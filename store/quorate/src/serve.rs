@@ -1,9 +1,9 @@
 //! `quorate serve`: one member of a cluster.
 //!
-//! The log goes to standard error. The line with `ready to serve client requests` appears once clients are
-//! served; if `NOTIFY_SOCKET` is set, systemd is notified at the same time. Exit codes: 0 after SIGINT or
-//! SIGTERM and for a member that was removed from its cluster (as in etcd), 1 if the member refuses to start
-//! or cannot continue, 2 for an invalid command line.
+//! Log messages go to standard error. The line with `ready to serve client requests` appears once clients are
+//! served; if `NOTIFY_SOCKET` is set, systemd is notified at the same time. The exit code is 0 after SIGINT
+//! or SIGTERM, and also if the member was removed from its cluster (as in etcd). It is 1 if the member
+//! refuses to start or cannot continue, and 2 for an invalid command line.
 
 use std::ffi::OsString;
 use std::io::{self, Write};

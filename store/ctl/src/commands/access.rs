@@ -1,5 +1,5 @@
-//! `quorate auth`: turns authentication on and off. It also closes those keyspaces that have no users of
-//! their own, so that they require the cluster's users.
+//! `quorate auth`: turns authentication on and off. It can also close the keyspaces that have no users of
+//! their own. Clients of these keyspaces must then log in as users of the cluster.
 
 use quorate_api::proto::{etcdserverpb as pb, quorate};
 use quorate_client::ClientError;
@@ -17,25 +17,26 @@ pub struct Auth {
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Action {
-    /// From now on every request needs a user; the user root must exist, and gets the role root
+    /// Turn authentication on. The user root must exist, and is granted the role root
     Enable {
-        /// Also in all keyspaces without users of their own, as with `quorate auth keyspaces closed`
+        /// Also require a login in keyspaces that have no users of their own, like
+        /// `quorate auth keyspaces closed`
         #[arg(long)]
         all_keyspaces: bool,
     },
-    /// Let everybody do everything
+    /// Turn authentication off, so that clients have full access without a login
     Disable,
     /// Show whether authentication is on
     Status,
-    /// Show or set who may use the keyspaces without users of their own, while authentication is on
+    /// Show or set who may use keyspaces that have no users of their own; applies while authentication is on
     Keyspaces { access: Option<Access> },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Access {
-    /// Everybody
+    /// Every client, without a login
     Open,
-    /// The users of the cluster, with the rights of their roles
+    /// Only users of the default keyspace, with the permissions of their roles
     Closed,
 }
 

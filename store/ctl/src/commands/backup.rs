@@ -1,4 +1,4 @@
-//! `quorate backup` and `quorate restore`: the whole cluster in a folder.
+//! `quorate backup` and `quorate restore`: save the whole cluster to a folder, and restore it from there.
 //!
 //! | module | content |
 //! |---|---|
@@ -8,8 +8,9 @@
 //! | `session` | calls that are retried, transfers in parallel, and progress |
 //! | `save`, `restore`, `verify`, `prune` | the commands |
 //!
-//! The work is mostly on files, so it is blocking code in threads of its own. The command's runtime drives
-//! only the connection. Memory use does not grow with the number of objects: records and blobs are streamed.
+//! The work is mostly on files, so it is blocking code in threads of its own. The async runtime handles only
+//! the connection to the cluster. Memory use does not grow with the number of objects: records and blobs are
+//! streamed.
 
 mod folder;
 mod pool;
@@ -38,14 +39,14 @@ use session::Session;
 
 type Result<T, E = ClientError> = std::result::Result<T, E>;
 
-/// Save the whole cluster to a folder; list, verify and prune its runs
+/// Back up the whole cluster to a folder; list, verify and prune backups
 ///
-/// A run saves the cluster's settings, all keyspaces, access keys and buckets while clients work. It copies
-/// only the objects that the folder does not have yet.
+/// Each backup in the folder is called a run. A run saves the cluster's settings and all keyspaces, access
+/// keys and buckets, while clients keep working. It copies only the objects that are not yet in the folder.
 #[derive(Debug, Clone, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
 pub struct Backup {
-    /// The folder; it is created, and gets mode 0700
+    /// The backup folder; it is created if needed, and gets mode 0700
     #[arg(required = true)]
     dir: Option<PathBuf>,
     #[command(subcommand)]
@@ -54,17 +55,17 @@ pub struct Backup {
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Action {
-    /// List the runs in a folder, or what one of them has
+    /// List the runs (backups) in a folder, or the contents of one run
     List {
         dir: PathBuf,
-        /// The run whose keyspaces and buckets are listed, or `latest`
+        /// List the keyspaces and buckets of this run; `latest` is the newest run
         #[arg(long)]
         run: Option<String>,
     },
-    /// Read everything in a folder, and name what is damaged or missing
+    /// Read everything in a backup folder, and report what is damaged or missing
     Verify {
         dir: PathBuf,
-        /// Only this run, or `latest`
+        /// Verify only this run; `latest` is the newest run
         #[arg(long)]
         run: Option<String>,
     },

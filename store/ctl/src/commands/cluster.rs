@@ -1,5 +1,6 @@
-//! The cluster as a whole: the findings of `quorate status`, `quorate status --groups`,
-//! `quorate node can-stop`, `quorate replicas` and `quorate recover`.
+//! The commands that concern the cluster as a whole: `quorate status --groups`, `quorate node can-stop`,
+//! `quorate replicas` and `quorate recover`. This module also produces the sentences in which `quorate
+//! status` describes the cluster's health.
 
 mod findings;
 mod recover;
@@ -20,10 +21,10 @@ pub use recover::Recover;
 /// How long a failure must last before `quorate status` reports it.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// Show or set how many members have a replica of each keyspace, bucket and volume
+/// Show or set the number of replicas of each keyspace, bucket and volume (a store for object data)
 #[derive(Debug, Clone, clap::Args)]
 pub struct Replicas {
-    /// The new number. Keyspaces and buckets with a number of their own keep it
+    /// The new number of replicas. Keyspaces and buckets with their own --replicas setting keep that setting
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     number: Option<u32>,
     #[command(flatten)]
@@ -47,10 +48,9 @@ pub(super) async fn status(context: &Context) -> Result<pb::ClusterStatusRespons
     context.client.read(&pb::ClusterStatusRequest::default()).await
 }
 
-/// Returns the status. If it shows a failure, asks again for up to `SETTLE_TIME`, because an election or a
-/// connection that is being opened is not worth reporting. Returns `None` if the server does not assess the
-/// cluster for this client: the endpoint is etcd, an earlier release or a keyspace other than the default
-/// one, or the user is not `root`.
+/// Returns the cluster's status. If the status shows a failure, asks again for up to `SETTLE_TIME`, because
+/// an election or a connection that is being opened is not worth reporting. Returns `None` if the endpoint is
+/// etcd, an earlier release or a keyspace other than `default`, or if the user is not `root`.
 pub(super) async fn lasting_status(
     context: &Context,
 ) -> Result<Option<pb::ClusterStatusResponse>, ClientError> {

@@ -11,10 +11,10 @@ use super::{Context, Keys, get};
 pub struct Del {
     #[command(flatten)]
     keys: Keys,
-    /// Without effect: says that a range is meant, as newer releases of etcdctl ask for
+    /// Has no effect; accepted because newer releases of etcdctl ask for this flag to delete a range
     #[arg(long, requires = "range_end")]
     range: bool,
-    /// Also print the records that were deleted
+    /// Also print the deleted keys and their values
     #[arg(long)]
     prev_kv: bool,
 }

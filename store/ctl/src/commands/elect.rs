@@ -8,18 +8,18 @@ use quorate_client::ClientError;
 use super::session::{self, Session, expired};
 use super::{Context, get, interrupted, seconds_from_1};
 
-/// Take part in an election, and lead until interrupted, or observe it
+/// Run for leader in an election and lead until interrupted, or observe the election with --listen
 #[derive(Debug, Clone, clap::Args)]
 pub struct Elect {
-    /// Name of the election: a prefix of keys
+    /// Name of the election, used as the prefix of its keys
     name: String,
-    /// What the others shall see once this candidate is elected
+    /// Value that observers see once this candidate is elected
     #[arg(required_unless_present = "listen")]
     proposal: Option<String>,
-    /// Print every leader, until interrupted
+    /// Only observe: print the current leader and each new leader, until interrupted
     #[arg(long, short, conflicts_with = "proposal")]
     listen: bool,
-    /// Seconds until others can be elected if this process or its connection fails
+    /// Seconds until another candidate can be elected if this process or its connection fails
     #[arg(long, default_value_t = 60, value_parser = seconds_from_1)]
     ttl: i64,
 }

@@ -8,11 +8,11 @@ use super::names::Names;
 use super::output::{size, with_commas};
 use super::{Context, cluster, fields, json};
 
-/// Show the members, or the endpoints that are named, and assess the cluster; exit code 1 if something is
+/// Show the status of all members (or of --endpoints) and the cluster's health; exit code 1 if something is
 /// down
 #[derive(Debug, Clone, clap::Args)]
 pub struct Status {
-    /// List every keyspace, bucket and volume with its state, instead of the members
+    /// List the state of every keyspace, bucket and volume (a store for object data) instead of the members
     #[arg(long)]
     groups: bool,
 }
@@ -22,18 +22,18 @@ pub struct Status {
 pub struct Endpoints {
     #[command(subcommand)]
     question: Question,
-    /// Ask all members of the cluster instead of the endpoints
+    /// Query all members of the cluster, not just --endpoints
     #[arg(long, global = true)]
     cluster: bool,
 }
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Question {
-    /// Show version, size, role and progress
+    /// Show each endpoint's version, database size, role and position in the log
     Status,
-    /// Read a key from every endpoint, which needs a quorum; exit code 1 if one fails
+    /// Check each endpoint with a read that needs a quorum; exit code 1 if any endpoint is unhealthy
     Health,
-    /// Show a hash of the history; members with the same history have the same hash
+    /// Show a hash of the key-value history; members with the same history have the same hash
     Hashkv {
         /// Newest revision to hash [default: the latest]
         #[arg(long, value_parser = clap::value_parser!(i64).range(0..), default_value_t = 0, hide_default_value = true)]

@@ -34,27 +34,26 @@ enum Action {
     Bucket(buckets::Action),
     /// Show what each member stores, what is being repaired or moved, and the buckets
     Status,
-    /// Verify all blocks on all members, repair those that are damaged or missing, and wait until that is
-    /// done
+    /// Verify all blocks of object data on all members, repair damaged or missing blocks, and wait until done
     Scrub,
-    /// List the objects that cannot be read, because no running member has all their blocks
+    /// List the objects that cannot be read because some of their data is on no running member
     Lost {
-        /// Only those of this bucket
+        /// List only the lost objects of this bucket
         bucket: Option<String>,
     },
     /// Free the space of deleted objects now, and wait until that is done
     ///
-    /// What was deleted before one sweep is gone after the next. Uploads and downloads that are under way
-    /// during both may fail, and must be repeated.
+    /// Freeing the space takes two sweeps after an object is deleted. Uploads and downloads that are in
+    /// progress during both sweeps may fail, and must then be repeated.
     Sweep,
-    /// Rename an object, or a folder with all that is in it, in one step
+    /// Atomically rename an object, or a folder with all its contents
     Rename {
         bucket: String,
-        /// The key of an object; or a folder, ending in /
+        /// Key of the object, or name of the folder ending in /
         from: String,
-        /// Its new name; for a folder, ending in /
+        /// The new name; for a folder, it must end in /
         to: String,
-        /// Replace objects that have the new names; without it, TO must not exist
+        /// Overwrite existing objects that have the new names; without this flag, TO must not exist
         #[arg(long)]
         replace: bool,
     },

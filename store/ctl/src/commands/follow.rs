@@ -1,10 +1,11 @@
-//! `quorate follow`: keeps a cluster in sync with another one, and moves the clients to it.
+//! `quorate follow`: keeps a *target* cluster in sync with a *source* cluster, so that clients can move to
+//! the target.
 //!
 //! Everything goes through the API, so either side may be etcd or Quorate. A target that has never been
 //! written is filled from a snapshot ([`fill`]). From then on each revision of the source becomes the same
-//! revision of the target ([`change`], [`copy`]), with the same leases ([`leases`]) and [`compaction`]. With
-//! `--switch`, the source is closed to writes once the target has caught up, so that the clients can move
-//! ([`switch`]).
+//! revision of the target ([`change`], [`copy`]), and the target gets the same [`leases`] and the same
+//! [`compaction`]. With `--switch`, the source is made to refuse writes once the target has caught up, so
+//! that the clients can move ([`switch`]).
 //!
 //! There is no state besides the two clusters: a command that is started again continues from the target's
 //! revision.
@@ -37,18 +38,18 @@ use compaction::Compaction;
 use copy::Copier;
 use leases::Leases;
 
-/// Copy a cluster into another one while clients write, and move them: from etcd, into a keyspace, and back
+/// Copy a live cluster to another cluster or keyspace, so that clients can move; either side can be etcd
 ///
-/// The target gets the same revisions, versions and leases, and nobody else may write to it before the move.
-/// An empty Quorate is filled from a snapshot; an etcd must have been restored from one.
+/// The target gets the same revisions, versions and leases as the source. Nothing else may write to the
+/// target until --switch has finished. An empty Quorate target is filled from a snapshot automatically; an
+/// etcd target must first be restored from a snapshot of the source.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Follow {
     #[command(flatten)]
     from: From,
     #[command(flatten)]
     to: To,
-    /// Once the target has caught up, refuse all writes at the source, bring over what it has acknowledged,
-    /// and end
+    /// Once the target has caught up, make the source refuse writes, copy the last changes, and exit
     #[arg(long)]
     switch: bool,
 }

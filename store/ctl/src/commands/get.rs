@@ -23,26 +23,27 @@ pub struct Get {
     /// Order of the results
     #[arg(long, value_enum, ignore_case = true)]
     order: Option<Order>,
-    /// What the results are ordered by
+    /// Field to sort the results by
     #[arg(long, value_enum, ignore_case = true)]
     sort_by: Option<SortBy>,
-    /// l: linearizable, the latest; s: serializable, from the member's own state, without a quorum. Or
-    /// bounded=MILLISECONDS, session=REVISION, lease, any
+    /// How current the read must be. l: linearizable, the latest data; s or any: serializable, possibly
+    /// stale, needs no quorum; bounded=MILLISECONDS: at most that stale; session=REVISION: at least that
+    /// revision; lease: like l, but relies on clocks if the members have --read-lease-drift-percent
     #[arg(long, default_value = "l")]
     consistency: AsciiMetadataValue,
-    /// Leave out what was changed before this revision
+    /// Leave out keys last changed before this revision
     #[arg(long, value_name = "REVISION", default_value_t = 0, hide_default_value = true)]
     min_mod_rev: i64,
-    /// Leave out what was changed after this revision
+    /// Leave out keys last changed after this revision
     #[arg(long, value_name = "REVISION", default_value_t = 0, hide_default_value = true)]
     max_mod_rev: i64,
-    /// Leave out what was created before this revision
+    /// Leave out keys created before this revision
     #[arg(long, value_name = "REVISION", default_value_t = 0, hide_default_value = true)]
     min_create_rev: i64,
-    /// Leave out what was created after this revision
+    /// Leave out keys created after this revision
     #[arg(long, value_name = "REVISION", default_value_t = 0, hide_default_value = true)]
     max_create_rev: i64,
-    /// Leave the values out
+    /// Print the keys only
     #[arg(long, conflicts_with = "count_only")]
     keys_only: bool,
     /// Print the number of keys only

@@ -15,7 +15,7 @@ use super::{Context, Force, access, incomplete, load};
 /// How often the command checks whether a keyspace has finished moving.
 const MOVE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Create, list and delete keyspaces: etcds of their own in one cluster
+/// Create, list and delete keyspaces: independent etcd stores within one cluster
 #[derive(Debug, Clone, clap::Args)]
 pub struct Keyspaces {
     #[command(subcommand)]
@@ -26,21 +26,21 @@ pub struct Keyspaces {
 enum Action {
     /// Create a keyspace
     Create {
-        /// Lower-case letters, digits, and hyphens inside
+        /// Lower-case letters, digits and hyphens; must not begin or end with a hyphen
         name: String,
         #[command(flatten)]
         settings: Settings,
-        /// Begin with the content of a snapshot of etcd or Quorate
+        /// Fill the new keyspace from this etcd or Quorate snapshot
         #[arg(long, value_name = "FILE")]
         snapshot: Option<PathBuf>,
     },
-    /// Load a snapshot of etcd or Quorate into a keyspace that has never been written, also into `default`
+    /// Load an etcd or Quorate snapshot into a keyspace that has never been written to (`default` is allowed)
     Load {
         name: String,
-        /// What `snapshot save` has stored
+        /// Snapshot file written by `snapshot save`
         file: PathBuf,
     },
-    /// List all keyspaces but the default one
+    /// List all keyspaces except `default`
     List,
     /// Show one keyspace
     Show { name: String },
@@ -52,34 +52,34 @@ enum Action {
         #[command(flatten)]
         force: Force,
     },
-    /// Move the replicas of a keyspace, and wait until that is done, or for --command-timeout [default: an
-    /// hour]
+    /// Move the replicas of a keyspace to the given members, and wait until done, at most for
+    /// --command-timeout [default: an hour]
     Move {
         name: String,
-        /// Names or ids of members, as many as the keyspace has replicas
+        /// Names or ids of the members to move to, one for each replica
         #[arg(required = true, value_name = "MEMBER")]
         members: Vec<MemberArgument>,
         #[command(flatten)]
         force: Force,
     },
-    /// Delete a keyspace with all its data, for ever
+    /// Permanently delete a keyspace and all its data
     Delete { name: String },
-    /// List the transactions across keyspaces that wait for a decision
+    /// List the transactions across keyspaces that are still waiting to be committed or aborted
     InDoubt,
 }
 
 #[derive(Debug, Clone, clap::Args)]
 struct Settings {
-    /// Port on which every member serves this keyspace alone; 0 for none
+    /// Port on which every member serves only this keyspace; 0 for none
     #[arg(long)]
     port: Option<u16>,
-    /// Bytes of data above which writes are refused; 0 for what the members are configured with
+    /// Data size in bytes above which writes are refused; 0 uses the quota configured on the members
     #[arg(long, value_name = "BYTES")]
     quota: Option<u64>,
-    /// How many members have a replica; 0 for the number that `quorate replicas` shows
+    /// Number of replicas; 0 uses the number that `quorate replicas` shows
     #[arg(long, value_name = "NUMBER")]
     replicas: Option<u32>,
-    /// Writes that each member takes per second; 0 for no limit
+    /// Maximum writes per second that each member accepts for this keyspace; 0 for no limit
     #[arg(long, value_name = "NUMBER")]
     writes_per_second: Option<u32>,
 }

@@ -29,11 +29,11 @@ enum Action {
         #[arg(value_parser = lease_id)]
         lease: i64,
     },
-    /// Print how long a lease lives
+    /// Print a lease's remaining time to live
     Timetolive {
         #[arg(value_parser = lease_id)]
         lease: i64,
-        /// Also print the keys that are attached to it
+        /// Also print the keys attached to the lease
         #[arg(long)]
         keys: bool,
     },
@@ -43,7 +43,7 @@ enum Action {
     KeepAlive {
         #[arg(value_parser = lease_id)]
         lease: i64,
-        /// Renew it once
+        /// Renew the lease once, and exit
         #[arg(long)]
         once: bool,
     },

@@ -13,17 +13,18 @@ use crate::process::exit_code;
 
 /// Take a lock, and hold it until interrupted or while a command runs
 ///
-/// Prints the lock's key, and the revision at which the lock was taken. It rises from holder to holder: a
-/// resource that remembers the highest one can refuse an earlier holder that has not noticed its end (a
-/// fencing token). A command finds them in ETCD_LOCK_KEY and ETCD_LOCK_REV; its exit code is that of quorate.
+/// Prints the lock's key, and the revision at which the lock was taken. The revision rises with each new
+/// holder, so it works as a fencing token: a resource that remembers the highest revision can refuse a former
+/// holder. If COMMAND is given, it gets the key and revision in ETCD_LOCK_KEY and ETCD_LOCK_REV instead, and
+/// quorate exits with COMMAND's exit code.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Lock {
-    /// Name of the lock: a prefix of keys
+    /// Name of the lock, used as the prefix of its keys
     name: String,
-    /// Command to run under the lock
+    /// Command to run while holding the lock
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<OsString>,
-    /// Seconds until others get the lock if this process or its connection fails
+    /// Seconds until the lock is released if this process or its connection fails
     #[arg(long, default_value_t = 10, value_parser = seconds_from_1)]
     ttl: i64,
 }

@@ -42,7 +42,7 @@ pub struct Alarm {
 enum AlarmCommand {
     /// List the alarms
     List,
-    /// Disarm all alarms, after their cause is gone, and print them
+    /// Clear all alarms, and print them; fix their cause first
     Disarm,
 }
 
@@ -67,13 +67,13 @@ impl Alarm {
     }
 }
 
-/// Free unused space in the files of the endpoints, one after another
+/// Free unused space in each endpoint's files, one endpoint at a time
 #[derive(Debug, Clone, clap::Args)]
 pub struct Defrag {
-    /// All members of the cluster instead of the endpoints
+    /// Defragment all members of the cluster, not just --endpoints
     #[arg(long)]
     cluster: bool,
-    /// Not supported: a member is defragmented while it runs
+    /// Not supported: start the member, and name it with --endpoints instead
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
 }

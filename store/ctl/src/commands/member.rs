@@ -25,7 +25,7 @@ pub struct Members {
 enum Action {
     /// List the members
     List {
-        /// l: linearizable, the latest; s: serializable, as the asked member knows them, without a quorum
+        /// l: linearizable, the latest list; s: serializable, the member's local list, which needs no quorum
         #[arg(long, default_value = "l", value_parser = ["l", "s"])]
         consistency: String,
     },
@@ -36,7 +36,7 @@ enum Action {
         /// Peer URLs of the new member, separated by commas
         #[arg(long, value_delimiter = ',', required = true)]
         peer_urls: Vec<String>,
-        /// Add it as a learner, without a vote until it is promoted
+        /// Add the member as a learner, which does not vote until it is promoted
         #[arg(long)]
         learner: bool,
     },
@@ -55,7 +55,7 @@ enum Action {
         #[arg(long, value_delimiter = ',', required = true)]
         peer_urls: Vec<String>,
     },
-    /// Promote a learner that has caught up to a voting member
+    /// Make a learner a voting member, once it has caught up with the leader
     Promote {
         /// Name or id of the member
         member: MemberArgument,

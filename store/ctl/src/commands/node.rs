@@ -15,7 +15,7 @@ use super::{Context, Force, MOVE_TIMEOUT, cluster, files, incomplete, keyspace, 
 /// The interval between checks of a member that is being drained.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Show where the replicas of keyspaces, buckets and volumes are, and take them away from a member
+/// Show how replicas are spread over the members, drain members, and set their zones
 #[derive(Debug, Clone, clap::Args)]
 pub struct Nodes {
     #[command(subcommand)]
@@ -24,15 +24,15 @@ pub struct Nodes {
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Action {
-    /// List the members with their zones, replicas, leaderships and free space
+    /// List the members with their zone, replica count, number of keyspaces they lead, and free space
     List,
-    /// Check that everything keeps serving if these members are stopped together; exit code 1 if not
+    /// Check that all data stays available if these members are stopped together; exit code 1 if not
     CanStop {
         /// Names or ids of members
         #[arg(required = true, value_name = "MEMBER")]
         members: Vec<MemberArgument>,
     },
-    /// Move all replicas and blocks away from a member, and wait until that is done, or for --command-timeout
+    /// Move all replicas and object data off a member, and wait until done, at most for --command-timeout
     /// [default: until nothing has moved for an hour]
     Drain {
         /// Name or id of the member
@@ -40,16 +40,17 @@ enum Action {
         #[command(flatten)]
         force: Force,
     },
-    /// Let a member that was drained have replicas again
+    /// Allow a drained member to hold replicas again
     Undrain {
         /// Name or id of the member
         member: MemberArgument,
     },
-    /// Say which members may fail together, so that the replicas of a keyspace are put into different zones
+    /// Set a member's zone: a group of members that may fail together, such as a rack. The replicas of a
+    /// keyspace are spread over different zones
     Zone {
         /// Name or id of the member
         member: MemberArgument,
-        /// Any name; empty for none
+        /// Any name for the zone; an empty string for no zone
         zone: String,
     },
 }

@@ -4,9 +4,9 @@
 //! |---|---|
 //! | `simple` | etcdctl's lines |
 //! | `table` | columns with a heading, for people: the default where there are several columns |
-//! | `json` | one object or list in one line, with etcdctl's names: [`super::json`] |
-//! | `fields` | one field in a line, with etcdctl's names: [`super::fields`] |
-//! | `protobuf` | the message of the API; commands without one print `simple` |
+//! | `json` | one object or list on a single line, with etcdctl's names: [`super::json`] |
+//! | `fields` | one field per line, with etcdctl's names: [`super::fields`] |
+//! | `protobuf` | the API's response message; a command that has no such message uses `simple` |
 
 use std::fmt::Write as _;
 use std::io::{self, Write};
@@ -26,7 +26,7 @@ pub enum Format {
 
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub struct Output {
-    /// How to print results; simple is what etcdctl prints [default: what suits the command]
+    /// Output format; `simple` matches etcdctl's output [default: depends on the command]
     #[arg(
         long,
         short = 'w',

@@ -15,18 +15,18 @@ use super::{Context, bytes_of, get, lease_id};
 pub struct Put {
     /// The key
     key: OsString,
-    /// The value [default: what standard input has]; put -- before a value that begins with a dash
+    /// The value [default: read from standard input]; write `--` before a value that begins with a dash
     value: Option<OsString>,
-    /// Attach the key to this lease (hexadecimal)
+    /// Attach the key to the lease with this id (hexadecimal)
     #[arg(long, value_parser = lease)]
     lease: Option<i64>,
-    /// Also print the record that was there before
+    /// Also print the key with its previous value
     #[arg(long)]
     prev_kv: bool,
-    /// Keep the value, for example to attach another lease
+    /// Keep the key's current value, for example to change only its lease
     #[arg(long, conflicts_with = "value")]
     ignore_value: bool,
-    /// Keep the lease
+    /// Keep the key's current lease
     #[arg(long, conflicts_with = "lease")]
     ignore_lease: bool,
 }

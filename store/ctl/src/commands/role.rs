@@ -21,7 +21,7 @@ pub struct Role {
 enum Action {
     /// Add a role
     Add { name: String },
-    /// Delete a role, and take it from all users
+    /// Delete a role, and revoke it from all users
     Delete { name: String },
     /// Show what a role permits
     Get { name: String },
@@ -35,7 +35,7 @@ enum Action {
         #[command(flatten)]
         keys: Keys,
     },
-    /// Take a permission from a role; the range must be the one that was granted
+    /// Revoke a permission from a role; give exactly the key or range that was granted
     RevokePermission {
         name: String,
         #[command(flatten)]

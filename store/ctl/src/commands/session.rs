@@ -6,7 +6,7 @@
 //! every other candidate waits for the deletion of the key that was created just before its own. The key is
 //! deleted when the session ends or its lease expires.
 //!
-//! The revision of an acquisition is the store's revision when the lock was seen to be free. It rises from
+//! A new holder notes the store's revision at which it saw that the lock was free. This revision rises from
 //! holder to holder, so it can be used as a fencing token, also among different clients.
 
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! `quorate snapshot`: copies of the store in a file.
+//! `quorate snapshot`: saves one keyspace to a file, and restores it from there.
 //!
 //! `save` receives a database file that is followed by its SHA-256, and writes it to `<file>.part`. It
 //! renames that to `<file>` only after the checksum is verified and the data is on the disk.
@@ -24,7 +24,7 @@ use super::Context;
 use super::output::size;
 use crate::restore::Restore;
 
-/// Save the store to a file, and restore it
+/// Save one keyspace to a snapshot file, or restore a snapshot
 #[derive(Debug, Clone, clap::Args)]
 pub struct Snapshot {
     #[command(subcommand)]
@@ -33,12 +33,12 @@ pub struct Snapshot {
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Action {
-    /// Save one keyspace to a file, readable by its owner only
+    /// Save one keyspace to a file that only the file's owner can read
     ///
     /// Other keyspaces, buckets and access keys are left out: `quorate backup` saves everything.
     ///
-    /// This ends with an error if nothing arrives for a minute, or if it takes longer than --command-timeout,
-    /// if that is given.
+    /// The command fails if no data arrives for a minute. If --command-timeout is given, it limits the total
+    /// time.
     Save {
         /// The file; it is replaced if it exists
         file: PathBuf,

@@ -16,10 +16,11 @@ use super::{Context, del, get, json, put};
 
 pub(super) mod script;
 
-/// Do several things at once, if the comparisons hold
+/// Run a transaction: compare keys, then run one of two lists of operations
 ///
-/// Standard input has three parts, each ended by an empty line: comparisons, what is done if all hold, and
-/// what is done otherwise. For example:
+/// Standard input has three parts, each ended by an empty line: the comparisons,
+/// the operations to run if all comparisons hold, and the operations to run
+/// otherwise. For example:
 ///
 ///   value("a") = "1"
 ///   version("b") > "0"
@@ -29,32 +30,33 @@ pub(super) mod script;
 ///
 ///   del a --prefix
 ///
-/// After a line `@NAME` come those for the keyspace NAME: then all keyspaces carry out the transaction, or
-/// none.
+/// To use several keyspaces, write a line `@NAME`. The lines after it apply to the
+/// keyspace NAME, up to the next `@` line or the end of the part. Either all
+/// keyspaces carry out the transaction, or none does.
 #[derive(Debug, Clone, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub struct Txn {
-    /// Say which part is expected
+    /// Prompt for each of the three parts
     #[arg(long, short)]
     interactive: bool,
-    /// How keyspaces agree, if there are several
+    /// The commit protocol for a transaction across several keyspaces
     #[arg(long, value_enum, default_value_t = Protocol::Parallel)]
     protocol: Protocol,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Protocol {
-    /// Two phases, with one round less
+    /// Like two-phase, but answers one round of log writes sooner
     Parallel,
     TwoPhase,
-    /// Can end without the first keyspace
+    /// Slower, but can finish even if the coordinating keyspace is unavailable
     ThreePhase,
 }
 
 /// The parts of a transaction, by keyspace name.
 type Parts = BTreeMap<String, pb::TxnRequest>;
 
-/// A line that does something.
+/// An input line with one operation: `get`, `put` or `del`.
 #[derive(Debug, Parser)]
 #[command(no_binary_name = true, disable_help_flag = true, disable_help_subcommand = true)]
 struct Line {

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::output::with_commas;
 use super::{Context, endpoint, incomplete};
 
-/// Show the releases of all members; keep the way back to the release before open, or close it
+/// Show each member's release, and control whether members can go back to the previous release
 #[derive(Debug, Clone, clap::Args)]
 pub struct Upgrade {
     #[command(subcommand)]
@@ -18,9 +18,11 @@ pub struct Upgrade {
 
 #[derive(Debug, Clone, Copy, clap::Subcommand)]
 enum Action {
-    /// Keep the cluster at its level, so that members can go back to the release before
+    /// Keep the cluster at its current level (data and protocol version), so that members can go back to the
+    /// previous release
     Hold,
-    /// Let the level rise once all members can do the next
+    /// Let the cluster's level (data and protocol version) rise once all members support the next level.
+    /// After that, members cannot go back to the previous release
     Resume,
 }
 

@@ -19,13 +19,13 @@ pub struct User {
 enum Action {
     /// Add a user; the password is prompted for, or read from standard input
     Add {
-        /// Name, or NAME:PASSWORD, which other processes can read
+        /// User name, or NAME:PASSWORD; other processes can read a password given on the command line
         #[arg(value_name = "NAME")]
         who: Secret,
-        /// Password; other processes can read it here
+        /// The new user's password; other processes can read it on the command line
         #[arg(long, value_name = "PASSWORD")]
         new_user_password: Option<Secret>,
-        /// Add a user that only a client certificate can log in as
+        /// Add a user without a password, who can log in only with a client certificate
         #[arg(long, conflicts_with = "new_user_password")]
         no_password: bool,
         #[command(flatten)]

@@ -1,5 +1,5 @@
-//! `quorate watch`: prints every change to a key, or to a range of keys, until interrupted, or runs a command
-//! for each.
+//! `quorate watch`: prints every change to a key or a range of keys, until it is interrupted. Optionally it
+//! runs a command for each change.
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -19,16 +19,16 @@ mod interactive;
 /// Print every change to a key, or to a range of keys, until interrupted
 #[derive(Debug, Clone, clap::Args)]
 pub struct Watch {
-    /// The key, or the first of a range
+    /// The key, or the first key of a range
     #[arg(env = "ETCDCTL_WATCH_KEY", required_unless_present = "interactive")]
     key: Option<OsString>,
-    /// End of the range, itself excluded
+    /// End of the range (exclusive)
     #[arg(env = "ETCDCTL_WATCH_RANGE_END", conflicts_with_all = ["prefix", "from_key"])]
     range_end: Option<OsString>,
     /// All keys that begin with KEY (with an empty KEY: all keys)
     #[arg(long, conflicts_with = "from_key")]
     prefix: bool,
-    /// All keys from KEY on
+    /// All keys greater than or equal to KEY, in byte order
     #[arg(long)]
     from_key: bool,
     /// Start at this revision, past events included [default: now]
@@ -37,13 +37,15 @@ pub struct Watch {
     /// Also print the previous value
     #[arg(long)]
     prev_kv: bool,
-    /// Also print, now and then, up to which revision everything was seen
+    /// Also print periodically the revision up to which all events have been delivered
     #[arg(long)]
     progress_notify: bool,
-    /// Read what to watch from standard input: `watch KEY`, with these flags, in each line, and `progress`
+    /// Read requests from standard input, one per line: `watch KEY` with this command's flags, or `progress`
+    /// to print the revision that the watches have reached
     #[arg(long, short)]
     interactive: bool,
-    /// Run this for each event, with ETCD_WATCH_EVENT_TYPE, _KEY, _VALUE and _REVISION in its environment
+    /// Command to run for each event, with ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ETCD_WATCH_VALUE and
+    /// ETCD_WATCH_REVISION in its environment
     #[arg(last = true)]
     command: Vec<OsString>,
 }

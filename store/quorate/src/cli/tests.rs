@@ -1,5 +1,5 @@
 //! Tests that every command is parsed, that invalid uses are refused, and that the table of etcdctl's
-//! commands is correct.
+//! commands in `docs/etcd/command-line.md` is correct.
 
 use std::process::Command as Process;
 

@@ -36,7 +36,8 @@ impl Home {
         }
     }
 
-    /// Returns the indexes of the members whose data is here. The list is empty for a new cluster.
+    /// Returns the indexes of the members whose data is in this directory. The list is empty for a new
+    /// cluster.
     ///
     /// # Errors
     /// Fails if `asked` (the value of `--nodes`) differs from the size of the existing cluster. That size

@@ -1,11 +1,11 @@
-//! S3 in `quorate dev`: its ports, its key, and how clients reach it.
+//! S3 in `quorate dev`: its ports, its access key, and how clients reach it.
 //!
-//! The access key is a setting of the members and is stored nowhere, so a cluster whose S3 is not used has
-//! the same data as one without S3.
+//! The access key is passed to the members as a setting and is never stored. So if nobody uses S3, the
+//! cluster has the same data as a cluster without S3.
 //!
-//! The command of `quorate dev -- COMMAND` gets AWS's environment variables only with `--aws-env`. The
-//! command may have AWS credentials of its own that cannot be detected here, such as its machine's role. The
-//! variables would override those credentials and redirect the command's requests.
+//! `quorate dev -- COMMAND` sets AWS's environment variables for the command only if `--aws-env` is given.
+//! The reason is that the command may have AWS credentials of its own that cannot be detected here, such as
+//! its machine's role. The variables would override those credentials and redirect the command's requests.
 
 use std::net::TcpListener;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Certificates for `quorate dev --tls`: an authority, one certificate for all members, and one for clients.
 //!
-//! They are created only if the authority's certificate, `ca.pem`, does not exist. If the check for that file
-//! fails, nothing is overwritten.
+//! They are created only if the authority's certificate, `ca.pem`, does not exist. If an I/O error makes it
+//! impossible to tell whether that file exists, nothing is overwritten.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `--config-file`: the same settings in YAML or JSON, which is a subset of YAML.
+//! `--config-file`: reads the settings of the flags from a file in YAML or JSON (a subset of YAML).
 //!
 //! As in etcd, the file is the only source of settings: flags and environment variables are then ignored.
 //! Keys are the flags' names; only the TLS files and the socket's options have sections of their own.

@@ -1,8 +1,8 @@
-//! The queue of log lines for an output. A separate thread writes them, so that logging never blocks: a pipe
-//! that is not read would otherwise stop the whole member.
+//! A queue of log messages on their way to one output. A separate thread writes the lines, so that logging
+//! never blocks: a pipe that is not read would otherwise stop the whole member.
 //!
-//! While the output is blocked, [`CAPACITY`] lines are queued, and later ones are dropped and counted. Once
-//! the queue has drained, the log says how many are missing.
+//! While the output is blocked, up to [`CAPACITY`] lines are queued, and later ones are dropped and counted.
+//! Once the queue has drained, a log message says how many lines were dropped.
 
 use std::io::{self, Write};
 use std::sync::Arc;

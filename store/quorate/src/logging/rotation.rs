@@ -1,7 +1,7 @@
 //! `--enable-log-rotation`: a file that has grown too large is renamed, and a new one is started.
 //!
-//! Names, settings and defaults are etcd's, which takes them from the package `lumberjack`: `etcd.log`
-//! becomes `etcd-2026-01-31T12-00-00.000.log`.
+//! File names, settings and defaults are the same as in etcd, which takes them from the Go package
+//! `lumberjack`. For example, `etcd.log` becomes `etcd-2026-01-31T12-00-00.000.log`.
 //!
 //! Rotated files are deleted when they exceed the configured number or age. Files with other names are never
 //! deleted.

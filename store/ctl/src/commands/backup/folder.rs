@@ -2,14 +2,14 @@
 //!
 //! | path | content |
 //! |---|---|
-//! | `quorate-backup` | marks the folder, and is its lock |
-//! | `runs/RUN/` | the manifest of a run, and a file for each group. `RUN` is the time at which it began |
+//! | `quorate-backup` | marks the folder as a backup, and serves as its lock file |
+//! | `runs/RUN/` | the manifest of a run, and a file for each group. `RUN` is the time at which the run began |
 //! | `runs/RUN.part/` | a run that is in progress, or was killed |
 //! | `blobs/` | the [pool](super::pool) |
 //!
 //! A run's folder loses the suffix `.part` once its manifest and all files that the manifest refers to are
-//! durable. No file changes after that. Only a prune deletes, and it holds the lock exclusively, while all
-//! other commands share it.
+//! durable. No file changes after that. Only `quorate backup prune` deletes files. It takes the lock
+//! exclusively, while all other commands take it in shared mode.
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::ErrorKind;

@@ -1,12 +1,13 @@
 //! The pool: the data of objects, which all runs of a backup folder share. There is a file for each blob, in
-//! `blobs/XX/`.
+//! `blobs/XX/`, where `XX` is the first byte of the file's name.
 //!
-//! A file's name follows from the blob's identity, and blobs never change. So a run needs no index to know
-//! which blobs the pool already has. A file ends with the CRC-32C of its name and its bytes, big-endian.
+//! A file's name is a hash of the blob's identity, and blobs never change. So a run needs no index to know
+//! which blobs the pool already has. A file ends with a big-endian CRC-32C, computed over its name and its
+//! data.
 //!
-//! A run writes new files into its own folder first, and moves them here in batches once they are durable. So
-//! a file in the pool is whole even after a crash, and the next run can reuse the files that a killed run has
-//! moved here.
+//! A run writes new files into its own folder first, and moves them to the pool in batches once they are
+//! durable. So a file in the pool is whole even after a crash. If a run is killed, the next run can reuse the
+//! files that have already reached the pool.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};

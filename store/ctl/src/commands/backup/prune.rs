@@ -1,8 +1,8 @@
 //! `quorate backup prune DIR`: deletes old runs, and then every file in the pool that the remaining runs do
 //! not need.
 //!
-//! To know what is still needed, the command must read all manifests, and the files of all remaining runs. If
-//! any of these cannot be read, nothing is deleted.
+//! To know what is still needed, the command must read the manifest of every run, and the files of all
+//! remaining runs. If any of these cannot be read, nothing is deleted.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs;
@@ -26,18 +26,18 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 /// passes over the records.
 const NAMES_PER_PASS: u64 = 1_500_000;
 
-/// Delete old runs, and the objects that only they have
+/// Delete old runs (backups), and the objects that no remaining run needs
 ///
-/// A run stays if either flag keeps it. The newest complete run and all after it always stay, for each
-/// cluster that has runs in the folder. This waits for other commands that use the folder.
+/// A run is kept if --keep or --keep-days selects it. For each cluster backed up in the folder, the newest
+/// complete run and all later runs are always kept. Pruning waits for other commands that use the folder.
 #[derive(Debug, Clone, clap::Args)]
 #[command(group = clap::ArgGroup::new("kept").required(true).multiple(true))]
 pub struct Prune {
     dir: PathBuf,
-    /// Keep this many complete runs, and the incomplete ones between and after them
+    /// Keep the newest NUMBER complete runs, and any incomplete runs between or after them
     #[arg(long, value_name = "NUMBER", group = "kept")]
     keep: Option<usize>,
-    /// Keep the runs of this many days
+    /// Keep the runs of the last DAYS days
     #[arg(long, value_name = "DAYS", group = "kept")]
     keep_days: Option<u64>,
 }

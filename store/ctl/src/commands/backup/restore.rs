@@ -5,8 +5,9 @@
 //! track the progress, so this command keeps no state of its own, and can be repeated.
 //!
 //! The default keyspace is restored first. It holds the cluster's users, so authentication then protects
-//! everything that is restored later. If that keyspace cannot be restored, the other groups are restored only
-//! if authentication is on in the target cluster, or was off in the saved one.
+//! everything that is restored later. If that keyspace cannot be restored, the other groups might be left
+//! unprotected. They are then restored only if authentication is on in the target cluster, or was off in the
+//! cluster that was backed up.
 
 mod bucket;
 mod keyspace;
@@ -30,24 +31,25 @@ const DEFAULT_KEYSPACE: &str = "default";
 const NOW_CLOSED: &str = "as in the backup, all keyspaces without users of their own now require the cluster's, also \
                           those that were here before: see `quorate auth keyspaces`";
 
-/// Fill a new, running cluster from a folder of `quorate backup`, or bring back single keyspaces and buckets
+/// Restore a backup made by `quorate backup` into a new, running cluster, or restore single keyspaces and
+/// buckets
 ///
-/// Nothing is overwritten: a keyspace or bucket that has other content is left as it is, and named. If the
-/// command is interrupted, the same command goes on.
+/// Nothing is overwritten: a keyspace or bucket that already has other content is skipped and reported. If
+/// the restore is interrupted, run the same command again to continue.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Restore {
     dir: PathBuf,
-    /// The run, as `quorate backup list` shows it
+    /// The run (backup) to restore, as `quorate backup list` shows it
     #[arg(long, default_value = "latest")]
     run: String,
-    /// Only this keyspace or bucket; `keyspace/NAME` or `bucket/NAME` if there are both. The access keys are
-    /// `.keys`. Can be repeated
+    /// Restore only this keyspace or bucket; can be repeated. Write `keyspace/NAME` or `bucket/NAME` if a
+    /// keyspace and a bucket share the name, and `.keys` for the access keys
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
-    /// Give it this name instead. A keyspace then gets no port
+    /// Restore the keyspace or bucket of --only under this name. A renamed keyspace gets no port of its own
     #[arg(long = "as", value_name = "NAME", requires = "only")]
     new_name: Option<String>,
-    /// Leave out the versions of objects whose files are damaged or missing, and name them
+    /// Skip and report object versions whose backup files are damaged or missing
     #[arg(long)]
     skip_damaged: bool,
 }

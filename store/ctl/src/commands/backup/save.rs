@@ -1,5 +1,5 @@
-//! `quorate backup DIR`: makes one backup run. If a group cannot be saved, the manifest records the failure,
-//! and the other groups are still saved.
+//! `quorate backup DIR`: makes one backup (a *run*). If a group cannot be saved, the run's manifest file
+//! records the failure, and the other groups are still saved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;

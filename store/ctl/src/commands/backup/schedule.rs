@@ -1,5 +1,6 @@
-//! The order in which a backup run saves its groups. Trying to save a group without a majority would delay
-//! all others for a minute. So such groups come last, and get a grace period to regain their majority.
+//! The order in which a backup run saves its groups. If a group has lost its majority, an attempt to save it
+//! would delay all other groups for a minute. So such groups come last, and get a grace period to regain
+//! their majority.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
-//! Files that end with the SHA-256 of their content, as etcd's snapshots do. Manifests and the record files
-//! of buckets have this format. A record file is a sequence of pages, each prefixed with its length in four
-//! bytes, big-endian.
+//! Files that end with the SHA-256 of their content, as etcd's snapshots do. In a backup, the manifest and
+//! the files of a bucket's records have this format. A record file is a sequence of pages, each prefixed with
+//! its length in four bytes, big-endian.
 
 use std::fs::File;
 use std::io::{BufReader, Read, Take, Write};

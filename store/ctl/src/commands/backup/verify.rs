@@ -1,5 +1,5 @@
-//! `quorate backup verify DIR`: reads every byte, and names the objects and groups that could not be
-//! restored.
+//! `quorate backup verify DIR`: reads every byte of the backups, and lists the objects and groups that a
+//! restore would fail to recover.
 //!
 //! When all runs are verified, the whole pool is read first, so that a file which many runs share is read
 //! once. With `--run`, only the files to which that run refers are read.

@@ -1,5 +1,5 @@
-//! `quorate recover`: prints the plan for recovering from the permanent loss of members, and carries it out
-//! with `--apply`.
+//! `quorate recover`: prints the plan for recovering from the permanent loss of members. With `--apply`, it
+//! also carries out the plan.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,15 +17,15 @@ use crate::commands::names::{MemberArgument, Names};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Bring back what has lost its majority, after members were lost for good
+/// Recover keyspaces and buckets that have permanently lost a majority of their replicas
 ///
 /// Without --apply, this only prints the plan. Each keyspace and bucket without a majority continues from its
-/// most advanced replica. Writes that only the lost members had are gone.
+/// most up-to-date remaining replica. Writes that only the lost members had are gone.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Recover {
-    /// The names or ids of the lost members. Those that have been removed already need not be named
+    /// Names or ids of the lost members. You can leave out members that are already removed
     members: Vec<MemberArgument>,
-    /// Carry out the plan. The lost members are removed, and refused if they come back
+    /// Carry out the plan. The lost members are removed, and cannot rejoin the cluster
     #[arg(long)]
     apply: bool,
 }

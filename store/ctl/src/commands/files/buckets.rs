@@ -15,30 +15,32 @@ pub(super) const COLUMNS: [&str; 5] = ["BUCKET", "CREATED", "OBJECTS", "REPLICAS
 pub(super) enum Action {
     /// Create a bucket
     Create {
-        /// 3 to 63 lower-case letters, digits, and hyphens or dots inside
+        /// 3 to 63 lower-case letters, digits, hyphens or dots; must begin and end with a letter or digit
         name: String,
-        /// How many members have a replica of its records [default: what `quorate replicas` shows]
+        /// Number of replicas of the bucket's metadata and small objects
+        /// [default: what `quorate replicas` shows]
         #[arg(long, value_name = "NUMBER")]
         replicas: Option<u32>,
     },
-    /// Change how many members have a replica of a bucket's records
+    /// Change the number of replicas of a bucket's metadata and small objects
     ///
-    /// The blocks of all buckets have the number of replicas that `quorate replicas` shows.
+    /// The data of objects above 8 KiB and of multipart uploads always has the number of replicas that
+    /// `quorate replicas` shows.
     Set {
         name: String,
-        /// 0 for the number that `quorate replicas` shows
+        /// Number of replicas; 0 uses the number that `quorate replicas` shows
         #[arg(long, value_name = "NUMBER")]
         replicas: u32,
         #[command(flatten)]
         force: Force,
     },
-    /// List the buckets, with their objects, their size and the members that have their records
+    /// List the buckets with their object count, their size and the members that store their metadata
     List,
     /// Delete a bucket that is empty, or that has no replica left
     Delete {
         name: String,
-        /// Delete a bucket without a replica even if a member was joining it. A bucket that has a replica
-        /// must still be empty
+        /// Delete a bucket that has no replica left, even if it was being moved to another member. A bucket
+        /// that still has a replica must be empty
         #[arg(long)]
         force: bool,
     },

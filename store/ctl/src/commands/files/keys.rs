@@ -11,13 +11,13 @@ use crate::commands::{Context, incomplete};
 
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(super) enum Action {
-    /// Create an access key, and print its id and its secret as a shell's variables
+    /// Create an access key, and print its id and secret as shell variables
     Create(Create),
     /// List the access keys with their rights, without their secrets
     List,
     /// Delete an access key
     Delete {
-        /// Its id; or its name, if no other key has that
+        /// The key's id, or its name if the name is unique
         #[arg(value_name = "KEY")]
         which: String,
     },
@@ -25,21 +25,21 @@ pub(super) enum Action {
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Create {
-    /// Says what the key is for
+    /// A name that says what the key is for
     name: String,
-    /// It may list and read the objects of these buckets: names, or prefixes followed by *
+    /// Allow listing and reading objects in these buckets: names, or prefixes followed by *
     #[arg(long, value_name = "BUCKET", value_delimiter = ',')]
     read: Vec<String>,
-    /// It may also write and delete objects
+    /// Like --read, and also allow writing and deleting objects
     #[arg(long, value_name = "BUCKET", value_delimiter = ',')]
     write: Vec<String>,
-    /// It may also create, configure and delete the buckets
+    /// Like --write, and also allow creating, configuring and deleting the buckets
     #[arg(long, value_name = "BUCKET", value_delimiter = ',')]
     admin: Vec<String>,
-    /// The id of a key that clients have already [default: a random one]
+    /// Use this key id, for example to keep a key that clients already use [default: a random id]
     #[arg(long, requires = "secret")]
     id: Option<String>,
-    /// Its secret; other processes can read a flag, but not the variable
+    /// The secret for --id. Prefer the environment variable: other processes can read the command line
     #[arg(long, requires = "id", env = "QUORATE_KEY_SECRET", hide_env_values = true)]
     secret: Option<String>,
 }

@@ -1,5 +1,5 @@
-//! `quorate files lost`: names the objects whose bytes no running member has. `quorate recover` shows them in
-//! its plan.
+//! `quorate files lost`: lists the objects whose bytes are not available from any running member. `quorate
+//! recover` shows the same objects in its plan.
 
 use std::time::Duration;
 

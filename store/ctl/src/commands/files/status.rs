@@ -1,7 +1,7 @@
 //! `quorate files status`: the members, the work in progress, and the buckets.
 //!
-//! The members are shown even if the buckets cannot be listed, since an operator needs that information most
-//! when there is no majority.
+//! The members are shown even if the buckets cannot be listed, since an operator needs to see the members
+//! most urgently when the cluster has no majority.
 
 use std::collections::BTreeSet;
 

@@ -1,9 +1,11 @@
-//! `quorate files scrub` and `sweep`. Both run on all members, and take longer the more data there is.
+//! `quorate files scrub` and `quorate files sweep`. Both run on all members, and take longer the more data
+//! there is.
 //!
-//! No overall deadline applies; the server only has to keep reporting its progress. The command fails if a
-//! member stopped answering or restarted, because it may have skipped its part, or if a member lacks a block
-//! at the end. It also fails if a disk is unusable or has failed a read, or if a member could not compare its
-//! blocks with a bucket's records.
+//! No overall deadline applies; the server only has to keep reporting its progress. The command fails if:
+//! * a member stopped answering or restarted, since it may have skipped its part of the work;
+//! * a member lacks a block at the end;
+//! * a disk is unusable or has failed a read;
+//! * a member could not compare its blocks with a bucket's records.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Converts a revision of the source into a transaction for the target.
+//! Converts a revision of the source cluster into a transaction for the target cluster.
 //!
 //! Several transactions are in flight, and a server may execute them in any order. So each is guarded by two
 //! comparisons, which make it a no-op unless it creates the target's next revision:
@@ -8,11 +8,12 @@
 //! | previous revision applied | a key that it put has that mod revision, or a key that it deleted is gone |
 //! | this revision not applied | a key that it puts has a lower mod revision, or one that it deletes exists |
 //!
-//! If no other client writes to the target, it goes through exactly the states of the source, by induction:
-//! at revision *n*, only the transaction of *n + 1* can have an effect, and only once. A deleted key cannot
-//! serve as a guard if a revision that is still in flight has put it, because the key may also be absent
-//! before that put. If a revision deletes only such keys and puts none, [`Change::mark`] returns no guard,
-//! and the next revision is sent only after this one is answered.
+//! If no other client writes to the target, the target goes through exactly the states of the source, by
+//! induction: at revision *n*, only the transaction of *n + 1* can have an effect, and only once. The absence
+//! of a key does not always prove that a delete was applied. If an earlier revision puts that key and is
+//! still in flight, the key may be absent just because that put has not been applied. Such a key cannot serve
+//! as a guard. If a revision deletes only such keys and puts none, [`Change::mark`] returns no guard, and the
+//! next revision is sent only after this one is answered.
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;

@@ -1,7 +1,8 @@
-//! Compacts the target as far as the source is compacted. Otherwise the target would keep all history, and
-//! fill a quota that is enough for the source.
+//! Compacts the target cluster of `quorate follow` up to the same point as the source cluster. Otherwise the
+//! target would keep all history, and could exhaust a quota that is large enough for the source.
 //!
-//! No cheap call tells a store's compacted revision, so it is found by reading one key at past revisions.
+//! The API has no cheap call that returns the compacted revision. So that revision is found by trying to read
+//! one key at various past revisions.
 
 use std::cell::Cell;
 

@@ -1,9 +1,10 @@
-//! Writes the source's revisions to the target, several at a time. Each is a transaction with *guards*:
-//! comparisons that let it take effect only in the right order (see [`change`](super::change)).
+//! Writes the source cluster's revisions to the target cluster, several at a time. Each revision becomes a
+//! transaction with *guards*: comparisons that let it take effect only in the right order (see
+//! [`change`](super::change)).
 //!
-//! A batch is sent in order, and Quorate executes it in that order. etcd handles calls concurrently, so a
-//! call may run before its predecessor. Its guard then fails, as do the guards of all later calls, and these
-//! revisions are sent again in the next batch.
+//! A batch is sent in order, and a Quorate target executes it in that order. An etcd target handles calls
+//! concurrently, so a call may run before its predecessor. Its guard then fails, as do the guards of all
+//! later calls, and these revisions are sent again in the next batch.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

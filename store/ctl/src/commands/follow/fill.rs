@@ -1,5 +1,5 @@
-//! Prepares the target: loads a snapshot of the source into an empty target, or checks that the target's
-//! existing data comes from the source.
+//! Prepares the target cluster for `quorate follow`. If the target is empty, this loads a snapshot of the
+//! source cluster into it. Otherwise it checks that the target's data comes from the source.
 
 use quorate_api::proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use quorate_client::{Client, ClientError};

@@ -1,9 +1,11 @@
-//! Mirrors the source's leases at the target, with the same ids and times to live.
+//! For `quorate follow`: mirrors the source cluster's leases in the target cluster, with the same ids and
+//! times to live.
 //!
-//! The target must not let a lease expire that a client renews at the source. So this module renews each
-//! lease at the target whenever a third of its time to live has passed, until the clients have moved there.
-//! When a lease ends at the source, its keys are deleted in a revision, which is copied like any other. The
-//! lease then has no keys at the target, so revoking it there creates no revision.
+//! A lease must not expire at the target while a client renews it at the source. So this module renews each
+//! lease at the target whenever a third of its time to live has passed, until the clients have moved to the
+//! target. When a lease ends at the source, the deletion of its keys creates a revision, which is copied to
+//! the target like any other. The lease then has no keys at the target, so revoking it there creates no
+//! revision.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

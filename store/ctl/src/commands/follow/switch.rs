@@ -1,15 +1,15 @@
-//! Moves the clients: closes the source to writes, and copies its last acknowledged writes, so that its
-//! clients can switch to the target.
+//! The last step of `quorate follow --switch`: closes the source cluster to writes, and copies its last
+//! acknowledged writes to the target cluster. The source's clients can then switch to the target.
 //!
-//! The alarm `CORRUPT` closes a cluster, in etcd and in Quorate alike: puts, deletions, transactions,
-//! compactions and leases are refused, and so is the revocation of expired leases, while everything can still
-//! be read. (`NOSPACE` lets deletions through.) The alarm is an entry of the log, and etcd refuses every
-//! write that comes after it in the log. This command raises the alarm with the id of a member that does not
-//! exist, and recognises its own alarm by that id.
+//! The alarm `CORRUPT` closes a cluster to writes, in etcd and in Quorate alike. Puts, deletions,
+//! transactions, compactions and changes of leases are refused, and expired leases are not revoked.
+//! Everything can still be read. (The alarm `NOSPACE` would not do, because it lets deletions through.) The
+//! alarm is an entry of the log, and etcd refuses every write that comes after it in the log. This command
+//! raises the alarm with the id of a member that does not exist, and recognises its own alarm by that id.
 //!
 //! A member of Quorate refuses writes once it has applied the alarm, but a write that it accepted just before
-//! can follow the alarm in the log. So the last revision is final only once all members have the alarm and
-//! the revision no longer changes.
+//! can follow the alarm in the log. So the source's revision counts as final only once all members have
+//! applied the alarm and the revision has stopped changing.
 
 use std::time::Duration;
 

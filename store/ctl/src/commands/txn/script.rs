@@ -1,5 +1,5 @@
-//! The language of `txn`: comparisons such as `mod("key") > "7"`, and the splitting of operations such as
-//! `put a "b c"` into words.
+//! Parses the input of `quorate txn`. It reads comparisons such as `mod("key") > "7"`, and splits operations
+//! such as `put a "b c"` into words.
 //!
 //! Source: etcdctl's documentation, and the input that etcdctl accepts in practice. Quoted strings have Go's
 //! syntax, so keys and values may be any bytes.
