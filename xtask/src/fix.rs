@@ -1,7 +1,8 @@
 //! `cargo xtask fix`: the corrections that can be made automatically.
 //!
-//! Formats all workspaces, writes the generated code, and lowers the size exceptions in `xtask/ratchet.txt`
-//! to the current sizes. The other findings of `verify` must be fixed by hand.
+//! Formats all workspaces, writes the generated code, and updates `xtask/ratchet.txt`. That file lists the
+//! code that exceeds a size limit, and each allowance in it is lowered to the current size. The other
+//! findings of `verify` must be fixed by hand.
 
 use std::fs;
 

@@ -1,7 +1,8 @@
 //! `cargo xtask fuzz`: runs the fuzzer in `fuzz/`, which is outside the workspace.
 //!
-//! libFuzzer needs to see which code an input reaches. The instrumentation for that is an LLVM pass that the
-//! stable Rust compiler has, too. So no nightly compiler is needed, only a C++ compiler for libFuzzer itself.
+//! libFuzzer needs to see which code an input reaches. An LLVM pass adds the necessary instrumentation, and
+//! the stable Rust compiler includes this pass. So no nightly compiler is needed, only a C++ compiler for
+//! libFuzzer itself.
 
 use std::fs;
 use std::path::Path;

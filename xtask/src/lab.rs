@@ -1,5 +1,5 @@
-//! `cargo xtask lab`: builds the laboratory as a web page, in a folder that any web server can serve, and
-//! serves it on this machine.
+//! `cargo xtask lab`: builds the lab, a web page that runs the simulator, and serves it on this machine. The
+//! output is a folder that any web server can serve.
 //!
 //! The page is hand-written (`web/lab`). Its WebAssembly module is the simulator (`proof/web`), which runs
 //! the same consensus cores as the server.

@@ -4,11 +4,11 @@
 //! |---|---|---|
 //! | `verify` | reads | checks the project's rules that the compiler cannot enforce: [`verify`] |
 //! | `test` | builds | all tests, of this workspace and of `compute/`: [`test`] |
-//! | `fix` | writes | formats and generates code, lowers the size exceptions: [`fix`] |
+//! | `fix` | writes | formats and generates code, lowers the allowances for oversized code: [`fix`] |
 //! | `codegen` | writes, or reads with `--check` | Rust code generated from etcd's protobuf files: [`codegen`] |
 //! | `flags` | writes | `docs/operate/flags.md`; a test of `store/quorate` fails if it is outdated |
 //! | `fuzz` | writes below `target/` | runs a fuzzer on the decoders: [`fuzz`] |
-//! | `lab` | writes below `target/` | builds the laboratory as a web page, and serves it: [`lab`] |
+//! | `lab` | writes below `target/` | builds the lab (the simulator in a browser) as a web page, and serves it: [`lab`] |
 //! | `package` | writes below `target/` | an archive and a Debian package: [`package`] |
 //!
 //! Rule: a command that checks never writes, and one that writes says what it wrote. Each command is a

@@ -1,6 +1,6 @@
 //! The ratchet: a table of items that exceed their size limits today, and may only shrink.
 //!
-//! The table is `xtask/ratchet.txt`, one exception a line:
+//! The table is `xtask/ratchet.txt`, with one item per line:
 //!
 //! ```text
 //! file 514 proof/golden/src/script.rs
@@ -11,9 +11,10 @@
 //! `tuples` counts, in the whole tree, the statements that bind several values at once, such as
 //! `let (a, b) = (x, y);`. Their limit is 0, because each value should have a `let` of its own.
 //!
-//! `verify` demands that every item above a limit is in the table with its exact size. It reports an unlisted
-//! item that is too large, and a listed one that has grown. It also reports one that has shrunk, until `fix`
-//! lowers its entry: otherwise it could grow back unnoticed. `fix` never raises or adds an entry.
+//! `cargo xtask verify` demands that every item above a limit is in the table with its exact size. It reports
+//! an unlisted item that is too large, and a listed one that has grown. It also reports an item that has
+//! shrunk, until `cargo xtask fix` lowers the item's entry: otherwise the item could grow back unnoticed.
+//! `fix` never raises or adds an entry.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,7 +1,7 @@
-//! `cargo xtask test`: all tests of this workspace, of `compute/`, which is a workspace of its own, and of
-//! the pages in `web/`.
+//! `cargo xtask test`: runs all tests. It covers this workspace, the separate workspace `compute/`, and the
+//! web pages in `web/`.
 //!
-//! Tests that fail do not keep the others from running. Skipped tests are listed at the end.
+//! A failing test does not keep the others from running. Skipped tests are listed at the end.
 
 mod scratch;
 mod skips;

@@ -1,9 +1,10 @@
-//! The work tree as the checks see it: every path, and the text of every file that people write.
+//! The source tree as the checks of `cargo xtask verify` see it: every path, and the text of every
+//! hand-written file.
 //!
-//! The tree is read once. The checks are functions of it and never touch the disk, so that a test can plant
-//! any fault in a tree that exists only in memory.
+//! The tree is read into memory once, and the checks never touch the disk. So a test can plant any fault in a
+//! tree that exists only in memory.
 //!
-//! Generated code is listed by path, without its text, so no rule of style applies to it.
+//! Generated code is listed by path, without its text, so no style rule applies to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -6,12 +6,12 @@
 //! | the platform knows no service, and no service knows another | [`layers`] |
 //! | crates stay small | [`crate_size`] |
 //! | files and folders inside a crate import each other in layers, not in circles | [`imports`] |
-//! | files and functions stay small; the listed exceptions and the number of tuple bindings may only shrink | [`ratchet`] |
+//! | files and functions stay small; the allowances for oversized ones, and the number of statements that bind a tuple, may only shrink | [`ratchet`] |
 //! | every module opens with a doc comment; no unfinished code | [`style`] |
 //! | no doc comment only repeats a name | [`comments`] |
 //! | comments and documents are at most 110 columns wide | [`width`] |
-//! | the code and the documents use the field's terms | [`vocabulary`] |
-//! | nothing names a path of one particular machine, or a host that is not on a list | [`words`] |
+//! | the code and the documents use standard technical terms | [`vocabulary`] |
+//! | no file mentions a machine-specific path, or an internet host that is not on the allowed list | [`words`] |
 //! | links, paths and commands named in documents exist | [`documents`] |
 //! | committed generated code matches the generator's output | [`codegen`] |
 //!

@@ -1,4 +1,5 @@
-//! A user's own program for a cluster: jobs of several stages, some with a command in each stage.
+//! An example of a user's own program for a compute cluster. Its jobs have several stages, and some jobs run
+//! an external command in each stage.
 //!
 //! ```text
 //! cargo run --example stages -- run lengths '{"files": "/data/*.txt", "commands": ["cat", "cat", "cat"]}'

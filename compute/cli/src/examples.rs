@@ -17,13 +17,13 @@ use crate::input;
 
 #[derive(Args, Deserialize, Serialize)]
 pub struct Files {
-    /// A pattern as in a shell, which may begin with s3://BUCKET/. A folder means the files in it
+    /// The input files: a folder or a shell pattern such as 'books/*.txt'. For S3, begin with s3://BUCKET/
     files: String,
 }
 
 #[derive(Args, Deserialize, Serialize)]
 pub struct Links {
-    /// A pattern as in a shell, which may begin with s3://BUCKET/. A folder means the files in it
+    /// The input files: a folder or a shell pattern such as 'books/*.txt'. For S3, begin with s3://BUCKET/
     files: String,
     #[arg(long, default_value_t = 10)]
     rounds: usize,
@@ -48,12 +48,12 @@ pub enum Example {
     WordCountSql(Files),
     /// List the text files in which each word occurs
     InvertedIndex(Files),
-    /// Rank pages by their links. Each input line has a page, a tab, and a page that it links to
+    /// Rank pages by their links. Each input line is one link: the source page, a tab, and the target page
     PageRank(Links),
     /// Count the failed requests for each path, by joining two CSV logs
     Failures(Logs),
-    /// Group a log into visits, which end at a pause of 30 minutes. Each input line has a user, a tab, and a
-    /// time in seconds
+    /// Group a log into each user's visits; a pause of 30 minutes ends a visit. Each input line has a user, a
+    /// tab, and a time in seconds
     Sessions(Files),
 }
 

@@ -16,7 +16,7 @@ use quorate_cluster::{Command, Error, Jobs, RunTarget};
 use crate::examples::Example;
 use crate::print::Format;
 
-/// Computes over files, on all processors of this machine or on many machines
+/// Run SQL, MapReduce and other jobs over files, on this machine or on a cluster
 #[derive(Parser)]
 #[command(name = "quorate-compute", version)]
 struct Cli {
@@ -33,7 +33,7 @@ enum Verb {
         #[command(flatten)]
         place: RunTarget,
     },
-    /// Run MapReduce with any two commands
+    /// Run MapReduce with a map command and a reduce command of your choice
     ///
     /// Both commands read lines and write lines. Each line that the map command writes is a key, a tab and a
     /// value. The reduce command gets these lines sorted, so equal keys follow each other. The map command
@@ -44,15 +44,14 @@ enum Verb {
         #[command(flatten)]
         place: RunTarget,
     },
-    /// Answer queries over files and keys
+    /// Run SQL queries over files and over the keys in a Quorate store
     Sql {
         #[command(flatten)]
         query: sql::Query,
         #[command(flatten)]
         place: RunTarget,
     },
-    /// Tell how files would be read as a table: their separators and encodings, and the types of their
-    /// columns
+    /// Show how `sql` would read files as a table: the separators, encodings and column types
     Schema {
         #[command(flatten)]
         schema: reading::FileSchema,

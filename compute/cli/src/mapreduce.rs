@@ -10,8 +10,8 @@ use crate::input;
 
 #[derive(Args, Clone, Deserialize, Serialize)]
 pub struct Commands {
-    /// Text files, as a pattern or a folder, on a disk or below s3://BUCKET/; or `keys:PREFIX` to read keys
-    /// of the store, each as a line with the key, a tab and the value
+    /// The input text files: a pattern or a folder, on a disk or under s3://BUCKET/. Or use `keys:PREFIX` to
+    /// read the store's keys: each input line is then a key, a tab and its value
     #[arg(long, value_name = "PATTERN")]
     input: String,
     /// The map command, for example: tr -s ' ' '\n'

@@ -22,11 +22,11 @@ pub enum Format {
     Table,
     /// Comma-separated values with a header line, quoted where necessary
     Csv,
-    /// An object on each line
+    /// One JSON object per row, each on its own line
     Json,
     /// A table in Markdown
     Markdown,
-    /// Columns with their types, compressed
+    /// Apache Parquet: a compressed binary format that keeps the column types
     Parquet,
 }
 

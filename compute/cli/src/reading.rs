@@ -38,10 +38,10 @@ pub fn options(readings: &[Reading], table: &str) -> Result<Options, Error> {
 
 #[derive(Args)]
 pub struct FileSchema {
-    /// Files of one table, as for `sql --table`
+    /// The files to read as one table: a file, a folder or a pattern
     #[arg(required = true)]
     patterns: Vec<String>,
-    /// Set an option for reading instead of inferring it from the files, as for `sql --read`
+    /// Override how the files are read, for example header=no. `sql --help` lists the options under --read
     #[arg(long = "read", value_name = "OPTION=VALUE", value_parser = parse)]
     readings: Vec<Reading>,
 }

@@ -17,16 +17,16 @@ use crate::reading::{self, Reading};
 
 #[derive(Args, Clone, Deserialize, Serialize)]
 pub struct Query {
-    /// The query, for example: SELECT count(*) FROM words. Without it, queries are read from a prompt or from
-    /// the standard input, with semicolons between them
+    /// The query, for example: SELECT count(*) FROM words. If omitted, queries are read from a prompt or from
+    /// the standard input, separated by semicolons
     query: Option<String>,
-    /// A table, as NAME=PATTERN or NAME=s3://BUCKET/PATTERN. The extension tells its format: csv, tsv, json,
-    /// parquet; others are text with the column `line`. NAME=keys:PREFIX is a table of the store's keys, with
-    /// the columns `key` and `value`
+    /// Define a table, as NAME=PATTERN or NAME=s3://BUCKET/PATTERN. The file extension sets the format: csv,
+    /// tsv, json or parquet. Other files are read as text, with one column, `line`. NAME=keys:PREFIX is a
+    /// table of the store's keys, with the columns `key` and `value`
     #[arg(long = "table", value_name = "NAME=PATTERN", value_parser = parse_table)]
     tables: Vec<(String, String)>,
-    /// How to write the answer [default: the format that the extension of --output names; otherwise
-    /// tab-separated lines with --cluster or --output, and table without them]
+    /// The format of the result [default: taken from the extension of --output; otherwise tab-separated lines
+    /// if --cluster or --output is given; otherwise table]
     #[arg(long, value_enum, conflicts_with = "output_keys")]
     format: Option<Format>,
     /// Whether the answer is printed. A printed answer with a `format` is written as one file, not one per
@@ -37,10 +37,10 @@ pub struct Query {
     #[arg(skip)]
     #[serde(default)]
     is_file: bool,
-    /// Set an option for reading files instead of relying on inference or the default: comment, dates
-    /// (day-first, month-first), decimal (,), empty-rows (keep), encoding, escape, format, header (yes, no),
-    /// quote, separator, skip (lines), table-log (ignore), type.COLUMN (text, bigint, double, boolean, date,
-    /// timestamp)
+    /// Override how files are read, for all tables or only for TABLE; for example header=no. The options,
+    /// with their values in parentheses: comment, dates (day-first, month-first), decimal (a comma),
+    /// empty-rows (keep), encoding, escape, format, header (yes, no), quote, separator, skip (a number of
+    /// lines), table-log (ignore), type.COLUMN (text, bigint, double, boolean, date, timestamp)
     #[arg(long = "read", value_name = "[TABLE:]OPTION=VALUE", value_parser = reading::parse)]
     #[serde(default)]
     readings: Vec<Reading>,

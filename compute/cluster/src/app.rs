@@ -39,7 +39,7 @@ enum Verb {
     /// Run a job
     Run {
         job: String,
-        /// As JSON
+        /// The job's parameters, as JSON
         #[arg(default_value = "null", value_parser = |text: &str| serde_json::from_str::<serde_json::Value>(text))]
         parameters: serde_json::Value,
         #[command(flatten)]

@@ -1,6 +1,7 @@
-//! Serializes plans. A stage contains closures, which cannot be sent to another process. So a stage is
-//! encoded as the description of its job, plus the stage's number within that job. The receiver builds the
-//! job's stages again. This is why all processes must run the same build of the program.
+//! Serializes DataFusion plans. A *stage*, a step of a plan that runs the user's code, contains closures,
+//! which cannot be sent to another process. So a stage is encoded as the description of its job, plus the
+//! stage's number within that job. The receiver builds the job's stages again. This is why all processes must
+//! run the same build of the program.
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -17,22 +17,23 @@ use crate::{executor, local, scheduler};
 pub enum Command {
     /// Start a scheduler and executors on this machine, to try things out
     Cluster(local::Options),
-    /// Start a scheduler. If there are several, one leads and the others stand by
+    /// Start a scheduler, which assigns tasks to executors. If several schedulers run, one is the leader and
+    /// the others stand by
     Scheduler(scheduler::Options),
-    /// Run tasks on this machine for the scheduler that leads
+    /// Start an executor, which runs the leading scheduler's tasks on this machine
     Executor(executor::Options),
     /// List the jobs of the cluster, the oldest first
     Jobs {
         #[command(flatten)]
         store: Access,
     },
-    /// End a job
+    /// Cancel a job that has not finished
     Cancel {
         id: String,
         #[command(flatten)]
         store: Access,
     },
-    /// Show the stages of a job that is done, and what was computed again
+    /// Show the stages of a completed job, and what was recomputed after failures
     Lineage {
         id: String,
         #[command(flatten)]

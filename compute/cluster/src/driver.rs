@@ -1,6 +1,6 @@
-//! Runs one job, from reading its record in the store to publishing its output. This happens in the
-//! scheduler's process and not in the client, so that a job outlives its client, and the next leader can
-//! complete its output.
+//! Runs one job, from reading the job's record in the Quorate store to publishing the job's output. This
+//! happens in the scheduler's process and not in the client, so that a job outlives its client, and the next
+//! leading scheduler can complete the job's output.
 //!
 //! Each change of the record succeeds only if this scheduler still leads and nobody else has changed the
 //! record. So if two schedulers both believe that they lead, only one makes the output visible, and a

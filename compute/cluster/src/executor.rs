@@ -1,4 +1,4 @@
-//! The executor process, which runs tasks for whichever scheduler leads.
+//! The executor process, which runs tasks for whichever scheduler is the current leader.
 //!
 //! When another scheduler takes over, the executor drops the old scheduler's tasks and their shuffle data.
 //! The new scheduler starts the unfinished jobs again.
@@ -59,10 +59,11 @@ pub struct Options {
     /// The memory limit in MiB, beyond which data spills to disk [default: half of the machine's memory]
     #[arg(long, value_name = "MIB")]
     pub memory: Option<usize>,
-    /// An existing folder for data between stages [default: the system's temporary folder]
+    /// An existing folder for the data that one stage of a job passes to the next [default: the system's
+    /// temporary folder]
     #[arg(long, value_name = "FOLDER")]
     pub scratch: Option<PathBuf>,
-    /// Let jobs run commands on this machine. MapReduce with commands needs it
+    /// Let jobs run commands on this machine. The `mapreduce` subcommand needs this flag
     #[arg(long)]
     pub allow_commands: bool,
     #[command(flatten)]

@@ -1,5 +1,6 @@
-//! Turns Ballista's state of a job into descriptions for users. While the job runs, that is its progress.
-//! Afterwards it is its lineage: where each stage ran, and what had to be computed again.
+//! Describes a job to users, based on the state that Ballista keeps for it. While the job runs, the
+//! description shows its progress. Afterwards the description shows its lineage: where each stage ran, and
+//! what had to be computed again.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
 //! Runs datasets on many machines.
 //!
 //! [Ballista](https://github.com/apache/datafusion-ballista) divides a plan into stages and tasks, and moves
-//! data between them. The store holds the list of schedulers, executors and jobs, so that the cluster
-//! survives the death of any of its processes.
+//! data between them. Quorate's key-value store holds the list of schedulers, executors and jobs, so that the
+//! compute cluster survives the death of any of its processes.
 //!
 //! | process | module | does |
 //! |---|---|---|
@@ -10,13 +10,13 @@
 //! | scheduler | `scheduler`, `driver`, `run` | is elected through the store, takes jobs from there, and makes their results visible |
 //! | executor | `executor`, `task`, `executor_service`, `scratch` | runs tasks for the scheduler that leads |
 //!
-//! | module | what all of them share |
+//! | module | content, shared by all three processes |
 //! |---|---|
 //! | `jobs`, `codec` | jobs by name, and their stages as bytes |
 //! | `lineage`, `partitions`, `reports`, `history` | what happens when an executor dies, and the check that no record was lost or doubled |
-//! | `listen`, `secret`, `signals` | where a process is reached and by whom, and when it ends |
+//! | `listen`, `secret`, `signals` | a process's addresses, the authentication of its callers, and its shutdown |
 //! | `store`, `record` | the keys under `/compute/` |
-//! | `keys` | other keys, as input and output |
+//! | `keys` | the store's other keys, as the input and output of datasets |
 //! | `app`, `command`, `run_target`, `progress`, `local` | the command line |
 
 mod app;

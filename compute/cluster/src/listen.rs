@@ -15,8 +15,8 @@ const TAKEN: Duration = Duration::from_secs(5);
 
 #[derive(Args, Clone, Debug)]
 pub struct Listen {
-    /// The address at which the cluster's other processes reach this one. Without --secret-file, there is no
-    /// authentication: anyone who can connect can run jobs and read their data
+    /// The address to listen on, which the cluster's other processes connect to. Without --secret-file, there
+    /// is no authentication: anyone who can connect can run jobs and read the jobs' data
     #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS")]
     pub host: String,
     /// The port to listen on; 0 picks a free one

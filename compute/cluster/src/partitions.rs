@@ -1,8 +1,8 @@
-//! Tells each stage in a task's plan which partitions it processes.
+//! Tells each stage in the plan of a Ballista task which partitions that stage processes.
 //!
-//! Ballista gives a task only some partitions of its inputs, and renumbers them from 0. A stage needs
-//! the numbers that these partitions have in the whole plan: it names its files by them, and seeds
-//! its samples with them.
+//! Ballista gives a task only some partitions of its inputs, and renumbers them from 0. A stage needs the
+//! numbers that these partitions have in the whole plan: it uses these numbers in the names of its files, and
+//! as seeds for random sampling.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The cluster's data in the store, as JSON under `/compute/`.
+//! The data that a compute cluster keeps in Quorate's key-value store, as JSON under `/compute/`.
 //!
 //! | key | value | written by |
 //! |---|---|---|
@@ -7,9 +7,9 @@
 //! | `/compute/scheduler/…` | [`Address`] | candidates, each under its lease, by etcd's election recipe |
 //! | `/compute/executors/ID` | [`Address`] | each executor, under its lease |
 //!
-//! With a [`Secret`], records and the addresses of executors are signed. A record's signature also covers its
-//! key's create revision and version. That pair never repeats in one store, so an attacker cannot rerun a job
-//! by writing back an old signed value.
+//! With a [`Secret`], job records and the addresses of executors are signed. A job record's signature also
+//! covers the create revision and the version of its key. That pair of numbers never repeats for a key, so an
+//! attacker cannot rerun a job by writing back an old signed value.
 
 use std::collections::BTreeMap;
 use std::fmt;

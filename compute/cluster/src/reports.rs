@@ -1,8 +1,9 @@
 //! Counts records, to detect any that are lost or read twice.
 //!
 //! Each task leaves a file that says how many records its stages have read and written. When all tasks have
-//! ended, the driver checks that each stage has read as many records as the stages before it have written. A
-//! task that ran twice overwrites its file with the same numbers, so it counts once.
+//! ended, the driver (the process that runs the job) checks the totals. Each stage must have read as many
+//! records as its input stages have written. A task that ran twice overwrites its file with the same numbers,
+//! so it counts once.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufReader};

@@ -1,5 +1,5 @@
-//! Runs a query plan. The driver, which coordinates the job, submits the plan to Ballista's scheduler in the
-//! same process, and fetches the result from the executors.
+//! Runs a query plan. The driver (the process that coordinates the job) submits the plan to Ballista's
+//! scheduler, which runs in that same process. The driver then fetches the result from the executors.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -23,25 +23,25 @@ pub struct RunTarget {
     /// Run on a cluster instead of in this process
     #[arg(long, global = true)]
     pub cluster: bool,
-    /// The number of partitions into which data is divided [default: one for each processor; on a cluster,
-    /// two for each]
+    /// The number of partitions into which data is divided [default: one per processor; on a cluster, two per
+    /// processor]
     #[arg(long, global = true)]
     pub partitions: Option<usize>,
     /// The memory limit in MiB, beyond which data spills to disk [default: half of the machine's memory]
     #[arg(long, global = true, value_name = "MIB", conflicts_with = "cluster")]
     pub memory: Option<usize>,
-    /// An existing folder for what does not fit into memory [default: the system's temporary folder]. On a
-    /// cluster, a result without --output passes through this folder, so it must be s3://BUCKET/FOLDER or a
-    /// path that all machines share
+    /// An existing folder for data that does not fit into memory [default: the system's temporary folder].
+    /// With --cluster and without --output, the result also passes through this folder, so the folder must be
+    /// s3://BUCKET/FOLDER or a path that all machines share
     #[arg(long, global = true, value_name = "FOLDER")]
     pub scratch: Option<PathBuf>,
-    /// Save the result in this new folder, on a disk or as s3://BUCKET/FOLDER, instead of printing it. For a
-    /// query, a name that ends with .csv, .json or .parquet is one new file of that format, unless --format
-    /// is given
+    /// Save the result in this new folder, on a disk or as s3://BUCKET/FOLDER, instead of printing it. For
+    /// `sql` without --format, a name that ends with .csv, .json or .parquet creates a single file of that
+    /// format instead of a folder
     #[arg(long, global = true, value_name = "FOLDER")]
     pub output: Option<PathBuf>,
-    /// Put the result into the store. Each line must be a key, a tab and a value; this prefix is put before
-    /// each key
+    /// Write the result to the store, as keys with this prefix. Each line of the result must be a key
+    /// (without the prefix), a tab and a value
     #[arg(long, global = true, value_name = "PREFIX", conflicts_with = "output")]
     pub output_keys: Option<String>,
     #[command(flatten)]

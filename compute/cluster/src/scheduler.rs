@@ -44,8 +44,9 @@ pub struct Options {
     pub store: Access,
     #[command(flatten)]
     pub listen: Listen,
-    /// A folder for the temporary files of jobs, such as s3://BUCKET/FOLDER. All machines must reach it under
-    /// this path [default: beside the output if that is in a bucket, otherwise the system's temporary folder]
+    /// A folder for the temporary files of jobs, such as s3://BUCKET/FOLDER. The path must name the same
+    /// folder on all machines [default: next to the job's output if the output is in a bucket, otherwise the
+    /// system's temporary folder]
     #[arg(long, value_name = "FOLDER")]
     pub folder: Option<PathBuf>,
     #[command(flatten)]
@@ -261,7 +262,7 @@ async fn start(
     Ok(Scheduler { server, ended, runtime: Handle::current(), secret })
 }
 
-/// Tells Ballista of executors whose lease has ended, so that it need not wait for its own time limit.
+/// Tells Ballista which executors' leases have ended, so that Ballista need not wait for its own timeout.
 async fn report_lost(scheduler: Scheduler, mut executors: watch::Receiver<Keys>) {
     let mut known = executors.borrow_and_update().clone();
     while executors.changed().await.is_ok() {

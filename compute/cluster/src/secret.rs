@@ -2,8 +2,8 @@
 //!
 //! | what | is protected by |
 //! |---|---|
-//! | connections to schedulers and executors | TLS with certificates on both sides. Each process makes them from the secret |
-//! | jobs and executors in the store | a signature (HMAC) as the first member of their JSON |
+//! | connections to schedulers and executors | TLS with certificates on both sides. Each process derives the certificates from the secret |
+//! | the records of jobs and executors in the Quorate store | a signature (HMAC) in the first field of each record's JSON |
 //!
 //! Without a secret, nothing is signed or checked.
 

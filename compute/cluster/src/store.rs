@@ -1,5 +1,5 @@
-//! Access to the store for a cluster's processes: the connection, leases, and local copies of key ranges that
-//! a watch keeps up to date.
+//! Gives the processes of a compute cluster access to Quorate's key-value store: the connection, leases, and
+//! local copies of key ranges. A watch keeps each copy up to date.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ const RETRY: Duration = Duration::from_millis(500);
 /// How to reach the store. Its flags and environment variables are named as in `etcdctl`.
 #[derive(Args, Clone, Debug)]
 pub struct Access {
-    /// The store's addresses
+    /// The addresses of the Quorate store
     #[arg(
         long,
         global = true,
@@ -47,11 +47,11 @@ pub struct Access {
     pub cert: Option<PathBuf>,
     #[arg(long, global = true, env = "ETCDCTL_KEY", value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// The store's user, as NAME:PASSWORD
+    /// The user to log in to the store as, written NAME:PASSWORD
     #[arg(long, global = true, env = "ETCDCTL_USER", value_name = "USER", hide_env_values = true)]
     pub user: Option<String>,
-    /// A file with the secret of the computing cluster. Its schedulers, executors and clients must all have
-    /// the same secret
+    /// A file with the compute cluster's shared secret. All schedulers, executors and clients must use the
+    /// same secret
     #[arg(long, global = true, env = "QUORATE_COMPUTE_SECRET_FILE", value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
 }
@@ -224,8 +224,8 @@ impl Lease {
     }
 }
 
-/// Returns a client of the first endpoint that answers. A client of all endpoints would pick one at random
-/// for each call, and might keep picking a dead one until the lease has expired.
+/// Returns a client of the first endpoint that answers. A client of all endpoints would pick an endpoint at
+/// random for each call, and might keep picking a dead endpoint until the lease has expired.
 async fn first_to_answer(access: &Access) -> Option<Client> {
     let mut attempts = JoinSet::new();
     for endpoint in &access.endpoints {

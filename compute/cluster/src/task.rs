@@ -1,5 +1,5 @@
-//! Runs a task on an executor. It wraps Ballista's execution engine, and adds cancellation, reports of record
-//! counts, and error messages for the user.
+//! Runs a task on an executor. This module wraps Ballista's execution engine, and adds cancellation, reports
+//! of record counts, and error messages for the user.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! Stops the stages in a task's plan when that task ends on a cluster. Without this, Ballista would keep
-//! reading their output after the task is cancelled.
+//! Stops the stages of a task's query plan when that task ends on a cluster. Without this, Ballista would
+//! keep reading the stages' output after the task is cancelled.
 
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;

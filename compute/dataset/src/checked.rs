@@ -1,9 +1,9 @@
-//! Integer operators that fail on overflow, and casts that keep a number's digits. DataFusion's own integer
-//! operators wrap around instead.
+//! Integer operators that fail on overflow, and casts that do not distort a number's decimal digits.
+//! DataFusion's own integer operators wrap around on overflow.
 //!
-//! The checked forms replace DataFusion's before a plan is optimized, because the optimizer would otherwise
-//! fold constants with the wrapping operators. They are scalar functions, so they are preserved when a plan
-//! is serialized for an executor.
+//! These checked operations replace DataFusion's before a plan is optimized, because the optimizer would
+//! otherwise fold constants with the wrapping operators. They are implemented as scalar functions, so they
+//! are preserved when a plan is serialized and sent to an executor.
 
 use std::sync::Arc;
 

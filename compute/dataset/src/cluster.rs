@@ -1,9 +1,10 @@
-//! What a cluster needs to run datasets. This module is meant for `quorate-cluster`, not for users' programs.
+//! The items that a compute cluster needs to run jobs on datasets. This module is meant for
+//! `quorate-cluster`, not for users' programs.
 //!
 //! | process | uses |
 //! |---|---|
-//! | driver | [`Context::on`](crate::Context::on), whose actions hand plans to a [`Cluster`] |
-//! | executor | [`Context::replay`](crate::Context::replay), which makes a job's stages again, and [`Reports`] of each task |
+//! | the driver, which builds a job | [`Context::on`](crate::Context::on), which creates a context that sends its query plans to a [`Cluster`] |
+//! | an executor, which runs the job's tasks | [`Context::replay`](crate::Context::replay), to rebuild the job's stages; and the [`Reports`] of each task |
 
 pub use crate::attempt::Attempt;
 pub use crate::checked::checked_function;

@@ -25,12 +25,13 @@ use crate::source::text::{self, TextFiles};
 use crate::stage::{Input, Stage, Task};
 use crate::step::{Flow, Step};
 
-/// The entry point for creating datasets. It computes them on threads of this process, or on a cluster.
+/// The entry point for creating datasets. It computes the datasets on threads of this process, or on a
+/// cluster.
 ///
-/// Patterns of files are those of a shell (`*`, `?`, `[a-z]`, `**`); a folder means the files in it, to any
+/// File patterns have the syntax of a shell (`*`, `?`, `[a-z]`, `**`); a folder means the files in it, to any
 /// depth. Paths that begin with `s3://` are in a bucket of the server that the `AWS_*` variables name.
-/// Nothing is read before an action runs, so a missing file or an invalid query is
-/// reported only by the action.
+/// Nothing is read before an *action* (a call that needs the dataset's result) runs, so a missing file or an
+/// invalid query is reported only by the action.
 #[derive(Clone)]
 pub struct Context(Arc<Engine>);
 

@@ -1,7 +1,8 @@
-//! [`Dataset`], and its narrow steps: those that look at one record at a time.
+//! [`Dataset`], and its *narrow* steps, which look at one record at a time.
 //!
-//! Narrow steps are fused: a record is pushed through all closures of a stage in one loop, with one indirect
-//! call for each step. Records are encoded as Arrow columns only where a shuffle or an action needs that.
+//! Consecutive narrow steps are fused into a *stage*. One loop pushes each record through all closures of the
+//! stage, with one indirect call for each step. Records are encoded as Arrow columns only where necessary:
+//! for a shuffle, or for an action (a call that runs the steps).
 
 use std::convert::Infallible;
 use std::fmt::Display;

@@ -1,7 +1,7 @@
 //! The errors of datasets, and where they occurred.
 //!
-//! Inside a plan, errors travel as DataFusion's error type, so that a cluster can still tell a lost machine
-//! from a broken job. An action (a call that runs the plan) turns them into an [`Error`].
+//! While a query plan runs, errors are passed on as DataFusion's error type, so that a cluster can still tell
+//! a lost machine from a broken job. An action (a call that runs the plan) turns them into an [`Error`].
 
 use std::fmt;
 use std::path::PathBuf;

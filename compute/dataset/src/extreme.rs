@@ -1,8 +1,8 @@
 //! `min` and `max` of floating-point numbers, for queries with `GROUP BY`.
 //!
-//! DataFusion's accumulators start from the largest or smallest finite number, so a group with only
-//! infinities gets a wrong result. With NaN, their result depends on the order of the rows. The versions here
-//! order values as `ORDER BY` does.
+//! DataFusion's accumulators start from the largest or smallest finite number, so a group of rows whose
+//! values are all infinite gets a wrong result. With NaN, their result depends on the order of the rows. The
+//! accumulators in this module order values as `ORDER BY` does.
 
 use std::cmp::Ordering;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Jobs: programs whose stages can run in other processes.
 //!
-//! A job is a function from parameters to a dataset. Any process that calls it with the same parameters makes
-//! the same stages, in the same order. So a stage is identified by its job and its number, and no closure
-//! has to be serialized.
+//! A job is a function from parameters to a dataset. Every process that calls the function with the same
+//! parameters builds the same stages, in the same order. So a stage is identified by its job and its number,
+//! and no closure has to be serialized.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

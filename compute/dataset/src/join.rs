@@ -1,8 +1,10 @@
-//! Inner join: pairs each value of a key with each value that another dataset has for that key.
+//! Inner join of two datasets: pairs each value in the first with each value that has the same key in the
+//! second.
 //!
-//! The other dataset becomes a hash table. If the table does not fit into memory, both datasets go through
-//! DataFusion's sort, which spills to disk, and are then merged. DataFusion's own hash join is not used: it
-//! fails when its table does not fit, and its results would have to be decoded for the closures that follow.
+//! The second dataset is loaded into a hash table. If the table does not fit into memory, both datasets go
+//! through DataFusion's sort, which spills to disk, and are then merged. DataFusion's own hash join is not
+//! used, for two reasons. It fails when its table does not fit, and its results would have to be decoded for
+//! the closures of the following steps.
 
 use std::hint::black_box;
 

@@ -1,4 +1,5 @@
-//! Steps on key-value pairs that need a shuffle, because they bring the records of a key together.
+//! Dataset steps that work on key-value pairs. These steps need a shuffle, because they bring the records of
+//! a key together.
 //!
 //! Combining and joining use hash tables. If a table does not fit into memory, the records go through
 //! DataFusion's sort instead, which spills to disk. They are then read back key by key.

@@ -1,8 +1,9 @@
-//! Typed datasets and MapReduce on DataFusion, which sorts beyond memory, shuffles, reads Parquet and runs
-//! SQL. Ballista distributes its plans, so a dataset can run on a cluster.
+//! Typed datasets and MapReduce, built on the query engine DataFusion. DataFusion sorts data larger than
+//! memory, shuffles, reads Parquet and runs SQL. Ballista distributes DataFusion's query plans, so a dataset
+//! can be computed on a cluster.
 //!
 //! A [`Dataset`] describes records and the steps that make them, in the vocabulary of Spark's resilient
-//! distributed datasets (Zaharia et al., 2012). An action runs them:
+//! distributed datasets (Zaharia et al., 2012). An *action*, such as `collect`, runs the steps:
 //!
 //! ```no_run
 //! use quorate_dataset::{Context, Dataset, Error, Text};
@@ -27,7 +28,7 @@
 //! | `dataset`, `keyed`, `sort`, `sort_lines`, `pipe`, `streaming`, `mapreduce` | the steps |
 //! | `action`, `output` | the actions, which run the steps and return or save the result |
 //! | `row`, `encode`, `line`, `escape` | records as columns, and as text |
-//! | `table`, `join`, `groups` | bringing the values of a key together, in memory and beyond it |
+//! | `table`, `join`, `groups` | bringing the values of a key together, in memory or by spilling to disk |
 //! | `node`, `stage`, `exec`, `route`, `plan`, `hidden`, `cache` | a dataset's graph and its physical plan |
 //! | `engine`, `memory`, `spill` | threads, their shared memory limit, and files for data that exceeds it |
 //! | `sum`, `checked`, `decimals`, `extreme` | replacements for SQL arithmetic that DataFusion gets wrong |

@@ -10,8 +10,8 @@ use datafusion::execution::memory_pool::{
 /// A memory pool that gives an equal share to each operator that can spill. It never refuses an operator's
 /// first record batch, however small the share is.
 ///
-/// An operator that holds nothing has nothing to spill: if it is refused, it can only fail. The batch is
-/// already allocated, so a refusal would not save memory either.
+/// An operator that holds nothing has nothing to spill: if it is refused, it can only fail. And the first
+/// batch is already allocated, so a refusal would not save memory either.
 ///
 /// An eighth of the limit is reserved for operators that cannot spill, such as the final merge of a sort.
 /// Otherwise a sort could fail because concurrent sorts have used up the memory that it needs to merge.

@@ -6,12 +6,12 @@
 //! | source | the plan that the source itself returns |
 //! | stage | [`StageExec`] |
 //! | shuffle | `RepartitionExec`, by the hash of the leading columns |
-//! | sort | `SortExec` in each partition, which spills |
+//! | sort | `SortExec` in each partition, which can spill to disk |
 //! | union | `UnionExec` |
 //! | range | a job that samples the keys, then a stage, a shuffle and a sort |
 //! | cache | a scan of the persisted batches, after a job that computes them if there are none yet |
 //!
-//! The plan is complete: no optimizer runs over it, so nothing reorders or removes what the stages depend on.
+//! The plan is final: no optimizer runs over it, so no step that a stage depends on is reordered or removed.
 //! A dataset that is used twice is in the plan twice.
 
 use std::sync::Arc;

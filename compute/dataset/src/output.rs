@@ -1,9 +1,9 @@
 //! Saves a dataset as a folder of files, or as one file.
 //!
 //! Tasks write into a hidden folder beside the output, each under a unique name, and report what they have
-//! written. Only when all tasks have succeeded are the files renamed, and then their folder. So whatever
-//! exists under the output's name is complete. A failure removes the hidden folder. [`filesystem::publish`]
-//! says how saving differs in a bucket.
+//! written. Once all tasks have succeeded, the files get their final names, and then the hidden folder is
+//! renamed to the output's name. So whatever exists under the output's name is complete. A failure removes
+//! the hidden folder. [`filesystem::publish`] says how saving differs in a bucket.
 
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -50,8 +50,8 @@ pub trait TableWriter: Send {
     fn finish(&mut self) -> io::Result<()>;
 }
 
-/// Gives the parts in `partial` their final names, and publishes them as the output `folder`. Any process may
-/// repeat the call until it succeeds.
+/// Gives the files in the temporary folder `partial` their final names, and publishes them as the output
+/// `folder`. Any process may repeat the call until it succeeds.
 ///
 /// # Errors
 /// Fails if something else already exists under the output's name.

@@ -1,5 +1,5 @@
-//! Reports of what each stage has done in a task on a cluster. The driver (the process that runs the job)
-//! uses them to check that no record was lost.
+//! Reports of what each stage of a job has done within one task on a cluster. The driver (the process that
+//! runs the job) uses these reports to check that no record was lost.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

@@ -1,7 +1,8 @@
 //! Sorting a whole dataset.
 //!
-//! A first job samples the keys and cuts them into ranges of about equal size; then each record goes to the
-//! partition of its range, and every partition is sorted.
+//! A first job samples the keys, and divides them into ranges with about the same number of records. Each
+//! range gets a partition. Then each record goes to the partition of its key's range, and every partition is
+//! sorted.
 
 use std::sync::Arc;
 

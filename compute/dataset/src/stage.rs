@@ -1,8 +1,8 @@
 //! A stage, which is the user code between two shuffles, and the environment in which that code runs.
 //!
-//! User code is synchronous and may block, so each partition of a stage has a thread, and a bounded channel
-//! provides backpressure. When the channel's receiver is dropped, the thread notices at its next record
-//! batch, and stops waiting for its input.
+//! User code is synchronous and may block, so each partition of a stage has a thread. The thread sends its
+//! output through a bounded channel, which provides backpressure. When the channel's receiver is dropped, the
+//! thread notices at its next record batch, and stops waiting for its input.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,5 @@
-//! The steps of a dataset: their names in errors and lineage, and which step is reported when a closure
-//! panics.
+//! The steps of a dataset, such as `map` and `filter`. This module names them in errors and in a dataset's
+//! lineage, and finds the step to report when a closure panics.
 //!
 //! Consecutive closures are fused into one loop, so only the stack shows which closure panicked. Each closure
 //! is called under a drop guard, which costs nothing unless a panic unwinds the stack. The innermost guard

@@ -2,9 +2,9 @@
 //! number.
 //!
 //! DataFusion adds 64-bit integers and durations modulo 2^64. Here they are added as 128-bit integers, which
-//! hold the sum of any number of rows, and travel between partitions as `DECIMAL(38, 0)`. Only the result is
-//! converted back. So a sum that fits is right even if partial sums do not fit, however the
-//! rows are partitioned.
+//! can hold the sum of any number of rows. Partial sums travel between partitions as `DECIMAL(38, 0)`, and
+//! only the final sum is converted back to 64 bits. So if the final sum fits into 64 bits, it is correct, no
+//! matter how the rows are partitioned and how large the partial sums are.
 
 mod decimal;
 mod groups;

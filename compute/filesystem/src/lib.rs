@@ -1,16 +1,16 @@
 //! Files and folders, on a disk or in a bucket of S3.
 //!
 //! A path that begins with `s3://` names an object, or the objects below a prefix. All functions block, and
-//! may be called from any thread. Only the errors of [`find`] and [`matching`] name the path: the others
-//! leave that to the caller, as those of [`std::fs`] do.
+//! may be called from any thread. Only [`find`] and [`matching`] include the path in their errors. The
+//! other functions leave that to the caller, as [`std::fs`] does.
 //!
 //! | module | what |
 //! |---|---|
 //! | `file` | reading and writing one file |
 //! | `names`, `matches` | rules for names and patterns, which hold on a disk and in a bucket |
 //! | `blocking` | blocking calls, on one file or on many concurrently |
-//! | `disk` | patterns and publishing on a disk |
-//! | `s3` | the same in a bucket, and the requests behind it |
+//! | `disk` | matching patterns and publishing finished outputs, on a disk |
+//! | `s3` | the same in a bucket, and the S3 requests for it |
 
 mod blocking;
 mod disk;
@@ -159,14 +159,14 @@ pub fn hidden_beside(output: &Path, suffix: &str) -> io::Result<PathBuf> {
 }
 
 /// Moves the named files from the folder `partial` into the new folder `output`, and removes `partial`.
-/// `names` has the present and the final name of each file. Any process may repeat this until it succeeds.
+/// `names` has the current and the final name of each file. Any process may repeat this until it succeeds.
 ///
 /// Anything else in `partial` is deleted: it comes from failed tasks, some of which may still be writing.
 ///
 /// # Errors
-/// Returns [`ErrorKind::AlreadyExists`] if something else has the name of the output. After any other error
-/// in a bucket, a request that seemed to fail may still take effect, so the caller must leave `partial` as it
-/// is.
+/// Returns [`ErrorKind::AlreadyExists`] if something else already exists at `output`. If `output` is in a
+/// bucket and any other error occurs, the caller must leave `partial` as it is, because a request that seemed
+/// to fail may still take effect.
 pub fn publish(partial: &Path, names: &[(String, String)], output: &Path) -> io::Result<()> {
     match (Location::of(partial)?, Location::of(output)?) {
         (Some(partial), Some(output)) => {

@@ -4,11 +4,11 @@
 //! |---|---|
 //! | `server` | the endpoint and the credentials, signed requests, and what errors mean |
 //! | `request` | the threads on which requests run |
-//! | `location` | `s3://BUCKET/KEY`, and single requests about it |
+//! | `location` | `s3://BUCKET/KEY`, and the operations on it that take one request |
 //! | `download`, `upload` | an object as a stream of bytes |
 //! | `list` | what is in a folder |
-//! | `pattern` | which objects a pattern means |
-//! | `publish` | how an output appears |
+//! | `pattern` | finds the objects that match a pattern |
+//! | `publish` | makes a job's finished output visible |
 
 mod download;
 mod list;

@@ -38,8 +38,8 @@ impl<'de> Deserialize<'de> for Given {
 /// Returns a type that holds the values of both types, or `None` if there is none, as for a list and a
 /// number, or for times with and without a zone.
 ///
-/// Some values may still not fit the result. For example, integers and doubles unite to doubles, which cannot
-/// hold a long integer exactly. Reading such a value is an error.
+/// Some values may still not fit the result. For example, the result for integers and doubles is double,
+/// which cannot hold a very large integer exactly. Reading such a value is an error.
 pub fn unite(a: &DataType, b: &DataType) -> Option<DataType> {
     use DataType::{Date32, Date64, Dictionary, Duration, Map, Null, Struct, Timestamp};
     Some(match (a, b) {

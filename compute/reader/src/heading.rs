@@ -1,7 +1,7 @@
 //! The lines above the rows of a CSV file: titles, comments and the header.
 //!
-//! Lines are left out only if they are clearly not rows, and then with a warning. A file is refused if it is
-//! unclear whether a line is a title or the header.
+//! A line is skipped only if it is clearly not a row, and the user then gets a warning. A file is refused if
+//! it is unclear whether a line is a title or the header.
 
 use crate::declared::by_name;
 use crate::inferred_type::InferredType;

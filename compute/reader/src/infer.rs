@@ -37,8 +37,9 @@ const FILE_BYTES: std::ops::RangeInclusive<u64> = (16 << 10)..=(1 << 20);
 const SPOTS: u64 = 15;
 const SPOT_BYTES: u64 = 32 << 10;
 
-/// Infers the layout of files, several at a time. If inference from a sample fails, it is repeated on the
-/// full content of all files, since the sample may have lacked the context that is needed to parse it.
+/// Infers the layout (formats and columns) of files, reading several files at a time. If inference from a
+/// sample fails, it is repeated on the full content of all files, since a sample may be impossible to parse
+/// without the text around it.
 ///
 /// # Errors
 /// Fails if a file cannot be read or parsed. The error names the file, the line and the cause.

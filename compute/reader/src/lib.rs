@@ -1,10 +1,11 @@
-//! Reads tables from files as people write them. The result is either what a careful person would read from
-//! them, or an error that names the cause.
+//! Reads tables from real-world files, however irregular. The result is either the table that a careful
+//! person would see in the files, or an error that names the cause.
 //!
-//! [`infer()`] detects how each file of a table is written, and which types hold all values of its columns.
-//! [`splits`] divides the files among readers, and a [`Reader`] makes record batches of its part. Inference
-//! from a sample is quick. If a value outside the sample does not fit the inferred layout, the reader fails.
-//! Inference from [all values](Depth::All) then finds a layout that fits, or reports the faulty line.
+//! [`infer()`] detects a table's *layout*: the format of each file, and a type for each column that can hold
+//! all of the column's values. [`splits`] divides the files among readers, and a [`Reader`] makes record
+//! batches of its part. Inference from a sample is quick. If a value outside the sample does not fit the
+//! inferred layout, the reader fails. Inference from [all values](Depth::All) then finds a layout that fits,
+//! or reports the faulty line.
 //!
 //! | module | what |
 //! |---|---|
@@ -17,7 +18,7 @@
 //! | `number`, `time`, `inferred_type`, `tally` | which type holds a column |
 //! | `given`, `declared`, `convert` | types that files store or users declare |
 //! | `infer`, `merge`, `layout` | what is known before a table is read |
-//! | `split`, `read`, `column` | reading it |
+//! | `split`, `read`, `column` | reading the table |
 
 mod column;
 mod convert;

@@ -1,8 +1,9 @@
 //! Finds the end of each CSV record, and splits the record into fields.
 //!
 //! The usual CSV libraries accept any input: a quote that is never closed silently swallows the rest of a
-//! file. Here that is an error. The same error also exposes a wrong split point: if a file was split within
-//! quotes, the reader of the part before the split ends with an open quote, and fails.
+//! file. Here an unclosed quote is an error. This also protects files that are split among parallel readers.
+//! If a split falls inside a quoted field, the first reader's part ends with an unclosed quote, so that
+//! reader fails.
 
 use std::io::{self, Read};
 

@@ -1,11 +1,11 @@
-//! Divides files among readers.
+//! Divides files among parallel readers.
 //!
-//! A file can be split only between two records. The record boundary near an offset cannot be known without
-//! reading all that comes before: the offset may lie inside or outside of quotes. So both cases are tried,
-//! and a boundary is accepted only if it is the only candidate after which the text looks like records. This
-//! is a guess (Ge et al., "Speculative Distributed CSV Data Parsing for Big Data Analytics", SIGMOD 2019),
-//! but it is verified: a reader that reads up to a wrong split point finds a quote that is never closed, and
-//! fails.
+//! A CSV file can be split only between two records. The record boundary near an offset cannot be known
+//! without reading all that comes before, because the offset may lie inside or outside of quotes. So both
+//! assumptions are tried, and each yields a candidate boundary. A candidate is accepted only if the text
+//! after it looks like records, and the text after the other does not. This is a guess (Ge et al.,
+//! "Speculative Distributed CSV Data Parsing for Big Data Analytics", SIGMOD 2019), but it is verified. If
+//! the split point is wrong, the reader of the part before it finds an unclosed quote, and fails.
 
 use std::io::{self, Read};
 

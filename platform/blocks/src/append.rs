@@ -1,13 +1,14 @@
-//! Writing, with group commit.
+//! Writes blocks, with group commit.
 //!
-//! Appends go to the one open pack, one at a time. The first writer that asks for a sync takes the *turn*, a
-//! lock, and syncs for all writers that have appended; meanwhile others append and form the next batch. Every
-//! sync of the open pack is done while holding the turn, so that after a failed sync all blocks that it may
-//! have affected can be reported as failed. The unsynced data is bounded by the size of a pack.
+//! Blocks are appended, one at a time, to the only open pack file. The first writer that asks for a sync
+//! takes a lock called the *turn*, and syncs for all writers that have appended. Meanwhile other writers
+//! append and form the next batch. Every sync of the open pack is done while holding the turn. So if a sync
+//! fails, all blocks that it may have affected can be reported as failed. The unsynced data is bounded by the
+//! size of a pack.
 //!
-//! After a failed write or sync, space is freed only for blocks that were never acknowledged. A block is [in
-//! doubt](crate#nothing-is-freed-on-a-guess) after a failed read. If it is then written again, its old copy
-//! is freed once the new copy is durable.
+//! After a failed write or sync, space is freed only for blocks that were never acknowledged. A failed read
+//! frees nothing, and only marks the block as [in doubt](crate#nothing-is-freed-on-a-guess). If such a block
+//! is written again, its old copy is freed once the new copy is durable.
 
 use std::collections::BTreeMap;
 use std::io;

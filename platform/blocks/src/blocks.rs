@@ -1,7 +1,8 @@
-//! The store of blocks: opening, reading and removing. Writing is in [`crate::append`].
+//! `Blocks`, which stores the blocks on one disk. This module opens it, and reads and removes blocks. Writing
+//! is in [`crate::append`].
 //!
-//! A block is freed here only if the caller removes it, or if a new copy is durable. A read never frees
-//! anything.
+//! A block's space is freed only if the caller removes the block, or if a new copy of the block is durable. A
+//! read never frees anything.
 //!
 //! Locks are taken in this order: `unloaded`, `turn` (the right to sync), `tail`, `reclaiming`, `index`.
 

@@ -1,11 +1,13 @@
-//! A pack on the file system, whose large blocks bypass the page cache.
+//! A pack (a file that holds many blocks) on the real file system. Large blocks are written and read with
+//! direct I/O, which bypasses the page cache.
 //!
-//! If uploads went through the cache, they would evict the state files of all groups from it, and an
-//! fdatasync would write many megabytes at once while the log waits for the same disk. Also, a scrub that
-//! read through the cache would verify memory instead of the disk. The price is that a large object comes
-//! from the disk each time it is read. Where the file system refuses direct I/O, the cache is used.
+//! If uploads went through the cache, they would evict the state files of all groups from it. One fdatasync
+//! would then also write many megabytes at once, while the log waits for the same disk. And if a scrub read
+//! through the cache, it would verify memory instead of the disk. The price is that a large object comes from
+//! the disk each time it is read. Where the file system refuses direct I/O, the cache is used.
 //!
-//! A sync also fails if the file has been unlinked: data written to it would be lost when the process ends.
+//! A sync fails if the file has been unlinked, because data written to it would be lost when the process
+//! ends.
 
 use std::fs::{File, OpenOptions};
 use std::io;

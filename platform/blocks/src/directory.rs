@@ -1,9 +1,10 @@
 //! Blocks on the file system, in a folder that is created only when the first file is written.
 //!
-//! Two things are checked before a file is created, opened for writing or removed. The path must still lead
-//! to the folder that was locked. And the *label*, the file that says to which member the folder belongs,
-//! must still be there. So a folder that is removed, emptied or unmounted is not created again, and whatever
-//! has taken its place is not touched. A new pack never overwrites an existing file.
+//! The member locks the folder against other processes. Two things are checked before a file is created,
+//! opened for writing or removed. The path must still lead to the locked folder. And the *label*, the file
+//! that says to which member the folder belongs, must still be there. So a folder that is removed, emptied or
+//! unmounted is not created again, and whatever has taken its place is not touched. A new pack file never
+//! overwrites an existing file.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,5 +1,5 @@
 //! The in-memory index of the stored blocks: 40 bytes per block in a B-tree, about 60 with the tree's
-//! overhead. A block in this index is *listed*.
+//! overhead. A block that is in this index is called *listed*.
 
 use std::collections::BTreeMap;
 

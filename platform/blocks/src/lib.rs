@@ -6,10 +6,11 @@
 //! # Packs
 //!
 //! A pack is a file named `pack-v1-CLUSTER-NUMBER-SLOTS`: the version of the format, then three hexadecimal
-//! numbers. Everything needed to read a pack is in its name, so no damaged byte costs more than one block.
-//! The file begins with a table of SLOTS slots of 128 bytes. The blocks follow, each at a multiple of 4 KiB.
-//! The table is separate from the data, so opening reads only the tables, and nothing in a user's data can
-//! pass for a slot. Integers are little-endian, checksums CRC-32C.
+//! numbers. The name has everything that is needed to interpret the file, so one damaged byte can lose at
+//! most one block. The file begins with a table of SLOTS slots of 128 bytes, each of which can describe one
+//! block. The blocks follow, each at a multiple of 4 KiB. The table is separate from the data, so
+//! `Blocks::open` finds all blocks by reading only the tables, and nothing in a user's data can be mistaken
+//! for a slot. Integers are little-endian, checksums CRC-32C.
 //!
 //! | bytes | field of a slot |
 //! |---|---|
@@ -21,36 +22,36 @@
 //! | 40..104 | a checksum for each piece of 64 KiB, over key, piece number and data |
 //!
 //! Slots and space are never reused. Only one pack, the *open* one, takes new blocks. A new pack is begun
-//! when that one is full, after a restart, and after a failed sync.
+//! when the open pack is full, after a restart, and after a failed sync.
 //!
 //! # Invariants
 //!
 //! - *A block is listed (in the in-memory index) only once it is durable.* Data and slot are written together
 //!   and share one fdatasync with all concurrent writers, so a crash can keep a slot without its data. The
 //!   header records up to which slot all blocks are known to be durable. That mark is advanced every 16 MiB;
-//!   opening checks the blocks after it.
+//!   `Blocks::open` checks the blocks after the mark.
 //! - *No hole is punched where a listed block is.* A block's slot is marked as removed and synced first. It
-//!   is marked as free only when the hole is durable, so opening can finish a removal that a crash has
+//!   is marked as free only when the hole is durable, so `Blocks::open` can finish a removal that a crash has
 //!   interrupted. These steps only overwrite existing bytes, so they work on a full disk.
-//! - *A failed sync is not retried*, because the kernel then considers the pages clean. All writes to that
-//!   pack that were not durable yet fail. For the same reason, opening rewrites the blocks that it has
-//!   checked before it syncs them.
+//! - *A failed sync is not retried*, because the kernel then considers the pages clean. Instead, every write
+//!   to that pack fails unless it was already durable. For the same reason, `Blocks::open` writes the checked
+//!   blocks again before it syncs them.
 //! - *The index is never locked during I/O.*
 //!
 //! # Nothing is freed on a guess
 //!
-//! Bytes are freed if the caller removes their block, if another copy of it is sound and durable, or if no
-//! writer was ever told that they are stored. An I/O error proves none of these, and neither does a wrong
-//! checksum: cables, controllers and memory fail and recover. A block whose read fails is *in doubt*. It
-//! stays listed and can be read again, but [`Blocks::contains`] returns false until it has been read whole or
-//! written again. A pack with a slot that cannot be read or decoded is never deleted.
+//! Bytes are freed in only three cases: the caller removes their block; another copy of the block is intact
+//! and durable; or their write was never acknowledged. An I/O error proves none of these, and neither does a
+//! wrong checksum: cables, controllers and memory fail and recover. A block whose read fails is *in doubt*.
+//! It stays listed and can be read again, but [`Blocks::contains`] returns false until it has been read whole
+//! or written again. A pack with a slot that cannot be read or decoded is never deleted.
 //!
 //! # Caveats
 //!
 //! Several slots share a sector. So the format assumes that a torn write does not damage the bytes that it
 //! was not meant to change, and an unreadable sector hides the blocks of all slots in it. Where the file
-//! system cannot punch holes, space is freed only when a whole pack is deleted. Doubts are kept in memory
-//! only, so after a restart a damaged block is not noticed until it is read again.
+//! system cannot punch holes, space is freed only when a whole pack is deleted. Which blocks are in doubt is
+//! recorded in memory only, so after a restart a damaged block is not noticed until it is read again.
 //!
 //! ```
 //! use quorate_blocks::{Blocks, MemoryDisk, Options};

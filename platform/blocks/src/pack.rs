@@ -1,8 +1,8 @@
 //! Operations on one pack file: reading blocks with their checksums verified, and freeing space in a
 //! crash-safe order.
 //!
-//! Only the pack that takes new blocks stays open. The others are opened for each use, which costs
-//! microseconds and keeps a disk of thousands of packs within the limit of file descriptors.
+//! Only the pack that receives new blocks stays open. The others are opened for each use. That costs only
+//! microseconds, and keeps the process within its limit of file descriptors even with thousands of packs.
 //!
 //! Nothing here decides what may be freed: see [the rules](crate#nothing-is-freed-on-a-guess) that the
 //! callers follow.

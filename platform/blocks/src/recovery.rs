@@ -1,16 +1,18 @@
-//! Loading: rebuilds the index from the packs' tables, and finishes the work that a crash has interrupted.
+//! Loads the pack files: rebuilds the index of blocks, and finishes the work that a crash has interrupted.
+//! Each pack begins with a table, in which every block has a *slot* that gives its key and location.
 //!
-//! What must be known before anything is freed:
+//! Space is freed only under these conditions:
 //!
-//! | what | only if |
+//! | what is freed | only if |
 //! |---|---|
-//! | a copy of a block | another copy has just passed its check, and is durable |
+//! | a copy of a block | another copy has just passed its checksum test, and is durable |
 //! | the space between a pack's blocks | every slot was read and decoded, and none refers to that space |
 //! | a pack | every slot was read and decoded, and none has a block |
 //!
-//! Once an operation on a pack has failed, nothing more is written to it. A block that a crash may have torn
-//! is kept, and marked as in doubt, because it looks the same as a block that was acknowledged and damaged
-//! later. Its pack's header is not marked as closed, so that the next start checks the block again.
+//! Once an operation on a pack has failed, nothing more is written to that pack. A block that a crash may
+//! have torn is kept, and marked as in doubt, because it looks the same as a block that was acknowledged and
+//! damaged later. The header of its pack is then not marked as closed (fully durable), so that the next start
+//! checks the block again.
 
 use std::io;
 use std::ops::Range;

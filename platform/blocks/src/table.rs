@@ -1,6 +1,6 @@
-//! Reads the table of a pack. Nothing is written here.
+//! Reads the table at the start of a pack file, which lists the pack's blocks. Nothing is written here.
 //!
-//! For a closed pack, only the used part of the table is read.
+//! If the pack's header marks it as closed (complete), only the used part of the table is read.
 
 use std::io;
 

@@ -1,5 +1,5 @@
-//! The per-connection state on which the limits depend: whether the client is authenticated, and how long the
-//! member has been waiting for it.
+//! The state of one client connection, on which the budget's limits depend: whether the client is
+//! authenticated, and how long the member has been waiting for the client.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

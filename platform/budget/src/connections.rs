@@ -1,10 +1,11 @@
 //! Limits the number of connections to a port.
 //!
 //! A new connection is not authenticated yet, so refusing it when the port is full would let *strangers*
-//! (unauthenticated clients) lock out all others. Instead, the member evicts the stranger for which it has
-//! waited longest. The connection of an authenticated (*known*) client may be evicted only if it is idle or
-//! has stalled. Even such a connection is not evicted while strangers hold more than a small share of the
-//! port's connections. Thus a flood of strangers does not displace the connections that clients keep open.
+//! (unauthenticated clients) lock out all others. Instead, the member closes (*evicts*) the connection of the
+//! stranger that has kept it waiting longest. The connection of an authenticated (*known*) client may be
+//! evicted only if it is idle or has stalled. Even such a connection is not evicted while strangers hold more
+//! than a small share of the port's connections. Thus a flood of strangers does not displace the connections
+//! that clients keep open.
 
 use std::collections::HashMap;
 use std::pin::pin;

@@ -1,15 +1,15 @@
 //! Limits on the resources that clients take from a member, whatever protocol they speak. A *stranger* is a
 //! client that the port has not authenticated yet.
 //!
-//! | type | bounds | when it is used up |
+//! | type | what it limits | when the limit is reached |
 //! |---|---|---|
-//! | [`Connections`] | the connections of a port | a stranger's or an idle connection is evicted |
-//! | [`Budget`] | bytes in memory | a request queues until a timeout; stalled holders are evicted |
+//! | [`Connections`] | the connections of a port | an idle connection or a stranger's connection is closed |
+//! | [`Budget`] | bytes in memory | a request queues until a timeout; clients that hold memory but have stalled are evicted |
 //! | [`Pace`], [`Paced`] | the time that a client takes to send or to read | its connection ends |
 //!
-//! A port gets a [`Client`] when it admits a connection. It then marks each request as in progress, reports
-//! when it has authenticated the caller, takes a [`Lease`] before it buffers anything large, and drops the
-//! connection when [`Client::ended`] completes.
+//! A port gets a [`Client`] when it admits a connection. The port then marks each request as in progress,
+//! and reports when it has authenticated the caller. It reserves memory as a [`Lease`] before it buffers
+//! anything large. It drops the connection when [`Client::ended`] completes.
 //!
 //! Invariants:
 //! 1. Strangers together get only a share of each limit. They never cause an authenticated client's request

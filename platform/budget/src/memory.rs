@@ -3,8 +3,8 @@
 //! Before it allocates, a request reserves the maximum number of bytes that it will hold, as one [`Lease`].
 //! If requests took bytes piece by piece, many half-done requests could deadlock. Waiting requests are served
 //! in order. Unauthenticated clients (*strangers*) queue twice: first for a small share of the budget, and
-//! then in the common queue. So the strangers' requests that are ahead of an authenticated client in the
-//! common queue never add up to more than that share.
+//! then in the common queue. So however many strangers there are, an authenticated client waits behind at
+//! most that share's worth of their requests.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -123,8 +123,8 @@ impl Budget {
         }))
     }
 
-    /// Waits in the queue until `bytes` are free, and meanwhile evicts lease holders that have stalled. Needs
-    /// a runtime with timers.
+    /// Waits in the queue until `bytes` are free, and reserves them as a `Lease`. While it waits, it evicts
+    /// clients that hold memory but have stalled. Needs an async runtime with timers.
     ///
     /// # Errors
     /// Fails if the bytes are not granted within [`Timeouts::queue`](crate::Timeouts::queue).
@@ -150,8 +150,8 @@ impl Budget {
         Err(self.refuse())
     }
 
-    /// Takes a lease without waiting. Use it for bytes that are already in memory, where waiting would save
-    /// nothing.
+    /// Reserves `bytes` as a `Lease`, without waiting. Use this for bytes that are already in memory, where
+    /// waiting would save no memory.
     ///
     /// # Errors
     /// Fails if the bytes are not free now.

@@ -1,5 +1,5 @@
-//! The settings of the object store. With the defaults, a member stores its share of the objects but does not
-//! serve S3.
+//! The settings of the object store. With the defaults, a member stores its share of the objects, but does
+//! not serve S3 clients.
 
 use std::fmt;
 use std::path::PathBuf;

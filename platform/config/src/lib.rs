@@ -7,18 +7,20 @@
 //!
 //! Invariants of a valid configuration:
 //!
-//! 1. every listening URL has a [`Url::bind_address`] or, for clients, a [`Url::socket_path`]; no two
-//!    listeners share an address, except that the URLs of one client flag may, even if their schemes differ;
-//! 2. there is a certificate, or permission to generate one, for every listening URL with TLS;
-//! 3. `name` has exactly one entry in `initial_cluster`, and its URLs are `initial_advertise_peer_urls`, or
-//!    lead to the same addresses;
-//! 4. no name and no peer URL appears twice in `initial_cluster`, so member ids differ;
-//! 5. five heartbeats fit into an election timeout, and no divisor or interval is zero;
-//! 6. a record of the largest request fits into one segment of the log;
-//! 7. every URL for S3 has an address of its own, and no domain for S3 lies within another.
+//! 1. Every listening URL has a [`Url::bind_address`] or, for clients, a [`Url::socket_path`]. No two
+//!    listeners share an address. As an exception, client URLs given in the same flag may share one, even if
+//!    their schemes differ.
+//! 2. Every listening URL with TLS has a certificate, or permission to generate one.
+//! 3. `name` has exactly one entry in `initial_cluster`. That entry's URLs equal
+//!    `initial_advertise_peer_urls`, or resolve to the same addresses.
+//! 4. No name and no peer URL appears twice in `initial_cluster`, so member ids differ.
+//! 5. Five heartbeats fit into an election timeout. No setting that serves as a divisor or an interval is
+//!    zero.
+//! 6. The log record of the largest request fits into one segment of the log.
+//! 7. Every URL for S3 has an address of its own, and no domain for S3 is a subdomain of another.
 //!
-//! Caveat: in `initial_cluster`, two spellings of one address (`localhost`, `127.0.0.1`) count as two,
-//! because ids are hashed from the text.
+//! Caveat: in `initial_cluster`, two spellings of one address (`localhost`, `127.0.0.1`) count as different
+//! addresses, because member ids are hashed from the text of the URLs.
 #![forbid(unsafe_code)]
 
 use std::collections::BTreeMap;

@@ -1,11 +1,12 @@
 //! A listening or advertised address as etcd writes it: `scheme://host:port`, and nothing after it.
 //!
-//! This is deliberately not a general URL: no path, no query, no user, and the port is always written. That
-//! is what etcd accepts for every URL flag. All members must spell a URL alike, because member ids are hashed
-//! from these texts (see `quorate_node::identity`). The text is therefore preserved: `localhost` stays
-//! `localhost`, an address is not rewritten. Only the scheme becomes lower case, as in Go.
+//! This is deliberately not a general URL: it has no path, query or user, and the port is always written.
+//! That is the form that etcd accepts for every URL flag. All members must spell a URL alike, because member
+//! ids are hashed from the text of URLs (see `quorate_node::identity`). The text is therefore preserved:
+//! `localhost` stays `localhost`, and an IP address is not normalized. Only the scheme becomes lower case, as
+//! in Go.
 //!
-//! The other form is `unix://path`, for clients on the same machine.
+//! A second form, `unix://path`, is for clients on the same machine.
 
 use std::collections::BTreeSet;
 use std::fmt;

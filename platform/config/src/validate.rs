@@ -1,5 +1,5 @@
-//! The checks of a [`Config`], in etcd's order. The crate's documentation lists the invariants that they
-//! establish.
+//! The checks of a [`Config`]. They run in the same order as in etcd. The crate's documentation lists the
+//! invariants that they establish.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -13,8 +13,8 @@ impl Config {
     /// Checks all settings.
     ///
     /// # Errors
-    /// Returns an error for the first invalid setting. The checks run in etcd's order: timing, URLs, limits,
-    /// cluster.
+    /// Returns an error for the first invalid setting. As in etcd, timing is checked first, then URLs, then
+    /// limits, and finally the initial cluster.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.validate_again()?;
         self.validate_cluster()

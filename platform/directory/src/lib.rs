@@ -13,9 +13,10 @@
 //! from a consensus group may never learn of its removal. The state of a move is replicated, so a new leader
 //! continues an unfinished move.
 //!
-//! A report can arrive so late that the replicas have since moved away and are moving back to the same
-//! members. If it named only the members, it would end the wrong move. So from cluster level 5 on, a report
-//! names the move by the entry's *generation*, a counter of its moves: [`DirectoryChange::SettleMoves`].
+//! The leader's report can arrive very late: meanwhile the replicas may have moved away, and may be moving
+//! back to the same members. If the report named only the members, it would settle the wrong move. So from
+//! cluster level 5 on, a report names the move by its *generation*, which counts the moves of the directory
+//! entry: see [`DirectoryChange::SettleMoves`].
 #![no_std]
 #![forbid(unsafe_code)]
 

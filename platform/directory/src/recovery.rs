@@ -1,4 +1,4 @@
-//! What the directory records when members are lost for good.
+//! The records that the directory keeps about members that are lost for good.
 //!
 //! A group that has lost its majority is *rebuilt*: one replica makes itself the only voter, and the others
 //! join it again. The directory records which replica that is, so that two replicas never both become the
@@ -57,11 +57,12 @@ impl Directory {
         self.recovery = recovery;
     }
 
-    /// Removes the lost members, and records the orders (instructions) to rebuild groups.
+    /// Removes the lost members, and records the *orders* in `recovery`. An order (`Rebuild`) says that a
+    /// group is to be rebuilt from the replica on one member, at a given log index.
     ///
-    /// An order is ignored if its member has no replica. It is also ignored if the group already has an order
-    /// with the same or a higher index, and that order's member still has its replica. So two concurrent
-    /// recoveries cannot split a group.
+    /// An order is ignored if its member has no replica of the group. It is also ignored if the group already
+    /// has an order with the same or a higher index, and that order's member still has its replica. So two
+    /// concurrent recoveries cannot split a group.
     pub fn recover(&mut self, recovery: &Recovery) {
         recovery.lost.iter().for_each(|member| self.remove_member(*member));
         self.recovery.lost.extend(&recovery.lost);

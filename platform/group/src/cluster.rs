@@ -3,7 +3,7 @@
 //!
 //! | step of a move | decided by | where |
 //! |---|---|---|
-//! | the directory names other members | [`Balancer`], with [`placement`]; or an operator | the first group's leader |
+//! | the directory assigns the group to other members | [`Balancer`], with [`placement`]; or an operator | the first group's leader |
 //! | new members start empty replicas | [`Replicas`] | each member |
 //! | they become learners, then voters; the old members stop voting | [`Orderer`](crate::Orderer) | the group's leader |
 //! | the directory is told that the move has settled | [`Replicas`] | that leader |

@@ -2,8 +2,9 @@
 //! in `quorate-commit`; this module connects them to the group's log.
 //!
 //! The group's leader drives the protocol once it has applied an entry of its own round (Raft's term). The
-//! protocol's records are proposed as leader commands, and messages to the group's own site are delivered
-//! locally. All other effects are returned to the [`Kind`](crate::Kind).
+//! protocol's records are proposed as the leader's own commands, which are never forwarded to another leader.
+//! Messages to the group's own site are delivered locally. All other effects are returned to the
+//! [`Kind`](crate::Kind).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

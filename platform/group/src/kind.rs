@@ -1,7 +1,7 @@
 //! A kind of group: its commands, and what they do.
 //!
-//! Every kind keeps its data in the multi-version store. So checkpoints, snapshots and hashes work in the
-//! same way for all kinds. `docs/develop/changing.md` says how to add a kind.
+//! Every kind keeps its data in the multi-version key-value store of `platform/kv`. So checkpoints, snapshots
+//! and hashes work in the same way for all kinds. `docs/develop/changing.md` says how to add a kind.
 
 use alloc::vec::Vec;
 

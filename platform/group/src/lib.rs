@@ -12,10 +12,10 @@
 //! | [`orderer`] | the order of commands, by a consensus core; retention of the log, changes of the membership, quiescence |
 //! | [`machine`] | what committed entries do to the state of a [`Kind`], and when reads may be served |
 //! | [`commits`] | a group's part in transactions across groups |
-//! | [`cluster`] | where groups have their replicas, which of them a member starts and removes, and whether they serve |
+//! | [`cluster`] | where groups have their replicas, which of them a member starts and removes, and whether each group can serve requests |
 //!
-//! The server runs these with threads, files and sockets, the simulator with simulated ones. Ordering and
-//! applying are two values so that they can run in parallel.
+//! The server runs these modules with real threads, files and sockets; the simulator runs them with simulated
+//! ones. The orderer and the machine are separate values, so that ordering and applying can run in parallel.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -1,7 +1,7 @@
 //! Applies committed entries to the state of a [`Kind`], and returns the resulting outputs.
 //!
-//! The machine does not own the state, so that a host can share it with readers. [`decode`] does not need the
-//! state, [`Machine::step`] reads it, and only [`Machine::apply`] writes it.
+//! The machine does not own the state, so that a host can share the state with readers. [`decode`] does not
+//! need the state, [`Machine::step`] reads it, and only [`Machine::apply`] writes it.
 //!
 //! A member never skips an entry that it cannot decode, because its state would then diverge from that of the
 //! other members. The member stops instead. A client cannot cause this: the proposing member parses each

@@ -1,20 +1,20 @@
 //! A consensus core, wrapped in the logic that every host needs.
 //!
 //! While no leader is known, proposals are queued instead of dropped. Reads are batched, and retried when a
-//! leadership ends. Committed entries come out ready to be applied, and a bounded part of the log is retained
-//! for followers that were away for a moment. A leader changes the membership to its target, and quiesces an
-//! idle group.
+//! leadership ends. The orderer outputs committed entries ready to be applied, and a bounded part of the log
+//! is retained for followers that were away for a moment. A leader moves the group's membership towards the
+//! desired one (the *target*). It also quiesces an idle group, so that the group exchanges no heartbeats.
 //!
 //! # Invariants
 //!
-//! 1. Entries come out in order, each once per start of the replica. The first is the one after the last
-//!    entry that the state machine contained at that start.
-//! 2. A read is confirmed with an index no smaller than that of any write acknowledged before it was
-//!    requested.
+//! 1. Entries come out in order, each once per start of the replica. After a start, they resume with the
+//!    first entry that the state machine has not yet applied.
+//! 2. A read is confirmed with a log index. If a write was acknowledged before the read was requested, that
+//!    index is at least the write's index.
 //! 3. Waiting proposals and reads are bounded in number and in time.
-//! 4. A core with read leases gets exactly the host's ticks, whatever the [`Limits`] say. Before a restart,
-//!    the replica may have promised a leader not to campaign for some time. Extra ticks could make it break
-//!    that promise. Omitted ticks would prolong a leader's lease.
+//! 4. A core with read leases gets exactly as many ticks as the host gives, whatever the [`Limits`] say.
+//!    Before a restart, the replica may have promised a leader not to campaign for some time. Extra ticks
+//!    could make it break that promise. Omitted ticks would prolong a leader's lease.
 
 mod contract;
 mod quiescence;

@@ -1,9 +1,10 @@
-//! The members that a group ought to have.
+//! A group's *target*: the members that the group ought to have.
 //!
-//! The target is replicated separately from the consensus core's membership: in the members table for the
-//! first group, in the directory for all others. There are two reasons. A core knows only ids and quorums,
-//! not names, URLs or the rules for refusing a change. And the steps of a change may have to wait, or be
-//! continued by the next leader. While target and membership differ, only the membership defines a quorum.
+//! The target is replicated separately from the consensus core's membership: the first group's target is in
+//! the cluster's table of members, and the targets of all other groups are in the directory. There are two
+//! reasons. A core knows only ids and quorums, not names, URLs or the rules for refusing a change. And the
+//! steps of a change may have to wait, or be continued by the next leader. While target and membership
+//! differ, only the membership defines a quorum.
 
 use alloc::vec::Vec;
 

@@ -1,5 +1,5 @@
-//! Tests the assessment of a cluster, the guards against unsafe commands, and the recovery plan. On small
-//! clusters, their results are compared with what the cluster can really serve.
+//! Tests the assessment of a cluster's health, the guards against unsafe commands, and the recovery plan. On
+//! small clusters, their results are compared with what the cluster can really serve.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! Tests that a leader does not add former members again when its applied state lags behind its log.
 //!
 //! The test uses Multi-Paxos, which makes the error likely: a new leader re-proposes the old entries that it
-//! finds, so they are applied under its own ballot. A state that has applied some of those entries can still
-//! be stale. A target membership derived from that state could give a vote to a member that was removed and
-//! switched off.
+//! finds, so they are applied under its own ballot. Thus its state can be stale even after it has applied an
+//! entry of that ballot. If the leader derived the desired membership from that state, it could give a vote
+//! to a member that was removed and switched off.
 
 use bytes::Bytes;
 use quorate_group::Target;

@@ -1,6 +1,6 @@
-//! Tests that the replica chosen as the first leader of a new group is elected. On a fast network, that must
-//! happen at once. It must also happen when a message takes longer than a tick, although repeated campaigns
-//! could then abort each other.
+//! One replica of a new group is designated as its first leader. Tests that this replica wins the election.
+//! On a fast network, that must happen at once. It must also happen when a message takes longer than a tick,
+//! although repeated campaigns could then abort each other.
 
 use std::collections::VecDeque;
 

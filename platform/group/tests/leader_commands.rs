@@ -1,5 +1,6 @@
-//! A leader's own commands, such as the revocation of a lease, are committed by that leader or not at all.
-//! They must not be forwarded to the next leader, which may have renewed the lease.
+//! Tests the commands that a leader proposes on its own initiative, such as the revocation of an expired
+//! lease. They are committed by that leader or not at all. They must not be forwarded to the next leader,
+//! which may have renewed the lease.
 
 use std::collections::VecDeque;
 

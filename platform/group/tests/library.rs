@@ -1,6 +1,7 @@
-//! A program as a user of the libraries would write it: three replicas of any protocol, each with a store.
+//! An example of how an outside user would program with Quorate's crates. It runs three replicas of any
+//! consensus protocol, each with a key-value store.
 //!
-//! It must keep compiling and working unchanged. When a public name changes, the old one stays as an alias.
+//! It must keep compiling and working unchanged. When a public name changes, the old name stays as an alias.
 
 use std::collections::VecDeque;
 

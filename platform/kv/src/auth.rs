@@ -1,9 +1,9 @@
 //! Users, roles and permissions (`docs/etcd/reference.md`, Users and roles).
 //!
 //! [`Auth`] is part of the replicated state. Commands change it ([`AuthChange`]), and the permissions of each
-//! command's [`Principal`] are checked when the command is applied. So on every member, a revoked permission
-//! is refused from the same log entry on. The state stores password hashes but never compares them: the host
-//! compares passwords and keeps the tokens.
+//! command's [`Principal`] are checked when the command is applied. So the revocation of a permission takes
+//! effect at the same log entry on every member. The state stores password hashes but never compares them:
+//! the host compares passwords and keeps the tokens.
 //!
 //! | file | subject |
 //! |---|---|

@@ -110,11 +110,11 @@ pub enum CompareResult {
     Unknown,
 }
 
-/// The compared field, with its operand.
+/// The field of a key that a comparison examines, with the operand to which the field is compared.
 ///
 /// etcd's message names the field and gives the operand separately. The two can disagree, for example if the
 /// field is the version and the operand is a value. The operand then counts as zero or empty. That rule is
-/// applied when the request is decoded, so field and operand are one value here.
+/// applied when the request is decoded, so this type can hold the field and its operand in one value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CompareTarget {
     /// The number of puts since the key was created; 0 for a missing key.

@@ -1,7 +1,8 @@
-//! CRC-32C (Castagnoli), the checksum of etcd's `HashKV`. It is reflected, and both its initial value and its
-//! final xor are all ones.
+//! CRC-32C (Castagnoli), the checksum of etcd's `HashKV`. It uses reflected bit order, and both its initial
+//! value and its final XOR value are `0xffffffff`.
 //!
-//! Each step processes eight bytes with eight tables ("slicing"). The tables are computed at compile time.
+//! Each step processes eight bytes with eight lookup tables ("slicing-by-8"). The tables are computed at
+//! compile time.
 
 /// The reflected Castagnoli polynomial.
 const POLYNOMIAL: u32 = 0x82f6_3b78;

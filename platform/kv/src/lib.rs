@@ -1,13 +1,14 @@
 //! etcd's multi-version store as a pure value.
 //!
-//! [`State`] is the state machine: it applies the [`Command`]s of a replicated log and serves reads, over a
-//! [`Storage`] for the records. It has no clock, threads or randomness, so members that apply the same log
+//! [`State`] is the state machine: it applies the [`Command`]s of a replicated log and serves reads. It keeps
+//! its records in a [`Storage`]. It has no clock, threads or randomness, so members that apply the same log
 //! have identical states.
 //!
 //! [`Hub`] distributes changes to watchers. It is a separate value, so that serving watchers does not delay
 //! the application of commands.
 //!
-//! Requests and responses are etcd's without the wire format; `quorate-api` translates them.
+//! Requests and responses mirror etcd's, but are plain Rust types. `quorate-api` converts them to and from
+//! protobuf.
 //!
 //! ```
 //! use quorate_kv::{Command, KeyRange, MemoryStorage, Put, Range, State};

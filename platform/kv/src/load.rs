@@ -1,8 +1,8 @@
-//! The commands that load a snapshot into a store that has never been written.
+//! The commands that load a snapshot into a key-value store that has never been written to.
 //!
-//! A load is a sequence of [`Load::Records`], from the oldest record on, and a [`Load::Finish`]. Until it is
-//! finished, none of it is visible: the store appears empty. A checksum over all records ensures that two
-//! concurrent loads cannot be mixed.
+//! A load consists of several [`Load::Records`] commands, with the oldest records first, followed by one
+//! [`Load::Finish`]. Until the load is finished, the store appears empty. A checksum over all records ensures
+//! that two concurrent loads cannot be mixed.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

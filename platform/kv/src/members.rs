@@ -1,15 +1,15 @@
 //! The members table in the replicated state.
 //!
-//! etcd stores the members beside the keys and changes them through the log; so does this store. The table
-//! gives the *intended* voters and learners. Quorums are defined by the consensus core's own membership: the
-//! leader compares that membership with the table, and changes it until the two agree.
+//! As in etcd, the members are stored alongside the keys and are changed through the log. The table gives the
+//! *intended* voters and learners. Quorums are defined by the consensus core's own membership. The leader
+//! compares that membership with the table, and changes the membership until the two agree.
 //!
 //! Source: etcd's `membership.RaftCluster`, its `ValidateConfigurationChange` and `IsReadyTo…` functions, and
-//! `docs/etcd/reference.md`, Members. The order of checks is etcd's: it decides which of several errors a
-//! client sees. etcd checks `--strict-reconfig-check` and `--max-learners` before it proposes. Here the
-//! command carries these settings and is checked when it is applied, so that two changes proposed at once
-//! cannot both pass checks against an outdated table. [`MemberChange::Replace`] is an addition to etcd: it
-//! gives a member that lost its disk a new id, so that it starts afresh.
+//! `docs/etcd/reference.md`, Members. The checks run in the same order as in etcd, because a client sees only
+//! the first error. etcd enforces `--strict-reconfig-check` and `--max-learners` before it proposes a change.
+//! Here the command carries these settings and is checked when it is applied, so that two changes proposed at
+//! once cannot both pass checks against an outdated table. [`MemberChange::Replace`] does not exist in etcd.
+//! It assigns a new id to a member that has lost its disk, so that the member starts afresh.
 //!
 //! Invariants:
 //! 1. Members are sorted by id. No id is 0, occurs twice, or is also among the removed ids.

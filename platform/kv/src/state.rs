@@ -5,9 +5,9 @@
 //! Its result depends on the state and the command alone, so members that apply the same log agree. Reads
 //! take `&self`. Source: `docs/etcd/reference.md`.
 //!
-//! Terms: a *main revision* numbers the write transactions of the whole store, and *sub* numbers the changes
-//! within one transaction. A key's *version* is a field of its record (the number of puts since its
-//! creation). The plural *versions* means the key's history: all its records over time.
+//! Terms: a *main revision* numbers the write transactions of the whole store, and a *sub-revision* (`sub`)
+//! numbers the changes within one transaction. A key's *version* is a field of its record (the number of puts
+//! since its creation). The plural *versions* means the key's history: all its records over time.
 //!
 //! Invariants, see [`State::check`]:
 //! 1. The index contains exactly the key and revision of every record in the storage; for each key, the
@@ -16,12 +16,13 @@
 //! 3. `meta.revision` is the main revision of the newest change ever (1 if none); no record is newer.
 //! 4. A refused command changes only the applied index and ballot: all checks come before the first change,
 //!    permissions first.
-//! 5. The progress of a compaction's physical removal is invisible to reads, digests and hashes.
+//! 5. A compaction removes its records gradually. Reads, digests and hashes do not depend on how far it has
+//!    got.
 //! 6. The storage has records of an unfinished [load](crate::Load) of a snapshot only while the store is
 //!    otherwise empty. No read finds them.
 //!
 //! Caveats. Commands should have passed [`crate::validate`]; those that have not are executed anyway, without
-//! a panic. A storage that loses a record is fatal, see [`Storage`].
+//! a panic. It is a fatal error if the storage loses a record; see [`Storage`].
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;

@@ -1,4 +1,4 @@
-//! The state machine's storage for data that need not be in memory.
+//! The interface through which the state machine stores the data that need not stay in memory.
 //!
 //! Records are immutable and identified by their revision, so this interface is small. Records are inserted
 //! in ascending order, read by revision, and scanned in order. They are removed only by compaction, or when a

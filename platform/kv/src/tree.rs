@@ -1,23 +1,23 @@
 //! An order-statistic B+tree: the map from keys to their index entries.
 //!
-//! etcd returns the exact number of live keys in a range, also when only a page of it is returned
+//! etcd returns the exact number of live keys in a range, even when it returns only some of those keys
 //! (`docs/etcd/reference.md`, Range), so counting must not visit each key. Each inner node stores, per child,
-//! the number of *live* keys below it. The count of a range is then the difference of two ranks, and finding
-//! a rank takes one descent from the root. Inner nodes also count the *stale* keys, those with versions that
-//! a compaction may remove, so that a compaction finds them without visiting every key. The two counts
-//! together are a child's *weight*.
+//! the number of *live* (not deleted) keys below that child. A key's *rank* is the number of live keys before
+//! it, and is found in one descent from the root. The count of a range is the difference of two ranks. Inner
+//! nodes also count the *stale* keys, those with versions that a compaction may remove, so that a compaction
+//! finds them without visiting every key. The two counts together are a child's *weight*.
 //!
 //! The tree copies its keys (`Box<[u8]>`). An incoming key is a slice of a much larger network buffer, and
 //! sharing the slice would keep the whole buffer alive.
 //!
 //! Invariants, checked by [`CountedTree::check`] in tests:
 //! 1. keys ascend strictly within a leaf and across leaves, and respect the separators above them;
-//! 2. all leaves are at one depth; an inner node has at least two children, and only a root may be
-//!    an empty leaf;
-//! 3. a weight kept beside a child equals the sum of the weights below it.
+//! 2. all leaves are at one depth; an inner node has at least two children, and only a root may be an empty
+//!    leaf;
+//! 3. the weight that is stored for a child equals the sum of the weights below it.
 //!
-//! A node holds up to [`FANOUT`] entries or children. A split caused by an insertion at the end of a node
-//! leaves the old node full, so ascending keys pack densely. The price is that nodes may be less than half
+//! A node holds up to [`FANOUT`] entries or children. If an insertion at the end of a node splits that node,
+//! the old node stays full, so ascending keys pack densely. The price is that nodes may be less than half
 //! full. A removal merges a node with its neighbour if both fit into one, or balances the two if the node has
 //! become very small.
 

@@ -1,7 +1,7 @@
-//! Validation that does not need the state, done by the API before a command is proposed.
+//! The checks of a request that do not need the state. The API runs them before it proposes a command.
 //!
-//! Source: `docs/etcd/reference.md`, Range, Put and DeleteRange, Txn. The order of checks decides which of
-//! several errors a client sees, and is etcd's.
+//! Source: `docs/etcd/reference.md`, sections "Range", "Put and DeleteRange" and "Txn". The checks run in the
+//! same order as in etcd, because a client sees only the first error.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -192,12 +192,12 @@ impl<'a> Deletes<'a> {
     }
 }
 
-/// Returns the keys that a list of operations may change, or an error if they change a key twice
-/// (`docs/etcd/reference.md`, Limits and duplicate keys).
+/// Returns the keys that a list of operations may change, or an error if the operations change a key twice
+/// (`docs/etcd/reference.md`, "Limits and duplicate keys").
 ///
-/// Puts in nested transactions are compared with the deletions in `ops` itself and in earlier nested
-/// transactions, but not with those in later ones. The two branches of one nested transaction may put the
-/// same key, and one may delete what the other puts.
+/// A put in a nested transaction conflicts with a deletion of its key in `ops` itself or in an earlier nested
+/// transaction, but not in a later one. The two branches of one nested transaction may put the same key, and
+/// one branch may delete a key that the other puts.
 fn footprint(ops: &[Op]) -> Result<Footprint<'_>, Error> {
     let mut seen = Footprint::default();
     for op in ops {

@@ -6,8 +6,8 @@
 //! read a record from the storage.
 //!
 //! Source: `docs/etcd/reference.md`, Revisions. A *generation* of a key runs from the put that created it to
-//! its tombstone; `create` and `version` belong to the newest generation and are meaningless if the newest
-//! version is a tombstone.
+//! its tombstone; the fields `create` and `version` belong to the newest generation and are meaningless if
+//! the newest version is a tombstone.
 //!
 //! Invariant: the versions in `older`, followed by `last`, are in strictly ascending order of revision.
 

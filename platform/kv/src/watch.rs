@@ -1,36 +1,43 @@
 //! Watches: distributes changes to watchers.
 //!
-//! One thread of the host owns the [`Hub`]. It passes in the changes of applied commands in order
-//! ([`Hub::publish`]) and the requests of clients, and calls [`Hub::catch_up`] to read history for lagging
-//! watchers. Responses collect in an outbox that the host drains and writes to the streams. Source:
-//! `docs/etcd/reference.md`, Watch.
+//! One thread of the host owns the [`Hub`]. The thread passes in clients' requests and, in order, the changes
+//! of applied commands ([`Hub::publish`]). It also calls [`Hub::catch_up`] to read history for lagging
+//! watchers. Responses are collected in an outbox. The host drains the outbox and writes the responses to the
+//! streams. Source: `docs/etcd/reference.md`, Watch.
 //!
-//! Terms. A *stream* carries many *watchers*. A watcher is *synced* when every relevant change up to the
-//! hub's published revision is in the outbox, and *lagging* otherwise: it started in the past, or its stream
-//! was full when a change was published. A lagging watcher's `next` is the first revision it has not
-//! received. Its changes from there on are read from history, batch by batch, until the watcher is synced
-//! again.
+//! # Terms
 //!
-//! Guarantees for each watcher:
+//! A *stream* carries many *watchers*. The *published revision* is the latest revision that was passed to the
+//! hub. A watcher is *synced* once every relevant change up to that revision has been put into the outbox.
+//! Otherwise it is *lagging*: it started at a past revision, or its stream was full when a change was
+//! published. A lagging watcher's `next` is the first revision it has not received. Its changes from there on
+//! are read from history, batch by batch, until the watcher is synced again.
+//!
+//! # Guarantees for each watcher
+//!
 //! 1. *ordered*: changes arrive by ascending revision;
 //! 2. *unique*: no change arrives twice;
 //! 3. *reliable*: no change is missing, unless the watcher is cancelled because of a compaction;
 //! 4. *atomic*: the changes of one revision are in one response (or one series of fragments);
-//! 5. *resumable*: a watcher created at a revision receives everything from it on;
+//! 5. *resumable*: a watcher that starts at a revision receives all changes from that revision on;
 //! 6. *bookmarkable*: a progress message with revision R is sent only after all changes up to R.
 //!
-//! Bounds. A stream has a capacity in messages and in bytes. When either is reached, its watchers start to
-//! lag at their next change, without any cost to other streams. The host reports what the client has received
-//! ([`Hub::delivered`]). Responses to requests are queued even beyond the capacity, so the host must stop
-//! reading requests from a stream that [is full](Hub::is_full).
+//! # Bounds
 //!
-//! The host has two obligations. First, it must publish changes before it responds to the commands that made
-//! them. Otherwise a watch that a client creates after its own write could still receive that earlier write.
-//! Second, it must call [`Hub::jump`] when a snapshot has replaced the state.
+//! A stream has a capacity in messages and in bytes. When either is reached, the stream's watchers start to
+//! lag at their next change, without any cost to other streams. The host frees capacity by reporting what the
+//! client has received ([`Hub::delivered`]). Responses to requests are queued even beyond the capacity, so
+//! the host must stop reading requests from a stream that [is full](Hub::is_full).
 //!
-//! The state passed to the hub may be ahead of the published revision; nothing beyond that revision is
-//! sent. Compactions need no announcement: a watcher that needs a compacted revision is cancelled when
-//! its history is read.
+//! # Obligations of the host
+//!
+//! First, the host must publish changes before it responds to the commands that made them. Otherwise a client
+//! could write, then create a watch, and still receive that earlier write as an event. Second, the host must
+//! call [`Hub::jump`] when a snapshot has replaced the state.
+//!
+//! The state passed to the hub may be ahead of the published revision; nothing beyond that revision is sent.
+//! The host need not announce compactions: a watcher that needs a compacted revision is cancelled when its
+//! history is read.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -54,13 +61,14 @@ pub use message::{
 use interest::Interests;
 use stream::{Status, Stream, Watcher};
 
-/// Distributes changes to watchers. Invariants, see [`Hub::check`]:
+/// Distributes changes to watchers. A watcher is *synced* if it is up to date, and *lagging* if it must still
+/// catch up from history. [`Hub::check`] verifies these invariants:
 /// 1. `interests` indexes every watcher by its key range, except the *dead* watchers, which were cancelled
 ///    because of a compaction.
 /// 2. A lagging watcher is in `queue`, keyed by a ticket that gives its position. If it waits for space in
 ///    its stream, it is in that stream's `blocked` set instead. No other watcher is in `queue` or `blocked`.
-/// 3. A synced watcher has been sent every relevant change up to `published`. A lagging watcher has been sent
-///    every relevant change before its revision `next`, and `next <= published`.
+/// 3. A synced watcher has been sent every relevant change up to the revision `published`. A lagging watcher
+///    has been sent every relevant change before its revision `next`, and `next <= published`.
 #[derive(Clone, Debug)]
 pub struct Hub {
     published: i64,
@@ -152,9 +160,9 @@ impl Hub {
 
     /// Creates a watcher. Returns its id, unless the request is refused.
     ///
-    /// `compact_revision` is the state's compact revision; a watcher that starts before it is cancelled at
-    /// once. An outdated `compact_revision` is harmless: the watcher is then cancelled later, when its
-    /// history is read.
+    /// `compact_revision` is the revision up to which the state's history is compacted. A watcher that starts
+    /// before that revision is cancelled at once. An outdated `compact_revision` is harmless: the watcher is
+    /// then cancelled later, when its history is read.
     pub fn create(&mut self, stream: StreamId, request: WatchCreate, compact_revision: i64) -> Option<i64> {
         let on = self.streams.get_mut(&stream)?;
         let reason = if Span::from(&request.range).is_empty() {
@@ -221,12 +229,12 @@ impl Hub {
         );
     }
 
-    /// Answers a progress request with the published revision, if the stream is not full and none of its
-    /// watchers lags. Otherwise nothing is sent, and the client repeats the request.
+    /// Answers a progress request with the published revision (the latest one passed to `publish`). Sends
+    /// nothing if the stream is full or one of its watchers lags; the client then repeats the request.
     ///
-    /// Nothing is sent either if a watcher's start revision is above `published + 1`. After a reconnect, the
-    /// client would resume that watcher from the reported revision, and so receive changes from before its
-    /// start revision.
+    /// Nothing is sent either if a watcher's start revision is above `published + 1`. If the revision were
+    /// sent, a client that reconnects would resume that watcher from there, and so receive changes from
+    /// before the watcher's start revision.
     pub fn progress(&mut self, stream: StreamId) {
         let Some(on) = self.streams.get(&stream) else { return };
         let reached = |watcher: &Watcher| watcher.is_dead() || watcher.has_reached(self.published);
@@ -256,12 +264,12 @@ impl Hub {
         }
     }
 
-    /// Publishes `events`, which are all changes of main revision `revision`, in order. The caller publishes
+    /// Publishes `events`, which must be all changes made at `revision`, in order. The caller publishes
     /// revisions in ascending order. `state` must have applied this revision, and may have applied later
     /// ones.
     ///
-    /// Does nothing if there are no changes or the revision was published before. If revisions were skipped,
-    /// their changes are read from history.
+    /// Does nothing if there are no changes or the revision was published before. If the caller has skipped
+    /// revisions, their changes are read from history.
     pub fn publish<S: Storage>(&mut self, revision: i64, events: &[Event], state: &State<S>) {
         if events.is_empty() || revision <= self.published {
             return;

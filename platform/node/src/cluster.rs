@@ -1,8 +1,8 @@
 //! The cluster as one member knows it: the directory, the members, the level, and the services that run here.
 //!
 //! The directory, the members and the level are in the state of the first group, which is the default
-//! keyspace. The host of that keyspace implements [`FirstGroup`], through which the cluster proposes its
-//! commands.
+//! keyspace. The host of that keyspace implements [`FirstGroup`]. This module uses that trait to propose
+//! commands to the first group.
 
 mod announcement;
 mod history;
@@ -122,8 +122,8 @@ impl Cluster {
     /// Replicates a command in the first group; see [`FirstGroup::propose`].
     ///
     /// # Errors
-    /// Fails if the command was not applied, or may not have been. If the command was applied and failed, the
-    /// error is in [`Applied::outcome`] instead.
+    /// Fails if the command was not applied, or if it is unknown whether it was. If the command was applied
+    /// and failed, the error is in [`Applied::outcome`] instead.
     pub async fn propose(&self, command: &Command) -> Result<Applied, NotApplied> {
         let host = self.first_group.get().and_then(Weak::upgrade).ok_or(NotApplied("the member stops"))?;
         host.propose(command).await

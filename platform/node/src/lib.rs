@@ -17,12 +17,12 @@
 //! | thread | owns | module |
 //! |---|---|---|
 //! | log | the write-ahead log of all groups | [`log`] |
-//! | to a peer, from a peer | a socket | [`peers`] |
-//! | clients (tokio) | listeners, the tasks of requests, most workers | [`ports`] |
-//! | files (tokio) | repair, and the threads that wait for the disk of blocks | [`volumes`] |
-//! | consensus, one for each group | the core's ticks; it runs the core under load | [`replica::consensus`] |
+//! | one for each connection to or from a peer | a socket | [`peers`] |
+//! | clients (tokio) | listeners, the tasks of requests, most background tasks | [`ports`] |
+//! | files (tokio) | the repair of blocks, and the threads that do blocking I/O on the blocks' disk | [`volumes`] |
+//! | consensus, one for each group | the core's ticks; under load, this thread also runs the core | [`replica::consensus`] |
 //! | apply, one for each group | large batches for the state machine | [`replica::apply`] |
-//! | checkpoint, one for each group | writes to the state file | [`replica::checkpoint`] |
+//! | checkpoint, one for each group | the writing of the state file | [`replica::checkpoint`] |
 //!
 //! A thread that cannot continue calls [`StopSignal::fail`](stop_signal::StopSignal::fail): the member stops
 //! and acknowledges nothing more.

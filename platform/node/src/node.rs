@@ -1,8 +1,9 @@
 //! The resources that all groups of a member share: configuration, identity, the log, the peers, metrics.
 //!
-//! Groups call into this module. Events in the other direction, such as a peer's message or a completed
-//! write, go through the [`GroupHandle`](groups::GroupHandle) that each group registers in
-//! [`Groups`](groups::Groups). Nothing here names a consensus protocol: messages pass as bytes.
+//! Groups call into this module. To pass an event to a group, such as a peer's message or a completed write,
+//! this module uses the group's [`GroupHandle`](groups::GroupHandle). Each group registers that handle in
+//! [`Groups`](groups::Groups). Nothing here depends on a particular consensus protocol: messages pass as
+//! bytes.
 
 pub mod combiner;
 pub mod descriptors;

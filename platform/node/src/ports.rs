@@ -1,9 +1,9 @@
 //! The client ports, for any protocol.
 //!
 //! A service has one [`Listener`] for each command-line flag that gives it URLs to listen on. The ports of
-//! these listeners are [bound](Binder) before the member runs. The service then [opens](PortOpener::open)
-//! each port with a [`Frontend`]. The frontend gets each connection once the connection has been admitted and
-//! its TLS handshake is complete.
+//! these listeners are [bound](Binder) early in the member's startup. Later the service
+//! [opens](PortOpener::open) each port by attaching a [`Frontend`], which serves the port's connections. The
+//! frontend gets a connection only after it has been admitted and its TLS handshake is complete.
 
 mod bind;
 mod connection;

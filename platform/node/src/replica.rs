@@ -11,8 +11,8 @@
 //! ```
 //!
 //! The orderer and the machine belong to no thread: each is run by the thread that has an input for it (see
-//! [`combiner`](crate::node::combiner)). Other threads must be able to read some of their values without
-//! waiting for them, so those values are published in a [`Replica`].
+//! [`combiner`](crate::node::combiner)). Other threads must be able to read some of their state without
+//! waiting, so the orderer and the machine publish that state in a [`Replica`].
 
 pub mod apply;
 pub mod checkpoint;

@@ -2,8 +2,8 @@
 //! decisions.
 //!
 //! Block I/O has threads of its own, so that hashing and copying uploads never delays a small request. These
-//! threads have a lower priority: when uploads use all processors, the lower priority more than halves the
-//! latency of a put to a keyspace.
+//! threads have a lower priority: when uploads use all processors, this more than halves the latency of a put
+//! to a keyspace.
 
 mod disk;
 mod folder;

@@ -1,12 +1,13 @@
-//! Checkpoints make the state durable. The store can be read and changed while one is being written.
+//! Checkpoints make the state durable. The `Store` can be read and changed while a checkpoint is being
+//! written.
 //!
 //! There are three steps. The middle one is long and needs no lock:
 //!
-//! | step | lock on the store | work |
+//! | step | lock on the `Store` | work |
 //! |---|---|---|
-//! | [`Store::begin_checkpoint`](crate::Store::begin_checkpoint) | exclusive | moves a pointer |
-//! | [`Checkpoint::commit`] | none | one write transaction, an fsync if durable |
-//! | [`Store::finish_checkpoint`](crate::Store::finish_checkpoint) | exclusive | swaps two pointers |
+//! | [`Store::begin_checkpoint`](crate::Store::begin_checkpoint) | exclusive | freezes the changes in memory, by moving a pointer |
+//! | [`Checkpoint::commit`] | none | writes them in one database transaction, with an fsync if `durable` is set |
+//! | [`Store::finish_checkpoint`](crate::Store::finish_checkpoint) | exclusive | replaces the frozen changes and the handle for reading the file, by swapping two pointers |
 //!
 //! The last step returns the replaced values ([`Retired`]), to be freed after the lock is released.
 
@@ -52,8 +53,8 @@ impl Checkpoint {
         &self.layer.meta
     }
 
-    /// Writes the checkpoint atomically. If `durable` is true, this commit and all earlier ones survive a
-    /// crash. Otherwise a crash may lose this commit.
+    /// Writes the checkpoint atomically. If `durable` is true, this checkpoint and all earlier ones survive a
+    /// crash. Otherwise a crash may lose this checkpoint.
     ///
     /// # Errors
     /// Fails on a disk error. The file then still holds the last durable checkpoint, but this process must

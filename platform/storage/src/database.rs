@@ -1,4 +1,5 @@
-//! The redb file: tables, schema, and read handles. A *sealed* value is prefixed with a checksum.
+//! The file that holds checkpoints, a database of the library redb: its tables, schema, and read handles. A
+//! *sealed* value is prefixed with a checksum.
 //!
 //! | table | key → value |
 //! |---|---|
@@ -6,12 +7,13 @@
 //! | `leases` | id → sealed granted seconds |
 //! | `facts` | `format`, `meta`, [`tally`](crate::tally) → sealed bytes |
 //!
-//! The engine (redb) is a copy-on-write B-tree: a commit is atomic, and a reader keeps the version it started
-//! with until it is dropped. Reading through a handle takes no lock that a commit holds. The engine verifies
-//! its page checksums when a file is opened, not when a page is read, so everything stored has a checksum of
-//! its own, and the tally shows whether anything is missing. The engine is designed not to panic on a damaged
-//! file, and no such panic is known. Nevertheless, a panic while a file is opened is caught and reported as
-//! damage. So a panic hook must not end the process if [`is_panic_expected`] returns true.
+//! redb is a copy-on-write B-tree: a write transaction commits atomically, and a reader keeps the version it
+//! started with until it is dropped. Reading through a handle never waits for a lock of a write transaction.
+//! redb verifies its page checksums when a file is opened, not when a page is read, so everything stored has
+//! a checksum of its own, and the *tally* (counts and a sum over everything stored) shows whether anything is
+//! missing. redb is designed not to panic on a damaged file, and no such panic is known. Nevertheless, a
+//! panic during the opening of a file is caught and reported as damage. So a panic hook must not end the
+//! process if [`is_panic_expected`] returns true.
 
 use std::cell::Cell;
 use std::fs::{self, File};

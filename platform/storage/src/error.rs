@@ -1,8 +1,9 @@
 //! Errors of the state on disk.
 //!
-//! A failure to open the store leaves the disk unchanged. A failed commit is fatal for the process: the
-//! engine refuses everything after a failed write, and the host must end, since a failed fsync has dropped
-//! pages that cannot be written again. A restart is then safe: the last durable checkpoint is intact.
+//! A failure to open the state leaves the disk unchanged. A failure to write a checkpoint is fatal: the
+//! process must exit. After a failed write, redb (the embedded database that holds the state) refuses every
+//! operation. Besides, a failed fsync drops pages that cannot be written again. A restart is safe, because
+//! the last durable checkpoint is intact.
 
 use std::io;
 use std::path::{Path, PathBuf};

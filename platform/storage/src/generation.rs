@@ -1,4 +1,4 @@
-//! Generations: versions of the state's file.
+//! Generations: versions of the file that holds a group's checkpoint.
 //!
 //! ```text
 //! CURRENT               one line: the name of the current generation's file, and the crc32c of that name
@@ -8,16 +8,17 @@
 //!
 //! A generation is built under its staging name, made durable, renamed, and only then named in `CURRENT`,
 //! which is itself replaced by a rename. Each step is followed by an fsync of the directory. A crash between
-//! any two steps leaves the old generation current and at most some files that the next open deletes.
+//! any two steps leaves the old generation current. It may also leave stray files, which the next
+//! `Store::open` deletes.
 //!
-//! The checksum prevents a flipped bit from naming another generation. A line without one, as an operator
-//! would write it, is accepted too.
+//! The checksum prevents a flipped bit from naming another generation. A line without a checksum, as an
+//! operator would write it, is accepted too.
 //!
 //! A damaged directory is [set aside](set_aside) as a whole, and a new one is created.
 //!
 //! A generation is deleted only after the current one has been opened and checked. A directory that was set
 //! aside is deleted only after a newer one has been set aside durably. An I/O error never counts as a missing
-//! or damaged file. Only the owner can read the files.
+//! or damaged file. Only the operating system user that owns the files can read them.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -53,8 +54,8 @@ fn parse(name: &str) -> Option<(u64, &str)> {
         .then_some((number, suffix))
 }
 
-/// Returns the current generation of the state's file, or `None` if the file `CURRENT`, which names that
-/// generation, does not exist.
+/// Returns the current generation (version) of the checkpoint file, or `None` if the file `CURRENT`, which
+/// names that generation, does not exist.
 ///
 /// # Errors
 /// Fails if `CURRENT` cannot be read or does not name a generation.
@@ -107,8 +108,9 @@ pub(crate) fn next(dir: &Path) -> Result<u64, StorageError> {
     Ok(greatest.max(current(dir)?.unwrap_or(0)) + 1)
 }
 
-/// Durably makes a complete generation of the state's file the current one. The previous generation's file
-/// stays until the next [`Store::open`](crate::Store::open), which the caller may run immediately.
+/// Durably makes a complete generation (version) of the checkpoint file the current one. The previous
+/// generation's file stays until the next [`Store::open`](crate::Store::open), which the caller may run
+/// immediately.
 ///
 /// # Errors
 /// Fails if there is no such generation, or on a disk error. The previous generation is then still current.
@@ -160,9 +162,9 @@ fn remove_if(dir: &Path, is_unwanted: impl Fn(u64, bool) -> bool) -> Result<(), 
     remove(&dir.join(format!("{CURRENT}.tmp")))
 }
 
-/// Moves a damaged directory to `<dir>.damaged-<n>`, so that it can be examined later. Returns the new path,
-/// or `None` if there was no directory. Only the newest such directory is kept: older ones are deleted once
-/// this move is durable.
+/// Moves a damaged checkpoint directory to `<dir>.damaged-<n>`, so that it can be examined later. Returns the
+/// new path, or `None` if there was no directory. Only the newest such directory is kept: older ones are
+/// deleted once this move is durable.
 ///
 /// The next [`Store::open`](crate::Store::open) then creates an empty state at index 0.
 ///

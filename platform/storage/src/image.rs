@@ -1,16 +1,16 @@
-//! The image of a state, which a snapshot transfers between members.
+//! The *image* of a state: the encoding in which members send each other a snapshot.
 //!
-//! A stream of blocks, each with a header of 16 bytes:
+//! An image is a stream of blocks (unrelated to the blocks of blobs), each with a header of 16 bytes:
 //!
 //! ```text
 //! offset  0     2        3     4     8         12
 //!         "Qi"  version  kind  len   sequence  crc32c of bytes 0..12 and the payload
 //! ```
 //!
-//! | kind | payload |
+//! | kind | payload, with sizes in bytes |
 //! |---|---|
 //! | 1 begin | the metadata |
-//! | 2 records | repeated: main (8), sub (8), length (4), body |
+//! | 2 records | repeated: main revision (8), sub-revision (8), length (4), body |
 //! | 3 leases | repeated: id (8), granted seconds (8) |
 //! | 4 end | the number of records (8) and of leases (8), crc32c of all blocks' checksums (4) |
 //!

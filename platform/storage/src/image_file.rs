@@ -1,4 +1,5 @@
-//! Reads images from files and writes them to files, a block at a time.
+//! Streams an image (a snapshot of a group's state) out of a checkpoint file, and writes a received image
+//! into a new checkpoint file. Both work on one piece of the image at a time.
 //!
 //! The only files that this module deletes are those that it has written and that were never installed.
 
@@ -51,11 +52,11 @@ impl ImageReader {
         &self.meta
     }
 
-    /// Returns the next part of the stream, or `None` after the last.
+    /// Returns the next part of the image's byte stream, or `None` after the last.
     ///
     /// # Errors
-    /// Fails if the file cannot be read, or if its content is damaged or incomplete. The image then lacks the
-    /// block that marks its end.
+    /// Fails if the file cannot be read, or if its content is damaged or incomplete. The stream then lacks
+    /// its end marker.
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, StorageError> {
         loop {
             match &mut self.stage {
@@ -160,8 +161,9 @@ pub struct ImageWriter {
 }
 
 impl ImageWriter {
-    /// Starts a new state file (a generation) beside the current one. Several writers may exist at once, but
-    /// calls of this function must not overlap, since each picks the next free generation number.
+    /// Starts a new generation (version) of the checkpoint file beside the current one. Several writers may
+    /// exist at once, but calls of this function must not overlap, since each picks the next free generation
+    /// number.
     ///
     /// # Errors
     /// Fails if the file cannot be created.
@@ -178,7 +180,7 @@ impl ImageWriter {
         self.meta.as_ref()
     }
 
-    /// Adds the next part of the stream, of any size.
+    /// Adds the next part of the image's byte stream. The part may have any size.
     ///
     /// # Errors
     /// Returns [`StorageError::Image`] if the stream is invalid, and another error if the disk fails. After

@@ -1,4 +1,5 @@
-//! The encoding of records, metadata and keys.
+//! The encoding of records, metadata and keys. A record's key is its revision, which has a `main` and a `sub`
+//! part. In the layouts below, `·` separates fields, and numbers in parentheses are sizes in bytes.
 //!
 //! ```text
 //! key       main (i64, sign bit flipped) · sub (likewise), as one big number: order is revision order
@@ -8,8 +9,8 @@
 //!           2 · key                                                                               a deletion
 //! ```
 //!
-//! Everything is little-endian. The checksum covers the revision, so that a record found under another
-//! revision is detected, too.
+//! Everything is little-endian. The checksum covers the revision, so it also detects a record that is stored
+//! under the wrong revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

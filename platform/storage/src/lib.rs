@@ -13,29 +13,32 @@
 //! ```
 //!
 //! [`Store`] collects changes in memory (*pending*). A checkpoint freezes them (*frozen*, immutable but still
-//! readable), writes them in one atomic transaction without the state machine's lock, and then replaces them
-//! by a new read handle. Reads never start a transaction and never wait for a commit.
+//! readable), and writes them to redb, an embedded database. That takes one atomic redb transaction, which
+//! runs without the state machine's lock. The frozen changes are then dropped, and reads find them through a
+//! new *read handle*, a read-only view of the database. Reads never start a transaction, and never wait for
+//! one to commit.
 //!
-//! The state is in one file, the current [generation](generation): `state-<n>.redb`, named in `CURRENT`.
+//! The state is in one file, `state-<n>.redb`, where n is the current [generation](generation). The file
+//! `CURRENT` holds its name.
 //! When another member sends a snapshot, an [`ImageWriter`] stores it as the next generation, which then
 //! becomes the current one.
 //!
 //! Invariants:
-//! 1. A reopened store has exactly the state as of one `begin_checkpoint`: records, leases and
-//!    [`Meta`](quorate_kv::Meta) together.
-//! 2. That state is at least as new as the last checkpoint committed with `durable`.
-//! 3. Every record and lease on disk has a checksum over its key and its content; one that does not match is
-//!    never returned. The metadata has a *tally* (counts, and a sum over all checksums), so missing records
-//!    and leases are detected when the store is opened or an image is read from it.
-//! 4. Only the current generation's file remains after an open.
+//! 1. A reopened `Store` has exactly the state that it had at some call of `begin_checkpoint`: records,
+//!    leases and [`Meta`](quorate_kv::Meta) together.
+//! 2. That state is at least as new as the last checkpoint that was written with `durable` set.
+//! 3. Every record and lease on disk has a checksum over its key and its content, and is never returned if
+//!    the checksum does not match. The metadata has a *tally* (counts, and a sum over all checksums), so
+//!    missing records and leases are detected when the `Store` is opened or an image is read from it.
+//! 4. Opening a `Store` removes the files of all generations but the current one.
 //!
-//! Damage is reported when a store is opened ([`StorageError::is_damage`]); the store can then be [set
+//! Damage is reported when a `Store` is opened ([`StorageError::is_damage`]); it can then be [set
 //! aside](set_aside) and its state fetched from another member. The host must also compare the applied index
-//! of an opened store with the beginning of its log, and treat the store as damaged if entries between the
+//! of an opened `Store` with the beginning of the log, and treat it as damaged if entries between the
 //! two are missing. That check is the last defence against two faults that leave a valid but outdated state.
-//! First, the file may have been replaced by an older copy of itself. Second, after a crash, the bit in
-//! redb's header that selects one of its last two commits may have flipped; it is the only bit without a
-//! checksum.
+//! First, the file may have been replaced by an older copy of itself. Second, one bit in redb's header
+//! selects which of the last two redb transactions is current. It is the only bit without a checksum, so
+//! after a crash it may have flipped unnoticed.
 #![forbid(unsafe_code)]
 
 mod checkpoint;

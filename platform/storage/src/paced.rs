@@ -1,11 +1,13 @@
-//! A file backend for redb that syncs its writes in small portions.
+//! A file backend that syncs its writes in small portions. It is used by redb, the embedded database that
+//! holds the checkpoints.
 //!
-//! A checkpoint writes many megabytes. If they are left to the fsync at its end, they fill the
-//! device's queue, and the log's fdatasync, for which clients wait, queues behind them. So the file is
-//! synced after each portion.
+//! A checkpoint writes many megabytes. If a single fsync at the end flushed them all, they would fill the
+//! device's queue. That would delay the log's fdatasync, for which clients are waiting. So the file is synced
+//! after each portion.
 //!
-//! Many syncs make a large checkpoint slow, though. If changes arrived faster than checkpoints write them,
-//! they would pile up in memory without bound. So the portions grow with the size of the checkpoint.
+//! Many syncs make a large checkpoint slow, though. If changes arrived faster than checkpoints could write
+//! them, the changes would pile up in memory without bound. So the portions grow with the size of the
+//! checkpoint.
 
 use std::fs::File;
 use std::io;

@@ -1,7 +1,7 @@
-//! The store that the state machine reads and writes.
+//! `Store`, the storage on disk that the state machine reads and writes.
 //!
-//! The state's file can exist in several versions, called generations. The store opens the current generation
-//! first, and only then deletes the others.
+//! The checkpoint file can exist in several versions, called generations. `Store` opens the current
+//! generation first, and only then deletes the others.
 
 use std::iter::Peekable;
 use std::path::Path;
@@ -66,8 +66,9 @@ impl View {
 }
 
 impl Store {
-    /// Opens the current generation (version) of the state's file in `dir`, or creates the first one. Deletes
-    /// the remains of an interrupted snapshot, so no [`ImageWriter`](crate::ImageWriter) may be active.
+    /// Opens the current generation (version) of the checkpoint file in `dir`, or creates the first
+    /// generation. Deletes the remains of a partly received snapshot, so no
+    /// [`ImageWriter`](crate::ImageWriter) may be active.
     ///
     /// # Errors
     /// Returns a [`StorageError`] if the file cannot be created or opened. Nothing has been deleted in that
@@ -84,8 +85,9 @@ impl Store {
         Ok(store)
     }
 
-    /// Makes an image the current generation (version) of the state's file, and opens it. Deletes older
-    /// generations. Newer ones are kept, because they may belong to another image that is still arriving.
+    /// Makes a received image the current generation (version) of the checkpoint file, and opens it. Deletes
+    /// older generations. Newer ones are kept, because they may belong to another image that is still
+    /// arriving.
     ///
     /// # Errors
     /// Returns a [`StorageError`] if any of these steps fails. After [`StorageError::Missing`], nothing has
@@ -167,8 +169,8 @@ impl Store {
         self.layers().map(|layer| layer.bytes).sum()
     }
 
-    /// Begins a checkpoint by freezing the changes made so far, so that they can be committed. They remain
-    /// readable; later changes are collected separately.
+    /// Begins a checkpoint by freezing the changes made so far, so that they can be written to the file. They
+    /// remain readable; later changes are collected separately.
     ///
     /// # Panics
     /// Panics if the previous checkpoint is not finished.
@@ -184,8 +186,9 @@ impl Store {
         Checkpoint { db: Arc::clone(&self.db), layer, tally: self.reading.tally }
     }
 
-    /// Finishes a committed checkpoint: its changes are read from the file from now on. Drop the returned
-    /// value only after the store's lock is released, because freeing its records can take long.
+    /// Finishes a checkpoint that has been written to the file: its changes are read from the file from now
+    /// on. Drop the returned value only after the store's lock is released, because freeing its records can
+    /// take long.
     ///
     /// # Panics
     /// Panics if `done` is not the checkpoint in progress.

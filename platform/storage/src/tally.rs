@@ -1,9 +1,10 @@
-//! The expected content of the file: counts and a sum over everything stored.
+//! Summarizes what the checkpoint file should contain: counts and a sum over everything stored.
 //!
 //! A checksum verifies an existing record, but cannot show that one is missing. So the metadata of a
 //! checkpoint has a [`Tally`], updated with every change: the number of records and leases, and an
 //! order-independent sum over all their checksums. Code that reads the whole content recomputes the tally and
-//! compares it: when a store is opened, and before the end of an image is sent.
+//! compares it with the stored tally. This happens when the file is opened, and before the last part of an
+//! image is sent.
 //!
 //! The sum is a wrapping sum of one 64-bit hash per stored value, so a value can be subtracted again. It
 //! detects accidents only: an adversary could construct content with the same sum.

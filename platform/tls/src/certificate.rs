@@ -1,7 +1,7 @@
 //! Reads the fields of certificates and revocation lists, for the checks that `rustls` does not make.
 //!
-//! The fields are read with `yasna`, which `rcgen` needs anyway; `x509-parser` would add 15 crates to the
-//! build.
+//! The fields are read with the ASN.1 parser `yasna`, which is already in the build as a dependency of
+//! `rcgen`. Using `x509-parser` would add 15 crates.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -156,7 +156,7 @@ pub(crate) fn is_valid_for(certificate: &CertificateDer<'_>, host: &str) -> bool
         .is_ok_and(|certificate| certificate.verify_is_valid_for_subject_name(&name).is_ok())
 }
 
-/// Checks that a peer's certificate is valid for the address that the peer dials from, as etcd does. The
+/// Checks that a peer's certificate is valid for the address from which the peer connects, as etcd does. The
 /// certificate must either list `address`, or list a host name that matches `address` in a forward or a
 /// reverse DNS lookup. A certificate without any names is accepted.
 ///

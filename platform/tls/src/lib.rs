@@ -2,17 +2,18 @@
 //!
 //! | module | what it is |
 //! |---|---|
-//! | [`settings`] | what a server or a client is given: files, allowed names, versions, cipher suites |
+//! | [`settings`] | the settings of a server or a client: files, allowed names, versions, cipher suites |
 //! | [`server`], [`client`] | `rustls` configurations made from the settings |
 //! | [`renewal`] | files are read again when they change |
 //! | [`verify`] | the requirements on the other side's certificate |
-//! | [`legacy`] | certificates of version 1, which `webpki` does not read |
+//! | [`legacy`] | X.509 certificates of version 1, which `webpki` does not read |
 //! | [`certificate`] | the fields of certificates and revocation lists |
 //! | [`issue`] | certificates that Quorate makes itself |
 //!
-//! The rules are etcd's (`client/pkg/transport`): only the serial numbers of a revocation list are used, and
-//! the list's signature is not checked. The allowed names are checked only on certificates that have been
-//! verified. A peer's certificate must be valid for the address that the peer connects from.
+//! Certificates are checked by etcd's rules (`client/pkg/transport`). Only the serial numbers of a revocation
+//! list are used, and the list's signature is not checked. A certificate's name is compared with the allowed
+//! names only if the certificate has been verified. A peer's certificate must be valid for the address that
+//! the peer connects from.
 //!
 //! Sessions are never resumed: a client whose certificate was revoked or has expired could otherwise
 //! reconnect without presenting it.

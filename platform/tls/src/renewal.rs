@@ -2,8 +2,8 @@
 //!
 //! The files are checked each time the value is needed, that is once for each handshake. So a renewed
 //! certificate is in force from the next connection on, however it was put there: written in place, renamed,
-//! or by changing a symbolic link. While new files cannot be used (a certificate without its key yet, for
-//! example), the old value stays in force.
+//! or by changing a symbolic link. The old value stays in force as long as the new files cannot be used, for
+//! example because a certificate has been replaced but its key has not.
 
 use std::fmt;
 use std::os::unix::fs::MetadataExt;

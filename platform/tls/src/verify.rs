@@ -2,9 +2,9 @@
 //! its name is allowed.
 //!
 //! A certificate that is itself in the file of trusted authorities (the CA file) is trusted directly, as in
-//! Go. This module checks that case itself. Such a certificate is usually self-signed with
-//! `openssl req -x509`, which marks it as an authority, and `webpki` refuses an authority's certificate as
-//! that of a server or client.
+//! Go. This module checks that case itself. Such a certificate is usually self-signed with `openssl req
+//! -x509`, which marks it as an authority, and the library `webpki` does not let a server or client present
+//! an authority's certificate as its own.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! In-memory handshakes between a server and a client: which clients are accepted, and that changed files
-//! take effect at once.
+//! Tests TLS handshakes between a server and a client, in memory. It checks which clients are accepted, and
+//! that changed certificate files take effect at once.
 
 use std::path::Path;
 

@@ -7,14 +7,14 @@
 //! | time | is | so a minority of wrong clocks |
 //! |---|---|---|
 //! | the current time, for expiry | the latest time that a majority has reached | cannot make it too high |
-//! | the timestamp of a write | the earliest time that a majority has not passed | cannot make it too low |
+//! | the timestamp of a write | the earliest time that a majority has not yet passed | cannot make it too low |
 //!
-//! Both are the median if the voters are odd in number and all answer. If two clocks differ and no
-//! third decides, writes get the later time and expiry the earlier, so objects expire late. A lone
-//! member has only its own clock.
+//! Both are the median if the voters are odd in number and all answer. If two clocks differ and there is no
+//! third clock to break the tie, writes get the later time and expiry the earlier, so objects expire late. A
+//! lone member has only its own clock.
 //!
-//! Each voter's clock is stored as a *base*: the time that it showed when this member's monotonic clock was
-//! 0. The base plus the monotonic time is that voter's current time. So a timestamp can be computed without
+//! Each voter's clock is stored as a *base*: the voter's time when this member's monotonic clock was zero.
+//! The base plus the monotonic time is that voter's current time. So a timestamp can be computed without
 //! asking the voters, and a jump of this member's wall clock does not affect the other voters' bases.
 
 use alloc::collections::{BTreeMap, BTreeSet};

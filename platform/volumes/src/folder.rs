@@ -1,16 +1,16 @@
 //! Decides whether a folder of blocks is a member's own.
 //!
-//! A member removes the blocks that no owner in its object store lists, so it must never mistake another
-//! store's folder for its own. The cluster id cannot tell two stores apart: it is derived from the
-//! command-line flags, so a cluster that is restored or founded anew with the same flags has the same cluster
-//! id, and the same group ids.
+//! A member removes a block if no owner lists it. So a member must never mistake a folder of another object
+//! store for its own. The cluster id cannot tell two stores apart: it is derived from the command-line flags,
+//! so a cluster that is restored or founded anew with the same flags has the same cluster id, and the same
+//! group ids.
 //!
-//! So the folder has a [`Label`], and the data directory keeps a copy.
+//! So the folder has a [`Label`], and the member's data directory keeps a copy of the label.
 //!
 //! | field | what it detects |
 //! |---|---|
 //! | `folder` | a missing or exchanged folder. This needs no other member, and works at every cluster level |
-//! | `generation` | an older copy of the data directory, which would take newer blocks for garbage |
+//! | `generation` | a data directory that was rolled back to an older state, so that newer blocks would look like garbage |
 //! | `store`, `member` | a folder of a former member of this store. Used only if the label has no copy |
 //!
 //! On each update the copy is written first, so the label's generation never exceeds the copy's. The one

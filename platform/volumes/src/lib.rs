@@ -6,23 +6,23 @@
 //! | block | a section of a blob: the unit that is sent, stored and repaired |
 //! | volume | an entry of the directory that says which members keep a blob's blocks. It is placed and moved like a group |
 //! | owner | a consensus group that lists the blobs which it needs: see [`Owner`] |
-//! | epoch | a counter that an owner raises at intervals, so that no clock decides what is garbage |
+//! | epoch | a counter that an owner raises at intervals. An upload's age is counted in epochs, so that no clock decides what is garbage |
 //!
-//! An upload that began two or more epochs ago is *fenced*: it can no longer commit, unless the owner already
-//! lists its blob because the upload has reserved it.
+//! An upload that began two or more epochs ago is *fenced*: it can no longer commit. The exception is an
+//! upload that has *reserved* its blob, which makes the owner list the blob in advance.
 //!
-//! [`Volumes`] is written as futures which reach clock, disk and network only through a [`Host`]: the server
-//! polls them with threads, the simulator in an order that its seed decides.
+//! [`Volumes`] is written as futures that reach the clock, disk and network only through a [`Host`]. The
+//! server polls these futures on threads. The simulator polls them in an order that its seed decides.
 //!
 //! Invariants:
 //! 1. A blob is committed only after each of its blocks is on the disks of a majority of its volume's
 //!    replicas.
 //! 2. If an owner does not list a blob two epochs after its upload began, it will never list it. Only the
 //!    blocks of such a blob are garbage.
-//! 3. A member removes a block that is not garbage only after all replicas of the block's volume have
-//!    confirmed that they have it.
+//! 3. If a block is not garbage, a member removes its copy only after all replicas of the block's volume have
+//!    confirmed that they have the block.
 //! 4. A reachable member is removed from the cluster only after a majority of the remaining replicas has
-//!    confirmed each of that member's blocks.
+//!    confirmed having each of that member's blocks.
 #![no_std]
 #![forbid(unsafe_code)]
 

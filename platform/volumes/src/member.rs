@@ -9,8 +9,8 @@
 //! | `heartbeat` | finds members that hang, and sends hints to members that have missed blocks |
 //! | `repair` | runs `fetch`, `garbage` and `moves` in rounds |
 //! | `fetch` | fetches the blocks that this member lacks |
-//! | `garbage` | removes blocks that no owner lists |
-//! | `moves` | hands over the blocks of volumes that have moved to other members, and ends moves |
+//! | `garbage` | removes blocks that no owner lists as in use |
+//! | `moves` | hands over the blocks of volumes that have moved to other members, and settles those moves |
 //! | `scrub` | reads all blocks to find damage |
 //! | `losses` | finds the blobs that no member can read whole |
 //! | `time` | reads the members' clocks, for the timestamps of writes and for expiry |

@@ -9,8 +9,8 @@ use crate::host::Task;
 /// A handle to a group that owns blobs.
 ///
 /// The group *lists* a blob as in use from the blob's commit until its deletion. If a blob is
-/// [fenced](BlobId::is_fenced) and not listed, the group refuses to commit or reserve it. The group raises
-/// its epoch once per [`sweep_ms`](crate::Options::sweep_ms).
+/// [fenced](BlobId::is_fenced) (its upload began too many epochs ago) and is not listed, the group refuses to
+/// commit or reserve it. The group raises its epoch once per [`sweep_ms`](crate::Options::sweep_ms).
 ///
 /// Every `Task` that a method returns is linearizable and ends in bounded time. It fails with
 /// [`Error::NoSuchOwner`] only if the group has been deleted.

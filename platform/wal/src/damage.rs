@@ -4,9 +4,10 @@ use std::fmt;
 
 /// A place in the log's files that cannot be read any more.
 ///
-/// Its content has been recovered as far as possible from later frames, or from the other superblock copy.
-/// Entries that are lost are listed by [`Wal::missing`](crate::Wal::missing). The damage stays in the file,
-/// and is found at every start, until its segment is no longer needed.
+/// Its content has been recovered as far as possible: from later frames or, if the place is in one of the two
+/// copies of the superblock, from the other copy. Entries that are lost are listed by
+/// [`Wal::missing`](crate::Wal::missing). The damage stays in the file, and is found at every start, until
+/// its segment is no longer needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     pub file: String,

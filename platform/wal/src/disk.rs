@@ -1,12 +1,12 @@
-//! The disk as the log needs it: a flat directory of files, synchronous, with explicit durability.
+//! The log's interface to the disk: a flat directory of files, with blocking operations and explicit syncs.
 //!
 //! The trait is as small as possible, because every operation is a place where a fault can be injected and an
-//! error branch must be tested. Two implementations: [`RealDisk`](crate::RealDisk) and
+//! error branch must be tested. There are two implementations: [`RealDisk`](crate::RealDisk) and
 //! [`MemoryDisk`](crate::MemoryDisk).
 //!
 //! Durability is that of POSIX: bytes are durable after [`DiskFile::sync`]; the *name* of a file (its
-//! creation, renaming or removal) is durable after [`Disk::sync_dir`]; before that, a crash may keep or undo
-//! each of them separately. A rename is atomic.
+//! creation, renaming or removal) is durable after [`Disk::sync_dir`]; until then, a crash may keep or undo
+//! each change separately. A rename is atomic.
 
 use bytes::Bytes;
 use std::io;

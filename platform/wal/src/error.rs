@@ -1,8 +1,8 @@
-//! The errors of the log. Each text tells the operator what to do.
+//! The errors of the log. Each error message tells the operator what to do.
 //!
-//! Errors are cheap to clone because a failed log returns the same error from every later call. None of them
-//! changes what was acknowledged. After [`WalError::Write`], [`WalError::Sync`] or [`WalError::NoSpace`] from
-//! a commit, the host must end the process.
+//! Errors are cheap to clone because a failed log returns the same error from every later call. No error
+//! affects writes that were already acknowledged. If `Wal::commit` fails with [`WalError::Write`],
+//! [`WalError::Sync`] or [`WalError::NoSpace`], the host must end the process.
 
 use std::io;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The state of one group's log, without its entries: enough to refuse a write that could not be read back,
-//! to free segments, and to tell what a lost frame can have changed.
+//! The state of one group's log, without its entries. This state is used to refuse a write that could not be
+//! read back, to free segments, and to tell what a lost frame can have changed.
 //!
 //! An *appended log* (Raft, Zab) has no holes, and is extended or truncated at its end. A *put log* (Paxos)
 //! is written slot by slot, and may have holes. A log without entries may take either [`Form`].
@@ -8,12 +8,12 @@
 //! 1. `base.index <= last`, and `held_before_damage` never decreases.
 //! 2. The entries have indexes from `base.index + 1` to `last`, without holes in an appended log. Each entry
 //!    is the last one written at its index.
-//! 3. `held` is a high-water mark. Only a truncation lowers it, and only if the log still reached `held`.
+//! 3. `held` is the log's high-water mark. Only truncating a log that still reaches `held` lowers it.
 //!
 //! Every frame carries a summary of these states. After a *gap* (lost frames), recovery must know which
 //! earlier entries a lost frame may have replaced. An appended log drops those entries; see
-//! [`GroupLog::surviving_before`]. A put log keeps them, because the acceptor did accept them. It records in
-//! `held_before_damage` that newer entries may be lost; see [`GroupLog::possible_loss`].
+//! [`GroupLog::surviving_before`]. A put log keeps them, because the acceptor did accept them. The put log
+//! records in `held_before_damage` that newer entries may be lost; see [`GroupLog::possible_loss`].
 
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::{Ballot, Entry, Index, LogId, WriteOp};

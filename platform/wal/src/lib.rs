@@ -12,15 +12,15 @@
 //!
 //! | name | content |
 //! |---|---|
-//! | `superblock-a`, `superblock-b` | the log's [`Identity`] and its newest segment; two copies |
+//! | `superblock-a`, `superblock-b` | the log's [`Identity`] and the number of its newest segment; two copies |
 //! | `wal-NNNNNNNNNNNNNNNN.log` | a segment, by its number in hexadecimal, from 1 without gaps |
 //! | `wal-next.tmp`, `superblock.tmp` | a file under construction; ignored after a crash and removed at open |
 //!
 //! A segment is allocated and zero-filled to its full length before its first use, so that an fdatasync
 //! writes data and no metadata. The segment's number is its *generation*: a segment whose entries have all
 //! been purged is renamed to the next number and reused with its old bytes. Every frame's checksum covers the
-//! segment's number and the frame's offset, so old bytes never pass for a frame of the new generation. For
-//! the same reason a misdirected write is noticed.
+//! segment's number and the frame's offset, so old bytes are never mistaken for a frame of the new
+//! generation. For the same reason a misdirected write is noticed.
 //!
 //! # A frame
 //!
@@ -42,8 +42,9 @@
 //!
 //! - *Start* is the first frame of every segment. Its payload is the segment's length in bytes (u64). It is
 //!   written together with a seal and synced before anything follows it.
-//! - *Operations* carry, until the payload ends: group (u32), count (u32), that many [`WriteOp`]s. A count of
-//!   0 announces that the group's next operations write its whole log again ([`Wal::rewrite`]).
+//! - *Operations* has a payload that repeats these fields: a group (u32), a count (u32), and that many
+//!   [`WriteOp`]s. A count of 0 announces that the group's next operations write its whole log again
+//!   ([`Wal::rewrite`]).
 //! - *Seal* has no payload. It carries the sequence number of the next frame, because that frame will
 //!   overwrite the seal.
 //!
@@ -56,27 +57,27 @@
 //! | 4 | the group's number |
 //! | 1 | the low two bits are the form of its log: 0 never written, 1 appended, 2 put. The flags 4, 8 and 16 say which of the last three fields are present |
 //! | 16 | promised [`Ballot`](quorate_protocol::Ballot) |
-//! | 24 | base [`LogId`](quorate_protocol::LogId): the entry before its first |
+//! | 24 | base [`LogId`](quorate_protocol::LogId): the entry just before the first entry of its log |
 //! | 8 | the greatest index of its entries |
 //! | 24 | in an appended log, the greatest entry by (round, index) that it ever held, except truncated ones. In a put log, the greatest ballot and, independently, the greatest index |
 //! | 8, 8, 8 | the last frame that replaced (or put) entries; the lowest index that was replaced in this segment; the first lost frame of the last gap, if a recovery truncated the log |
-//! | 16 | joined ballot, unless it is zero |
+//! | 16 | the joined ballot (Zab's `currentEpoch`), unless it is zero |
 //! | 24 | in a put log, the greatest ballot and index held when damage was last found, if any was |
-//! | 8 | the last frame that reset it, if any did |
+//! | 8 | the last frame that reset the group's log, if any did |
 //!
-//! The summary of a start frame covers all groups: promises and bases in earlier segments are not needed
-//! after it. Every other summary covers all groups too, as long as there are no more than 64. With more
-//! groups, a summary covers only those that the previous frame changed, and the sequence number at its
-//! beginning is that frame's. In a summary of all groups, that number is 0.
+//! The summary of a start frame covers all groups, so the promised ballots and bases in earlier segments are
+//! no longer needed. Every other summary covers all groups too, as long as there are no more than 64. With
+//! more groups, a summary covers only the groups that the previous frame changed, and begins with the
+//! sequence number of that previous frame. In a summary of all groups, that number is 0.
 //!
 //! # Several groups
 //!
-//! A segment can be reused once no group needs an entry in it. Segments are retired from the oldest on, so
-//! one idle group with a few entries in an old segment would prevent the reuse of all later segments too.
-//! [`Wal::groups_pinning`] lists such groups, and [`Wal::rewrite`] writes their logs again into the current
-//! segment. Promises and bases keep no segment in use, because every start frame repeats them. If the summary
-//! of a start frame is damaged, recovery needs the previous segment instead, so the two segments are retired
-//! together.
+//! A segment can be reused once no group needs an entry in it. Segments are retired (reused or deleted) from
+//! the oldest on, so one idle group with a few entries in an old segment would prevent the reuse of all later
+//! segments too. [`Wal::groups_pinning`] lists such groups, and [`Wal::rewrite`] writes their logs again into
+//! the current segment. Promises and bases keep no segment in use, because every start frame repeats them. If
+//! the summary of a start frame is damaged, recovery needs the previous segment instead, so the two segments
+//! are retired together.
 //!
 //! # Torn or damaged
 //!
@@ -88,8 +89,8 @@
 //! > Frame N+1 is written only after the fdatasync of frame N has returned.
 //!
 //! So if an invalid frame N is followed, anywhere, by a valid *header* of a later frame of the same
-//! generation, frame N had been durable and is damaged. Otherwise frame N is a torn tail. A header is
-//! sufficient proof: it fits into a sector, and its payload may itself be torn.
+//! generation, frame N had been durable and is damaged. Otherwise frame N is a torn tail. The header alone is
+//! sufficient proof, even if its payload is torn. It fits into one sector.
 //!
 //! No frame follows the last acknowledged frame of an idle log, so nothing would prove that it was durable.
 //! [`Wal::seal`] adds the proof: a frame without operations, which is written after the commit and is not
@@ -98,11 +99,11 @@
 //! - *A seal is lost or torn by a crash.* It has no sequence number of its own: the next frame takes its
 //!   place and number, so nothing depends on a seal having reached the disk.
 //! - *A crash while the next frame overwrites the seal.* Both headers go to the same sector, so one of them
-//!   survives, and either proves that the frame before was durable.
+//!   survives, and either header proves that the previous frame was durable.
 //! - *A process killed between write and fdatasync* leaves a frame that is complete in the page cache but not
-//!   on the disk. Recovery therefore syncs before anything acts on what it read. If the process ended because
-//!   the frame's fdatasync failed, the kernel considers its pages clean although they are not on the disk. So
-//!   recovery writes the last frame again, with the same bytes, before it syncs.
+//!   on the disk. Recovery therefore syncs the file before it returns any entries. If the process ended
+//!   because the frame's fdatasync failed, the kernel considers its pages clean although they are not on the
+//!   disk. So recovery writes the last frame again, with the same bytes, before it syncs.
 //! - *A torn frame is dropped, then another crash.* Recovery writes a seal over the torn frame's header and
 //!   syncs it before anything is appended, so that sectors of two unacknowledged frames never combine into a
 //!   valid one.
@@ -128,9 +129,9 @@
 //! segment: all are handled alike, as long as anything after them can be read. A sector that the device
 //! cannot read (EIO) counts as damage of the frames that touch it.
 //!
-//! A replica that appends ([`WriteOp::Append`]) always gets a *prefix* of the log it had. Entries from before
-//! the gap are kept if the summary shows that no lost frame can have replaced them. This estimate is
-//! conservative, so the replica may fetch entries that were in fact intact. Entries from after the gap are
+//! A replica that appends ([`WriteOp::Append`]) always recovers a *prefix* of the log that it had. Entries
+//! from before the gap are kept if the summary shows that no lost frame can have replaced them. This estimate
+//! is conservative, so the replica may fetch entries that were in fact intact. Entries from after the gap are
 //! useless without the entries before them, unless the caller of [`Wal::open_at`] has a state machine that
 //! has applied the lost entries already. The log then begins after the last applied entry.
 //!
@@ -160,10 +161,10 @@
 //! truncated: each slot contains what an acceptor has accepted there, and holes are normal. An entry that was
 //! read was really accepted, even if a later entry of the same slot is lost; at worst it is outdated. So
 //! after damage all readable entries are returned. [`Recovered::held`] is zero without damage; with damage,
-//! it has the greatest ballot and the greatest index that the lost frames can have put, which may belong to
-//! different entries. No entry with a greater index or a greater ballot is lost. Until every slot up to that
-//! index is chosen, or accepted again at that ballot or a later one, the replica must promise nothing. The
-//! promise, the joined ballot and the base are recovered exactly, as in an appended log.
+//! it has the greatest ballot and the greatest index that can have been in the lost frames. These two may
+//! belong to different entries. No entry with a greater index or a greater ballot is lost. Until every slot
+//! up to that index is chosen, or accepted again at that ballot or a later one, the replica must promise
+//! nothing. The promise, the joined ballot and the base are recovered exactly, as in an appended log.
 //!
 //! The ballot and the index in `held` come from the summary *after* the gap, so every start that reads around
 //! the same damage gets the same values, whatever has been put since. They are recorded with the rest of the
@@ -172,9 +173,9 @@
 //! reappear, and none of them exceeds these values. A lost frame does not affect a group if it cannot have
 //! put any of the group's entries, or if those entries are purged.
 //!
-//! Entries at or before the caller's `applied` ([`Wal::open_at`]) are dropped if a lost frame may have
-//! overwritten their slots. Another value may have been chosen there, and a replica never compares applied
-//! entries with the chosen values again, so an outdated entry would stay in the log.
+//! The caller of [`Wal::open_at`] says which entries it has applied. These entries are dropped if a lost
+//! frame may have overwritten their slots. Another value may have been chosen there, and a replica never
+//! compares applied entries with the chosen values again, so an outdated entry would stay in the log.
 //!
 //! A segment is reused once every entry put in it is purged, even entries whose slot has been put again
 //! since. A segment with a lost frame is reused once every slot that the frame can have put is purged.
@@ -194,10 +195,10 @@
 //! # Usage
 //!
 //! One thread holds the [`Wal`]: it appends the waiting operations, commits, releases the messages that
-//! waited for the commit, and seals after some idle milliseconds. After a change of segment
-//! ([`Wal::wants_next`]) it wakes another thread, whose [`Preparer`] gets the next segment's file ready. A
-//! simulator splits [`Wal::commit`] into [`Wal::write`] and [`Wal::sync`], so that the power can fail in
-//! between.
+//! waited for the commit, and writes a seal once it has been idle for some milliseconds. After a change of
+//! segment ([`Wal::wants_next`]) it wakes another thread, whose [`Preparer`] gets the next segment's file
+//! ready. A simulator splits [`Wal::commit`] into [`Wal::write`] and [`Wal::sync`], so that the power can
+//! fail in between.
 //!
 //! ```
 //! use quorate_wal::{Identity, MemoryDisk, Options, Wal, WriteOp};

@@ -1,17 +1,18 @@
 //! A disk in memory that simulates the faults of real disks, reproducibly.
 //!
 //! Used by this crate's tests and by the simulator. Handles are cheap to clone and share one disk; the
-//! simulator keeps one, so that it can cut the power ([`MemoryDisk::crash`]) while a member uses another.
-//! There is no randomness here: the caller passes `crash` a function that picks a number below a bound, and
-//! faults come from a hook that sees every operation and returns an [`Injection`]. The caller seeds both.
+//! simulator keeps one handle, so that it can cut the power ([`MemoryDisk::crash`]) while a member uses
+//! another handle. There is no randomness here: the caller passes `crash` a function that picks a number
+//! below a bound, and faults come from a hook that sees every operation and returns an [`Injection`]. The
+//! caller seeds both.
 //!
 //! The model of a crash:
 //! - Unsynced data survives or is lost *per sector of 512 bytes*: a sector keeps its content as of the last
 //!   sync, or as of any later write. A quarter of all crashes lose everything, a quarter keep everything.
 //! - A file whose length changed since the last sync has either the old or the new length.
 //! - Creations, renamings and removals since the last `sync_dir` are undone or kept one by one.
-//! - After a *failed* sync the sectors it should have written may be lost in a later crash even if a later
-//!   sync succeeds: the kernel has marked them clean.
+//! - If a sync *fails*, its sectors may be lost in a later crash, even if another sync succeeds in between. A
+//!   real kernel would have marked them clean.
 //! - Files that were open can no longer be used.
 //!
 //! A caller can also flip bits ([`MemoryDisk::flip`]) and make sectors unreadable ([`MemoryDisk::spoil`])

@@ -1,9 +1,9 @@
 //! Prepares the next segment in advance, and reuses or removes old ones.
 //!
-//! Creating a segment takes a fraction of a second, and a commit must not wait for it. So the host lets a
-//! background thread call [`Preparer::prepare_next`] after each change of segment. If it does not, or not in
-//! time, the commit that needs the segment creates it (but leaves surplus segments in place: only
-//! `prepare_next` enforces the number of spares).
+//! Creating a segment takes a fraction of a second, and a write to the log must not wait that long. So the
+//! host lets a background thread call [`Preparer::prepare_next`] after each change of segment. If that call
+//! is missing or late, `Wal::commit` creates the segment when it needs it. But `Wal::commit` leaves surplus
+//! segments in place: only `prepare_next` limits the number of spare segments.
 //!
 //! A segment whose entries have all been purged is *retired*: it stays on the disk as a spare. When a new
 //! segment is needed, the oldest spare is renamed, which saves zero-filling a new file. No more than

@@ -1,15 +1,17 @@
 //! Implements the `Disk` trait on a real file system.
 //!
 //! Opening a [`RealDisk`] takes an exclusive `flock` on the directory itself, so there is no lock file that
-//! could be left behind: the kernel releases it when the process ends in whatever way. The lock also excludes
-//! a second member in the same process.
+//! could be left behind. The kernel releases the lock when the process ends, however it ends. The lock also
+//! excludes a second member in the same process.
 //!
 //! Extending a file allocates its blocks and then writes zeros over them. Allocation alone would leave
-//! "unwritten" extents, whose conversion is metadata that each fdatasync would have to journal. The zeros are
-//! synced piece by piece, because one sync of a whole segment would delay commits on the same disk.
+//! extents that the file system marks as "unwritten". The first write to such an extent changes that mark, so
+//! each fdatasync would also have to journal metadata. The zeros are synced piece by piece, because one sync
+//! of a whole segment would delay commits on the same disk.
 //!
-//! Files and directories are created for their owner alone, whatever the umask. This module removes, replaces
-//! or punches holes in a file only on request: the caller must know that the data is no longer needed.
+//! Files and directories are created with permissions for their owner alone, whatever the umask. This module
+//! removes a file, replaces it or punches holes in it only when the caller asks: the caller must know that
+//! the data is no longer needed.
 
 use std::fs::{DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, IoSlice};

@@ -1,13 +1,15 @@
 //! Reads the log back: finds its end, distinguishes torn frames from damaged ones, and rebuilds every group.
 //!
 //! The crate's documentation gives the rule for this distinction, and its subtle cases. Nothing is written
-//! until everything has been read and checked ([`Walk`], [`Replay`](crate::replay::Replay)), so a refused log
-//! stays exactly as it was. Then [`make_durable`] syncs what was read, removes unused segments, and seals the
-//! end; the seal's summary records the recovered state of each group, if the segment has room for that.
+//! until everything has been read and checked ([`Walk`], [`Replay`](crate::replay::Replay)), so the log is
+//! unchanged if recovery rejects it. Then [`make_durable`] syncs what was read, removes unused segments, and
+//! writes a seal at the end. If the segment has enough room, the seal includes a summary of each group's
+//! recovered state.
 //!
 //! Recovery overwrites the tail of the log only after it has read the tail and found it torn. It removes only
-//! segments that are newer than the one named in the superblock. Entries that cannot be read are given up
-//! only if other members can send them: see [`RecoveredLog::refuse_losses`].
+//! segments that are newer than the one named in the superblock (the file that records the log's newest
+//! segment). Recovery goes on without unreadable entries only if other members can send them again: see
+//! [`RecoveredLog::refuse_losses`].
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,11 +1,11 @@
 //! Rebuilds a group's log from its frames, some of which may be lost.
 //!
-//! Entries are ordered by index, and may have gaps. A gap arises where a frame was lost, or where old
-//! segments were removed because a later purge made their entries unnecessary. Gaps are accepted while
-//! reading, and evaluated by [`Replay::finish`]. For an *appended log* ([`Form::Appended`]), `finish` returns
-//! the entries up to the first hole, and reports the rest as missing. For a *put log* ([`Form::Put`]), which
-//! is written slot by slot, it returns all entries that were read, and reports the slots that may have had
-//! newer entries.
+//! The entries are ordered by index, and some indexes may be missing. A gap arises where a frame was lost, or
+//! where old segments were removed because a later purge made their entries unnecessary. Gaps are accepted
+//! while reading, and evaluated by [`Replay::finish`]. For an *appended log* ([`Form::Appended`]), as Raft
+//! and Zab write it, `finish` returns the entries up to the first gap, and reports the rest as missing. For a
+//! *put log* ([`Form::Put`]), which Paxos writes slot by slot, `finish` returns all entries that were read.
+//! It also reports the slots to which a lost frame may have written newer entries.
 
 use std::collections::BTreeMap;
 use std::fmt;

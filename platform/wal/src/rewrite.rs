@@ -17,7 +17,8 @@ impl<D: Disk> Wal<D> {
     /// how far the log had reached before.
     ///
     /// This is for a replica that has lost its state machine after the start of its log was purged. The
-    /// remaining entries cannot rebuild the state, and the log would refuse the earlier entries from peers.
+    /// remaining entries cannot rebuild the state. Peers could send the earlier entries, but the log would
+    /// refuse them unless it is emptied first.
     pub fn start_over(&mut self, group: GroupId) -> Result<Recovered, WalError> {
         self.append(group, &[WriteOp::Reset { id: LogId::default() }])?;
         self.commit()?;
@@ -33,12 +34,12 @@ impl<D: Disk> Wal<D> {
         self.segments.iter().take(old).flat_map(|segment| segment.needed_by(&self.durable)).collect()
     }
 
-    /// Writes a group's whole log again, durably, so that it needs no older segment. `entries` are all
-    /// entries of the group that have not been purged. This is for a group that is idle, or cannot commit,
-    /// while others keep writing: otherwise every segment since its last purge would have to stay. Commits
-    /// buffered operations first.
+    /// Writes a group's whole log again, durably, so that the group needs no older segment. `entries` are all
+    /// entries of the group that have not been purged. This is meant for a group that is idle or has no
+    /// quorum while other groups keep writing. Without a rewrite, every segment since that group's last purge
+    /// would have to stay. Buffered operations are made durable first.
     ///
-    /// After [`WalError::Refused`] the log is unchanged.
+    /// If the call returns [`WalError::Refused`], the log is unchanged.
     pub fn rewrite(&mut self, group: GroupId, entries: Vec<Entry>) -> Result<(), WalError> {
         // Commit buffered operations in a frame of their own. They may include a truncation. To replay it,
         // recovery would need entries from the older segments, which the rewrite frees.

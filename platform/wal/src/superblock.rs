@@ -1,11 +1,11 @@
-//! The superblock, which stores the log's identity, level and newest segment. It has two copies, which are
-//! overwritten alternately.
+//! The superblock, which stores the log's identity, its level, and the number of its newest segment. It has
+//! two copies, which are overwritten alternately.
 //!
 //! A copy is one sector, so after a crash it has either its old or its new content. If a copy is lost
 //! nevertheless, the other copy names the newest segment or the one before it. A copy is first created under
-//! a temporary name and renamed once durable, so an unreadable copy is always damage. Both are unreadable
-//! only after two faults, and then the log is not opened. A copy is overwritten only while the other one is
-//! valid.
+//! a temporary name and renamed once durable, so an unreadable copy always means damage, never an interrupted
+//! creation. Both are unreadable only after two faults, and then the log is not opened. A copy is overwritten
+//! only while the other one is valid.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -14,7 +14,7 @@
 //! | 12..16 | CRC-32C of the other 508 bytes |
 //! | 16..24 | counter: the higher one is the newer copy; odd in `superblock-a`, even in `superblock-b` |
 //! | 24..32, 32..40 | cluster, node |
-//! | 40..48 | the newest segment begun, 0 while the log is being made |
+//! | 40..48 | the newest segment begun, or 0 while the log is being created |
 //! | 48, 49..113 | length and bytes of the protocol's name |
 
 use bytes::Bytes;

@@ -126,7 +126,7 @@ impl<D: Disk> Wal<D> {
     ///
     /// Damaged frames are skipped if possible (see [`damage`](Self::damage) and [`missing`](Self::missing));
     /// otherwise opening fails. `applied` gives the durable position of each group's state machine.
-    /// Unreadable entries up to that position do not count as missing: the group's log then begins after it.
+    /// Unreadable entries up to that position do not count as missing: the log then resumes after them.
     ///
     /// [`Recovered::applied`] and [`Recovered::membership`] are left at their defaults. All of the returned
     /// state is durable.

@@ -3,9 +3,9 @@
 //! 1. [`Walk::read_next`] reads the frame at the *tip*, the position reached so far. It applies the frame's
 //!    *summary* (the state of the groups before the frame) and the frame's operations.
 //! 2. If that fails, [`Walk::resume`] looks for the place where the log continues: the start frame of the
-//!    next segment, or the first readable summary of a later frame. The latter means that durable frames are
-//!    lost, since each frame is written only after the previous one was durable. The summary supplies the
-//!    groups' state after the lost frames.
+//!    next segment, or the first readable summary of a later frame. If the log continues at such a summary,
+//!    durable frames have been lost, since each frame is written only after the previous one was durable. The
+//!    summary supplies the groups' state after the lost frames.
 //! 3. If there is no such place, [`Walk::check_end`] decides whether this is the end of the log or whether
 //!    more frames had been durable. In the second case, the lost content is unknown, so the log is refused.
 //!

@@ -11,8 +11,9 @@
 //! 2^16, and a damaged consensus message can cause data loss. The header's layout never changes, so every
 //! release can read the first frame, whose [`Hello`](crate::Hello) says which levels the sender supports.
 //!
-//! Encoding returns segments for a vectored write without copying large values; decoding returns slices of
-//! the read buffer. A slice keeps its whole read buffer alive, so copy small parts that are stored for long.
+//! Encoding returns buffers for a vectored write without copying large values; decoding returns slices of the
+//! read buffer. A slice keeps its whole read buffer alive, so a caller should copy a small slice if it keeps
+//! that slice for a long time.
 //!
 //! After an error the stream is unusable; the decoder repeats the error, and the host closes the connection.
 

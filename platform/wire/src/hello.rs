@@ -1,9 +1,9 @@
 //! The handshake: identifies the members, the cluster and the protocol.
 //!
 //! Both ends send a [`Hello`] first and check the other's with [`Hello::check`] before they process anything
-//! else. This prevents a member with a wrong address or an old disk from voting in another cluster. The
-//! incarnation increases with every start of a member, which distinguishes a restarted peer from a second
-//! connection of the same one.
+//! else. This prevents a member with a wrong address or an old disk from voting in another cluster. A hello
+//! also carries the sender's *incarnation*, a number that increases with every start of the member. It shows
+//! whether a peer has restarted, or has merely opened a second connection.
 //!
 //! A process that joins a cluster knows neither its own id nor the cluster's. As a *stranger*, it sends a
 //! hello in which all ids are 0 ([`Hello::stranger`]) and gets a hello addressed to id 0. It is not a peer,
@@ -14,8 +14,8 @@
 //! The fields after them never move, and new fields are appended, where earlier releases ignore them. So any
 //! two releases can decode each other's hello, and report why a connection is refused.
 //!
-//! Releases of level 3 begin their hello with the number 3 instead of the two levels, append nothing, and
-//! refuse every other hello. Members send this old format as long as the cluster is at level 3.
+//! Releases of level 3 begin their hello with the number 3 instead of the two levels, append no fields, and
+//! refuse a hello in any other format. Members send this old format as long as the cluster is at level 3.
 
 use bytes::Bytes;
 use quorate_protocol::codec::{Decode, Malformed, Reader, Writer};

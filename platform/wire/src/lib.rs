@@ -1,13 +1,13 @@
 //! The protocol between members.
 //!
 //! A peer connection is a stream of [frames](frame), each with its own checksums and one [`Packet`]. The
-//! first packet in each direction is a [`Hello`], so that a peer of another cluster, with another consensus
-//! protocol or with the wrong id is refused before anything else is processed. Then follow messages of
-//! consensus cores, snapshot chunks, [questions between members](peer_request) and pings, in any order.
+//! first packet in each direction is a [`Hello`], so that a peer is refused at once if it belongs to another
+//! cluster, uses another consensus protocol, or has the wrong id. Then follow messages of consensus cores,
+//! snapshot chunks, [questions between members](peer_request) and pings, in any order.
 //!
-//! All encodings are fixed and little-endian, and use `quorate-protocol`'s codec. Decoding never panics,
-//! overflows the stack or allocates more than in proportion to its input; decoded values share the input
-//! buffer.
+//! All encodings are fixed and little-endian, and use `quorate-protocol`'s codec. Decoding never panics or
+//! overflows the stack, and it allocates memory only in proportion to its input. Decoded values share the
+//! input buffer.
 #![forbid(unsafe_code)]
 
 pub mod frame;

@@ -6,7 +6,7 @@
 //! | `SnapshotChunk` | leader → follower | a part of a snapshot; chunks of a stream go in order |
 //! | `Request`, `Response` | member ↔ member | see [`peer_request`](crate::peer_request); a token pairs them |
 //! | `Ping`, `Pong` | member ↔ member | round-trip time and liveness of the connection |
-//! | `Tunnel` | member → member | the last packet: the receiver answers with one byte, and then both speak HTTP/2 |
+//! | `Tunnel` | member → member | the last packet on its connection: the receiver answers with one byte, and then both sides switch to HTTP/2 |
 //! | `FileTunnel` | member → member | the same, but `Request` and `Response` frames of the object store follow |
 //!
 //! The body of a `Message` or a `Request` is the rest of the payload. The host passes the body on to its

@@ -2,8 +2,8 @@
 //!
 //! Only the leader renews leases, in memory, as in etcd: a follower forwards a client's request and returns
 //! the answer. Likewise, only the leader knows whether a learner has caught up. A process that joins knows
-//! neither its own id nor the cluster's; it asks as a [stranger](crate::Hello::stranger), with the questions
-//! that [`PeerRequest::is_for_strangers`] allows.
+//! neither its own id nor the cluster's; it connects as a [stranger](crate::Hello::stranger), and may ask
+//! only the questions that [`PeerRequest::is_for_strangers`] allows.
 //!
 //! A question may be lost if its connection breaks; asking again is harmless. Questions and answers are
 //! encoded as a tag byte followed by the fields.

@@ -5,10 +5,12 @@
 //! Two rules are checked against the store's full event history:
 //!
 //! 1. Each acknowledged put (or successful compare-and-swap) has exactly one event with its key, revision and
-//!    value; each acknowledged delete that deleted has exactly one delete event with its key and revision.
-//! 2. A value appears in no more events of its key than there were operations that may have written it. Hosts
-//!    should give every put a distinct value. Then this rule means that a write is applied at most once, even
-//!    if it is retried through a new leader, and that a failed write has no effect.
+//!    value; each acknowledged delete that removed a key has exactly one delete event with its key and
+//!    revision.
+//! 2. For each key and value, the number of events is at most the number of operations that may have written
+//!    that value. The workload should give every put a distinct value. Then this rule means that a write is
+//!    applied at most once, even if it is retried through a new leader, and that a failed write has no
+//!    effect.
 
 use crate::Violation;
 use crate::events::{Change, Event};

@@ -1,16 +1,18 @@
-//! Property **ChordRing**: every member has a live successor, and there are at least r + 1 principals, where
-//! r is the length of a successor list and a principal is a member that no such list skips. It follows that
-//! the successors form exactly one ring, ordered by position, and that following the successors from any
-//! member leads into that ring.
+//! Property **ChordRing**: every member has a live successor, and there are at least r + 1 *principals*. Here
+//! r is the length of a successor list, and a principal is a member that is not skipped by any successor
+//! list. It follows that the successors form exactly one ring, ordered by position, and that following the
+//! successors from any member leads into that ring.
 //!
 //! Source: Zave, "Reasoning about Identifier Spaces: How to Make Chord Correct" (IEEE Transactions on
-//! Software Engineering 2017). The invariant is that of her theorem. Its consequences are checked separately,
-//! so that a mistake in either check is noticed. The theorem has two assumptions: no live node is considered
-//! dead, and a node leaves or fails only if the invariant holds without it. See [`may_go`].
+//! Software Engineering 2017). The property is the invariant of her theorem. The invariant and its
+//! consequences are checked separately, so that a mistake in either check is noticed. The theorem has two
+//! assumptions: no live node is considered dead, and a node leaves or fails only if the invariant holds
+//! without that node. See [`may_go`].
 //!
-//! Positions are numbers on a circle. A node changes its pointers when the answer to its query arrives, and
-//! does not show its pointers to other nodes while it waits. So if an answer is in flight, the `Node` that
-//! the caller passes for its receiver must already have the state that the answer will produce.
+//! Positions are numbers on a circle. A node changes its pointers (predecessor and successors) when the
+//! answer to its query arrives, and hides them from other nodes while it waits. In effect, the change happens
+//! when the answer is sent. So if an answer is in flight, the caller must describe the receiving `Node` as if
+//! the answer had already arrived.
 
 use crate::Violation;
 use alloc::collections::BTreeMap;

@@ -2,11 +2,11 @@
 //! node for ever.
 //!
 //! Source: Raft, fig. 3, State Machine Safety (TLA+ `StateMachineSafety`; Paxos: at most one value is chosen
-//! per slot). The checker keeps one global log of committed entries. Every commit of every node is fed in,
+//! per slot). The checker keeps one global log of committed entries. It is given every commit of every node,
 //! including those repeated after a restart.
 //!
-//! Caveat: Multi-Paxos rewrites an entry's ballot in place when a later leader proposes the same value again,
-//! so there only the contents must agree: use [`Committed::ignoring_ballots`].
+//! Caveat: Multi-Paxos rewrites an entry's ballot in place when a later leader proposes the same value again.
+//! So for Multi-Paxos only the entries' contents must agree: use [`Committed::ignoring_ballots`].
 
 use crate::Violation;
 use alloc::collections::BTreeMap;

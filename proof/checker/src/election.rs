@@ -1,8 +1,9 @@
 //! Property **ElectionSafety**: at most one leader per round.
 //!
 //! Source: Raft, fig. 3, "at most one leader can be elected in a given term" (TLA+ `ElectionSafety`); Zab, at
-//! most one established leader per epoch. A Paxos ballot includes its node, so several nodes may lead the
-//! same round, and the property is about the whole ballot.
+//! most one established leader per epoch. A Paxos ballot consists of a round number and a node id, so several
+//! nodes may lead ballots with the same round number. For Paxos, the property therefore is: at most one
+//! leader per ballot.
 //!
 //! The check allows a node to be reported as the leader of the same round again, even after a restart. A
 //! leader must not resume a term after a restart, but that rule is asserted in the core, not here.

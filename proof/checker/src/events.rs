@@ -1,15 +1,15 @@
-//! The store's event history, and a check that it is well-formed.
+//! The history of all events (puts and deletes) in a key-value store, and a check that it is well-formed.
 //!
 //! Property **EventHistory** (etcd's data model). The empty store is at revision 1. Each write transaction
 //! with a change takes the next revision, so the revisions in the full history are 2, 3, 4, … without a gap,
-//! and several events share one only as parts of one transaction. A key's first put has `version` 1 and
-//! `create_revision` equal to its own revision; each further put adds 1 to `version` and keeps
-//! `create_revision`; a delete requires that the key exists, and ends its *generation* (its lifetime from
-//! creation to deletion).
+//! and several events share a revision only if they belong to one transaction. A key's first put has
+//! `version` 1 and `create_revision` equal to its own revision; each further put adds 1 to `version` and
+//! keeps `create_revision`; a delete requires that the key exists, and ends its *generation* (its lifetime
+//! from creation to deletion).
 //!
-//! The history is the reference for [`crate::acknowledged`], [`crate::replay`] and [`crate::watch`]. Read it
-//! from the store's multi-version records (all revisions, before any compaction), not from a watch, which is
-//! itself under test.
+//! The history is the ground truth for the checks in [`crate::acknowledged`], [`crate::replay`] and
+//! [`crate::watch`]. Callers should read it from the store's multi-version records (all revisions, before any
+//! compaction), not from a watch, which is itself under test.
 
 use crate::Violation;
 use crate::history::{Record, Short};

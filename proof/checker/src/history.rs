@@ -5,20 +5,21 @@
 //!
 //! - [`Completion::Ok`]: the response arrived; the operation took effect once, at one instant between the two
 //!   times.
-//! - [`Completion::Failed`]: the store refused the request and guarantees that nothing happened. It
-//!   constrains nothing, except that its effect must never be seen.
+//! - [`Completion::Failed`]: the store refused the request and guarantees that nothing happened. The checks
+//!   require only that the operation's effect is never seen.
 //! - [`Completion::Ambiguous`]: a timeout, a lost connection, or an error without any guarantee. The
 //!   operation may take effect at any time after its invocation, even after the client's later operations, or
 //!   never.
 //!
 //! If unsure, record `Ambiguous`: the checks remain sound, only weaker.
 //!
-//! Times have any monotonic unit. Operation `a` precedes `b` if `a.answered < b.invoked`; equal times count
-//! as concurrent, so a host whose clock does not advance during a step should use a counter instead.
-//! [`Recorder`] does that.
+//! Times may be in any unit, but must come from a monotonic clock. Operation `a` precedes `b` if `a.answered
+//! < b.invoked`. Equal times count as concurrent. So if a host's clock stands still during a step, the host
+//! should use a counter instead, as [`Recorder`] does.
 //!
-//! Record only linearizable reads. A serializable read may be stale: check it with [`crate::replay`]. Leave
-//! keys with a lease out of the linearizability check, since their deletion is not a client's operation.
+//! Record only linearizable reads. A serializable read may be stale: check it with [`crate::replay`]. If a
+//! key has a lease, leave it out of the linearizability check, since the lease's expiry deletes the key
+//! without a client's operation.
 
 use alloc::vec::Vec;
 use bytes::Bytes;

@@ -1,9 +1,9 @@
-//! Property **Integrity**: every committed entry was proposed by a leader, under the same ballot with which
-//! it is committed.
+//! Property **Integrity**: every committed entry was proposed by a leader, and is committed with the ballot
+//! under which that leader proposed it.
 //!
 //! Source: Junqueira and others, "Zab" (DSN 2011), §III: "if some process delivers (v, z), then some process
-//! has broadcast (v, z)". It holds for Raft as well. It is not checked for Paxos, where a later leader
-//! proposes an old value again under its own ballot.
+//! has broadcast (v, z)". The property holds for Raft as well. It is not checked for Paxos, where a later
+//! leader proposes an old value again under its own ballot.
 //!
 //! The checker is given every commit (Zab's *delivery*), and the entries that each leader writes under its
 //! own ballot (Zab's *broadcasts*).

@@ -3,18 +3,18 @@
 //! Source: Raft, fig. 3, "if a log entry is committed in a given term, then that entry will be present in the
 //! logs of the leaders for all higher-numbered terms" (TLA+ `LeaderCompleteness`).
 //!
-//! Fed with commits and with each new leader's log at the time of its election. A commit may be reported
-//! late: a deposed leader can learn of it, from earlier acknowledgements, after its successor was elected.
-//! The entry must be in the successor's log, too. So the logs of the latest [`LEADERS_KEPT`] leaders are kept
-//! and checked again at every commit.
+//! The checker is given every commit, and each new leader's log as it was at the time of its election. A
+//! commit may be reported late: a deposed leader can learn of it, from earlier acknowledgements, after its
+//! successor was elected. The committed entry must be in the successor's log, too. So the logs of the latest
+//! [`LEADERS_KEPT`] leaders are kept and checked again at every commit.
 //!
 //! The property also holds for Zab (PrimaryIntegrity: a primary has delivered what earlier epochs delivered
 //! before it broadcasts) and for Multi-Paxos, where a leader with a quorum of promises has every chosen value
 //! (Lamport 2001, §3). In Multi-Paxos a later leader proposes the value again under its own ballot, so only
 //! contents must agree: use [`LeaderCompleteness::ignoring_ballots`].
 //!
-//! Caveat: for a commit, pass the round that the committing node was in when it learned of the commit. That
-//! is at or after the round in which the entry was committed, which makes the check weaker, but never wrong.
+//! Caveat: for a commit, pass the round that the committing node was in when it learned of the commit. The
+//! entry may have been committed in an earlier round than that. This makes the check weaker, but never wrong.
 
 use crate::Violation;
 use crate::log::{Ballot, Entry, Log};

@@ -1,4 +1,4 @@
-//! Safety properties checked from histories, one per file.
+//! Checks safety properties against recorded histories. Each property has a file of its own.
 //!
 //! A checker is an oracle outside the system: it takes the observations of clients and the actions of
 //! replicas, and decides whether a guarantee was violated. It shares no types with the cores or the state
@@ -34,8 +34,8 @@
 //! | ChordRing | [`chord_ring`] | nodes of a ring | Zave 2017 |
 //!
 //! Zab's other properties have other names here: PrefixConsistency is LogMatching; PrimaryIntegrity is
-//! LeaderCompleteness; Agreement and Total Order are CommittedStable together with the order in which a
-//! replica applies committed entries, which the simulator checks as AppliedInOrder.
+//! LeaderCompleteness; Agreement and Total Order are CommittedStable together with AppliedInOrder. The
+//! simulator checks AppliedInOrder, which says that a replica applies committed entries in order.
 //!
 //! Every check returns `Result<(), Violation>`. Checks of a running cluster are structs that are fed with
 //! events as they occur; the others are functions over a complete recording.

@@ -3,8 +3,8 @@
 //!
 //! Source: Junqueira and others, "Zab" (DSN 2011), §III: "if a primary broadcasts (v, z) before it broadcasts
 //! (v', z'), then a process that delivers (v', z') must also deliver (v, z) before (v', z')". Raft has this
-//! property, too. Multi-Paxos does not: of two values in flight, a later leader may find only the second (§II
-//! of that paper). This is the main difference between Zab and Paxos.
+//! property, too. Multi-Paxos does not: if a leader fails with two proposals in flight, a later leader may
+//! find only the second (§II of that paper). This is the main difference between Zab and Paxos.
 //!
 //! The checker must be given every commit, and the entries that each leader writes under its own ballot, in
 //! the order of writing.

@@ -1,13 +1,13 @@
 //! Property **LogMatching**: two logs that agree on one entry's id agree on everything before it.
 //!
 //! Source: Raft, fig. 3, "if two logs contain an entry with the same index and term, then the logs are
-//! identical in all entries up through the given index" (TLA+ `LogMatching`). Zab has it as
+//! identical in all entries up through the given index" (TLA+ `LogMatching`). In Zab the property is called
 //! PrefixConsistency. It does not hold for Multi-Paxos, whose logs are sparse and whose ballots are rewritten
 //! in place.
 //!
-//! Checked for each pair of logs, over the indices at which both hold entries. Entries that a snapshot has
-//! replaced are checked by [`crate::committed`]. Uncommitted entries are included: the property holds for
-//! them too.
+//! The property is checked for each pair of logs, over the indices at which both hold entries. This includes
+//! uncommitted entries, since it holds for them too. Entries that a snapshot has replaced are checked by
+//! [`crate::committed`].
 
 use crate::Violation;
 use crate::log::{Entry, Log};

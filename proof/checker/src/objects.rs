@@ -2,14 +2,15 @@
 //! at a time, each at an instant between its invocation and its response.
 //!
 //! Source: Herlihy & Wing 1990; the search is that of Wing & Gong 1993, with Lowe's memoisation. Renames and
-//! listings concern several keys at once, so the bucket is one object and cannot be checked key by key as in
-//! [`crate::linearizable`].
+//! listings concern several keys at once, so the bucket is checked as a whole. It cannot be checked key by
+//! key as in [`crate::linearizable`].
 //!
 //! # Caveats
 //!
-//! The bucket is empty at first. There are no ambiguous operations: the host must find out whether an
-//! unanswered change was made. If so, it records the change with a time by which it had been made; otherwise
-//! it leaves the change out. The search is exponential in the number of changes that overlap.
+//! The bucket must be empty at first. Every operation must have a known outcome, so the host must find out
+//! whether an unanswered change took effect. If it did, the host records the change, with a response time by
+//! which the change had certainly taken effect. Otherwise the host leaves the change out. The search is
+//! exponential in the number of changes that overlap.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;

@@ -1,4 +1,5 @@
-//! Property **Replay**: a read at a revision returns the result of the history up to that revision.
+//! Property **Replay**: a read at a revision returns the state that results from all changes up to that
+//! revision.
 //!
 //! Source: the state machine approach (Schneider 1990), in which state is a function of the sequence of
 //! commands. Each response carries its revision. So, given the full history of events, each response can be

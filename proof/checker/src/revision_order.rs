@@ -1,16 +1,18 @@
 //! Property **RevisionOrder**: the order of the store's revisions agrees with real time.
 //!
-//! Source: etcd's API guarantees. Every response header has the store's revision at the operation's instant,
-//! so, across all keys:
+//! Source: etcd's API guarantees. Every response header has the store's revision at the instant when the
+//! operation took effect. So these rules hold, whichever keys the operations use:
 //!
-//! 1. If `a` was answered before `b` was invoked, `revision(a) <= revision(b)`; when `b` wrote,
-//!    `revision(a) < revision(b)`, because its revision is new. So the header of a linearizable read is not
-//!    older than any answer given before the read was invoked. A stale read violates this rule.
+//! 1. If operation `a` was answered before `b` was invoked, then `revision(a) <= revision(b)`. If `b` wrote
+//!    something, then `revision(a) < revision(b)`, because a write gets a new revision. So the header of a
+//!    linearizable read is not older than any answer given before the read was invoked. A stale read violates
+//!    this rule.
 //! 2. No two transactions write at the same revision.
-//! 3. A record read at header revision `h` has `create_revision <= mod_revision <= h`.
+//! 3. If a response's header has revision `h`, every key-value pair in the response has `create_revision <=
+//!    mod_revision <= h`.
 //!
-//! This takes one pass over the history, in n log n, and determines the order of answered operations, which
-//! keeps the search in [`crate::linearizable`] short.
+//! The check takes O(n log n) time for n operations. Revisions that pass it also determine the order of the
+//! answered operations, which keeps the search in [`crate::linearizable`] short.
 
 use crate::Violation;
 use crate::history::{Operation, Return};

@@ -1,9 +1,9 @@
 //! Property **StateHash**: nodes that applied the same index have the same state.
 //!
-//! Source: Raft, fig. 3, State Machine Safety, extended: equal commands in equal order must lead to equal
-//! state, so the state machine must be deterministic and snapshots must restore exactly the state they
-//! captured. This check detects what [`crate::committed`] cannot: an `apply` that depends on a clock, a
-//! random number or the iteration order of a hash map.
+//! Source: Raft, fig. 3, State Machine Safety, extended from commands to states. Equal commands in equal
+//! order must lead to equal state, so the state machine must be deterministic and snapshots must restore
+//! exactly the state they captured. This check detects what [`crate::committed`] cannot: an `apply` that
+//! depends on a clock, a random number or the iteration order of a hash map.
 
 use crate::Violation;
 use alloc::collections::BTreeMap;

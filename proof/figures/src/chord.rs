@@ -1,9 +1,10 @@
 //! The five experiments of the Chord paper (SIGCOMM 2001, §6), and the cost of two common mistakes.
 //!
-//! The tolerances are ours, not the paper's. Mean path lengths may deviate by 0.15 nodes. The load may
-//! deviate by 5 % at the 99th percentile, and by 15 % at the maximum. After a fraction of the nodes has
-//! failed, the same fraction of lookups must fail, within the sampling error. Under churn only the shape of
-//! the curve is compared, since the paper does not say how often its simulator refreshed each finger.
+//! The tolerances are ours, not the paper's. Mean path lengths may deviate by 0.15 nodes. The number of keys
+//! per node may deviate by 5 % at the 99th percentile, and by 15 % at the maximum. After a fraction of the
+//! nodes has failed, the same fraction of lookups must fail, within the sampling error. Under churn only the
+//! shape of the curve is compared, since the paper does not say how often its simulator refreshed each
+//! finger.
 
 mod measure;
 #[cfg(test)]

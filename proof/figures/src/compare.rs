@@ -1,7 +1,7 @@
 //! Compares the consensus protocols under equal conditions.
 //!
-//! All numbers are measured on the cores that serve clients, in the minimal host ([`crate::world`]), with
-//! equal delays, timeouts and random seeds.
+//! All numbers are measured on the production cores. They run in a minimal simulated host
+//! ([`crate::world`]), with equal delays, timeouts and random seeds.
 //!
 //! | table | module | content |
 //! |---|---|---|
@@ -19,8 +19,8 @@
 //! # Caveats
 //!
 //! Disks are instant, and a message takes one millisecond in each direction, whatever its size. Random disk
-//! delays would make the counts inexact and add little: outside of elections and synchronisation, a commit
-//! waits for the same writes in all protocols. The bytes are those of the cores' messages, without frames and
+//! delays would make the counts inexact and add little: except during a change of leader, a commit waits for
+//! the same writes in all protocols. Byte counts cover only the cores' messages, without frames and
 //! addresses. To measure real processes, use `quorate bench`.
 
 mod cost;

@@ -1,11 +1,11 @@
-//! The cores that are measured, and their variants.
+//! The consensus cores that are measured, and their variants.
 //!
-//! The papers measured the basic algorithm of Raft: a follower starts a term as soon as its timeout expires,
-//! refusing a vote does not reset the timer, and each experiment chooses its range of timeouts. The core as
-//! shipped uses PreVote (dissertation §9.6), resets its timer whenever a later term begins, and draws
-//! timeouts between one and two times the shortest. Each of these three differences is a method of [`Rules`],
-//! so the same core can be measured both ways. Among this crate's modules about consensus, only this one uses
-//! the type of a particular core.
+//! The papers measured Raft's basic algorithm. In it, a follower starts a term as soon as its timeout
+//! expires, refusing a vote does not reset the timer, and each experiment chooses its range of timeouts.
+//! Quorate's production core uses PreVote (Ongaro's dissertation, §9.6), resets its timer whenever a later
+//! term begins, and draws timeouts between the shortest timeout and twice that value. Each of these three
+//! differences is a method of [`Rules`], so the same core can be measured both ways. This crate's other
+//! modules about consensus do not use the type of a particular core.
 
 use quorate_paxos::Paxos;
 use quorate_protocol::{Index, Random};

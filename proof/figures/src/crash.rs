@@ -2,9 +2,9 @@
 //!
 //! Five servers have logs of different lengths, so that some of them cannot win. The leader sends a heartbeat
 //! to all others and crashes at a random time within the next heartbeat interval, which is half the shortest
-//! timeout. The downtime lasts until there is a new leader. "The measurements were taken on a cluster of five
-//! servers with a broadcast time of roughly 15 ms": the time to send a request to all servers and to receive
-//! their replies.
+//! timeout. The downtime lasts until there is a new leader. The paper says: "The measurements were taken on a
+//! cluster of five servers with a broadcast time of roughly 15 ms". The broadcast time is the time to send a
+//! request to all servers and to receive their replies.
 //!
 //! # What the paper leaves open
 //!
@@ -13,18 +13,18 @@
 //! round trip. If a request took half of the 15 ms, all timeouts of 150–155 ms would expire before the first
 //! request arrives, and an election would take more than a second; the paper found a median of 287 ms. So
 //! most of the 15 ms must pass after the request has arrived, perhaps while the vote is written to disk. This
-//! experiment varies the time until the request arrives; the reply takes the rest of the 15 ms. The table
-//! shows, for each assumed arrival time, the results for the four ranges of timeouts for which the paper
-//! gives numbers. One value ([`ARRIVAL`]) nearly reproduces the paper's numbers for all four, and the charts
-//! use it.
+//! experiment varies the time until the request arrives; the reply takes the rest of the 15 ms. The paper
+//! gives numbers for four ranges of timeouts. The experiment's table shows the results for these four ranges
+//! at each assumed arrival time. One arrival time ([`ARRIVAL`]) nearly reproduces all of the paper's numbers,
+//! and the charts use it.
 //!
 //! # Refused votes
 //!
-//! The core as shipped resets its election timer whenever it enters a later term, even if it refuses the
+//! Quorate's Raft core resets its election timer whenever it enters a later term, even if it refuses the
 //! vote. Without PreVote, candidates that cannot win would then delay those that can: with timeouts of
 //! 150–200 ms the worst of a thousand elections takes 2 s. The servers of the paper keep their timers running
-//! (figure 2), so its algorithm is measured with `Rules::resets_timeout_on_refusal` off. With PreVote it
-//! makes no difference, since such a candidate does not start a term.
+//! (figure 2), so the paper's algorithm is measured with `Rules::resets_timeout_on_refusal` off. With PreVote
+//! that rule makes no difference, since a candidate that cannot win does not start a term.
 //!
 //! # The worst case
 //!

@@ -1,8 +1,8 @@
-//! One election after the leader has crashed.
+//! Simulates one election after the leader has crashed.
 //!
 //! The leader, node 1, sends a last heartbeat to all others at time 0 and crashes; other nodes may be down,
-//! too. The result is the time from this heartbeat until there is a new leader, and whether the first new
-//! term elected one.
+//! too. The result gives the time from this heartbeat until there is a new leader. It also says whether a
+//! leader was elected in the first term after the crash.
 
 use quorate_protocol::{Config, NodeId, Random};
 

@@ -2,9 +2,9 @@
 //! synced them.
 //!
 //! A client of a group of three nodes proposes an entry, waits for the commit, and proposes the next. The
-//! leader either syncs first and then sends, or does both in parallel (dissertation §10.2.1) as the core
-//! does. The first variant is the same core with a host that delays every message until all previous writes
-//! are durable.
+//! leader either syncs first and then sends, or does both in parallel (Ongaro's dissertation, §10.2.1), as
+//! Quorate's core does. The first variant is the same core with a host that delays every message until all
+//! previous writes are durable.
 //!
 //! With a constant sync time f and a one-way delay n, an operation takes 2f+2n with the first variant and
 //! f+2n with the second. If the sync time varies, both times change slightly: the first variant waits for the

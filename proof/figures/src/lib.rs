@@ -3,8 +3,9 @@
 //! The numbers in a paper follow from the rules of its protocol. A core that deviates slightly, such as one
 //! that draws its timeouts from another range or resets a timer in the wrong place, gives other numbers. So
 //! this crate repeats the experiments of the Raft paper, of Ongaro's dissertation and of the Chord paper with
-//! the cores that serve clients, in a minimal host ([`world`]): an event queue with delays, without a log and
-//! without a state machine. It also compares the balance of the hashing methods with a reference.
+//! the same cores that the server runs. Their host is minimal ([`world`]): an event queue with delays,
+//! without a log and without a state machine. It also compares the balance of the hashing methods with a
+//! reference.
 //!
 //! | experiment | module | source |
 //! |---|---|---|

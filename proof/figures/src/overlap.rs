@@ -1,10 +1,12 @@
-//! Syncing while sending (dissertation §10.2.1), with our own measurements of disk and network.
+//! Measures the gain if a leader syncs an entry while it sends it, instead of before (Ongaro's dissertation,
+//! §10.2.1). The simulated delays come from our own measurements of disk and network.
 //!
-//! On the machine that this was developed on, a write with fdatasync takes 92 µs in the median and rarely
-//! less than 80 µs, a round trip over loopback 13 µs, and a switch to another thread and back 7 µs. A minimal
+//! On the development machine, a write with fdatasync takes 92 µs in the median and rarely less than 80 µs. A
+//! round trip over loopback takes 13 µs, and a switch to another thread and back takes 7 µs. A minimal
 //! prototype with three replicas made 4,400 sequential operations a second if the leader synced while it
-//! sent, and 2,600 if it synced first: a factor of 1.75. Both variants of the prototype were slower than the
-//! sum of the times above predicts. The simulation lacks this overhead, so its factor is slightly higher.
+//! sent, and 2,600 if it synced first. The simulation is compared with a factor of 1.75. Both variants of the
+//! prototype were slower than the times above would predict. The simulation lacks that extra overhead, so its
+//! factor is slightly higher.
 
 use crate::Effort;
 use crate::core::time_per_op;

@@ -1,9 +1,9 @@
-//! The balance of the hashing methods, compared with a published reference for a hundred nodes and a million
-//! keys.
+//! Measures how evenly each hashing method spreads a million keys over a hundred nodes, and compares the
+//! results with published numbers.
 //!
 //! Each published number is only one random sample of its method's balance. So several samples are measured,
 //! and the published number may differ from their mean by at most four standard deviations, plus a tolerance
-//! because it was rounded.
+//! for its rounding.
 
 use quorate_protocol::NodeId;
 use quorate_ring::{Jump, Key, Maglev, Node, Placement, Rendezvous, Ring, mix};

@@ -1,30 +1,31 @@
 //! The frequency of split votes (Ongaro's dissertation, §9.3).
 //!
 //! The timers of all followers start when the last heartbeat arrives, and messages take a constant time. A
-//! vote is split if the term has no leader, because other nodes became candidates before they received the
-//! first candidate's request. The result depends on the ratio of the message delay to the range of the
-//! timeouts, and on the number of votes that a candidate can miss and still win.
+//! vote is *split* if the term ends without a leader because other nodes became candidates before they
+//! received the first candidate's request. The result depends on the ratio of the message delay to the range
+//! of the timeouts, and on the number of votes that a candidate can miss and still win.
 //!
 //! # Calculation
 //!
 //! Let s followers draw timeouts that are uniform over a range of 1, and let a message take λ. A follower
 //! that times out within λ after the first candidate votes for itself, so the first candidate misses this
-//! vote. If a candidate can miss m votes, the vote is split when the gap between the first and the (m+2)-th
-//! of the s timeouts is less than λ. That gap has a Beta distribution. So the probability of a split vote
-//! equals the probability of more than m successes in s trials, where each trial succeeds with probability λ
-//! ([`expected`]). This gives the published numbers to the last digit.
+//! vote. If a candidate can miss m votes and still win, the vote is split when the gap between the first and
+//! the (m+2)-th of the s timeouts is less than λ. That gap has a Beta distribution. So the probability of a
+//! split vote equals the probability of more than m successes in s trials, where each trial succeeds with
+//! probability λ ([`expected`]). This gives the published numbers to the last digit.
 //!
-//! # As shipped
+//! # Quorate's variant
 //!
 //! Quorate's core uses PreVote, which makes no difference here: a follower starts its term one round trip
 //! after its timeout. A second follower splits the vote only if its own PreVote replies arrive before the
 //! first candidate's request. That happens if its timeout expires within λ of the first candidate's, which is
 //! the same condition as without PreVote. If the delays vary, this is only approximately true.
 //!
-//! But Quorate's core also staggers its followers: each has a fixed *turn*, and campaigns at its turn or at
-//! its random timeout, whichever comes first. That avoids split votes if turns are more than λ apart and come
-//! before the random timeouts. In this experiment the distance between turns is half the range of timeouts,
-//! so random timeouts fall between the turns, and slightly more votes are split.
+//! But Quorate's core also staggers its followers: each has a fixed time to campaign, called its *turn*. A
+//! follower campaigns at its turn or at its random timeout, whichever comes first. That avoids split votes if
+//! turns are more than λ apart and come before the random timeouts. In this experiment the distance between
+//! turns is half the range of timeouts, so random timeouts fall between the turns, and slightly more votes
+//! are split.
 
 use crate::Effort;
 use crate::core::{Variant, election};

@@ -1,9 +1,9 @@
 //! Line charts as SVG.
 //!
-//! A chart has a transparent background, and its text and axes are a grey with equal contrast to white and
-//! black. The colours are based on the palette of Okabe and Ito, which colour-blind people can distinguish;
-//! lines that share a colour differ in their dash pattern. Numbers are rounded to few digits, so that equal
-//! measurements give identical files.
+//! A chart has a transparent background, and its text and axes are in a grey that is equally readable on
+//! white and on black. The colours are based on the palette of Okabe and Ito, which colour-blind people can
+//! distinguish; lines that share a colour differ in their dash pattern. Numbers are rounded to few digits, so
+//! that equal measurements give identical files.
 
 use std::fmt::Write;
 

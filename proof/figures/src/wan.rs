@@ -1,9 +1,10 @@
-//! Elections over a wide area (dissertation §9.5).
+//! Elections over a wide area network (Ongaro's dissertation, §9.5).
 //!
-//! Of five voters one or two are down, the leader among them. Messages take 30 to 40 ms, timeouts are 300 to
-//! 600 ms. The time is counted from the last heartbeat of the leader, which reaches all nodes at once, as in
-//! the other simulations of the dissertation. This experiment stops the clock when the winner has its votes.
-//! The published means are a few percent longer, so the dissertation may stop the clock later.
+//! There are five voters. The leader is down, and in one variant a second voter is down too. Messages take 30
+//! to 40 ms, and election timeouts are 300 to 600 ms. Time is counted from the leader's last heartbeat, which
+//! reaches all nodes at once, as in the dissertation's other simulations. This experiment stops the clock
+//! when the winner has its votes. The mean times in the dissertation are a few percent longer, perhaps
+//! because it stops the clock later.
 
 use crate::Effort;
 use crate::core::{Variant, election};

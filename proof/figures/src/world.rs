@@ -1,19 +1,19 @@
-//! A minimal host for the cores: an event queue with delays, and ticks.
+//! A minimal host for the consensus cores: an event queue with delays, and ticks.
 //!
-//! It has no log and no state machine, like the simulations of the papers: a write becomes durable after a
+//! Like the simulations in the papers, it has no log and no state machine. A write becomes durable after a
 //! delay, a message arrives after a delay, and nothing is lost. `proof/sim` simulates faults; this host is
 //! for measurements, and runs a hundred thousand elections in seconds.
 //!
 //! # Time
 //!
-//! Times are in nanoseconds. The ticks of each node have a random phase, so the difference between the
-//! timeouts of two nodes can have any value. Counting a timeout in whole ticks changes it by less than one
-//! tick.
+//! Times are in nanoseconds. The ticks of each node have a random phase, so two nodes' timeouts can expire
+//! any amount of time apart, not just whole ticks. Each timeout is counted in whole ticks, which distorts it
+//! by less than one tick.
 //!
 //! # Disks
 //!
-//! Like the log thread of a real node, a node syncs its writes in groups: writes that are made during a sync
-//! wait for the next one. With a delay of 0 a write is durable at once.
+//! Like the log thread of a real node, a node syncs its writes in batches: writes that are made during a sync
+//! wait for the next sync. With a delay of 0 a write is durable at once.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};

@@ -70,11 +70,12 @@ struct Run<D: CoreAdapter> {
     transfers: usize,
 }
 
-/// Makes one random run for each of `seeds` seeds. Environment variables named after the protocol override
-/// that: for example, `RAFT_SEEDS=n` runs n seeds, and `RAFT_SEED=n` runs only seed n, with a transcript.
+/// Makes `seeds` random runs, each with its own seed. Environment variables named after the protocol override
+/// this choice: for example, `RAFT_SEEDS=n` runs n seeds, and `RAFT_SEED=n` runs only seed n, with a
+/// transcript.
 ///
 /// # Panics
-/// Panics if a property is violated, or if too little happened for the result to be meaningful.
+/// Panics if a property is violated, or if the runs had too little activity for the result to be meaningful.
 pub fn check_seeds<D: CoreAdapter>(seeds: u64) {
     let given = |name| std::env::var(format!("{}_{name}", D::Core::NAME.to_uppercase())).ok()?.parse().ok();
     let run = |seed, detail| chaos::<D>(seed, detail, None).unwrap_or_else(|what| panic!("{what}"));

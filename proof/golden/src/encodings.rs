@@ -1,7 +1,8 @@
 //! Recorded encodings: within one cluster level, the bytes that members exchange and store never change.
 //!
-//! A file of recordings has a line for each kind of value, with the bytes of one example and its `Debug`
-//! text. `UPDATE_GOLDENFILES=1` adds lines for kinds that are new, and changes none.
+//! A file of recordings has a line for each category of value (usually an enum variant), with the bytes of
+//! one example and its `Debug` text. `UPDATE_GOLDENFILES=1` adds lines for new categories, and never changes
+//! an existing line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Write};
@@ -46,11 +47,12 @@ macro_rules! strategy {
 }
 
 /// Checks that recorded bytes still decode to the same values, and that these values still encode to the same
-/// bytes. `samples` must have values of each kind (see `Form::kind`). For a kind that is not recorded yet,
-/// `UPDATE_GOLDENFILES=1` records the longest sample of at most 250 bytes, or the shortest if all are longer.
+/// bytes. `samples` must have values of each category (see `Form::kind`). For a category that is not recorded
+/// yet, `UPDATE_GOLDENFILES=1` records the longest sample of at most 250 bytes, or the shortest if all are
+/// longer.
 ///
 /// # Panics
-/// Panics if an encoding has changed, or a kind of value is not recorded.
+/// Panics if an encoding has changed, or if a category is not recorded.
 pub fn check<T: Debug>(file: &str, form: &Form<T>, samples: impl IntoIterator<Item = T>) {
     let path = Path::new(file);
     let mut recorded = std::fs::read_to_string(path).unwrap_or_default();

@@ -6,19 +6,19 @@
 //! | `expect leader 1` · `expect leader none` | exactly this node believes it leads, or none does |
 //! | `expect leaders 1 2` | exactly these believe so |
 //! | `expect follows 2 1` | node 2 knows node 1 as leader (`none`: no leader) |
-//! | `expect round 2 5` | node 2 has promised round 5 |
-//! | `expect vote 2 1` | node 2's promise names node 1 (`none`: no node) |
+//! | `expect round 2 5` | the round of node 2's promise (in Raft, its term) is 5 |
+//! | `expect vote 2 1` | node 2 has given its promise (its vote) to node 1 (`none`: to no node) |
 //! | `expect joined 2 3` | node 2 has taken over the history of round 3's leader, durably |
-//! | `expect commit 2 7` · `expect last 2 7` · `expect base 2 7` | these indexes of node 2 |
-//! | `expect applied 2 a b` | the commands node 2 has applied, all of them in order |
+//! | `expect commit 2 7` · `expect last 2 7` · `expect base 2 7` | node 2's commit index, last index, or the index just before its first entry is 7 |
+//! | `expect applied 2 a b` | node 2 has applied exactly these commands, in this order |
 //! | `expect terms 2 1 1 2` | the rounds of the entries in node 2's log |
 //! | `expect durable 2 4` | node 2's disk has the log up to index 4 |
 //! | `expect read 2 7 waiting` (`ready`, `served`, `failed`) | the state of node 2's read 7 |
-//! | `expect dropped 2 3` | node 2 has refused three proposals in this incarnation |
+//! | `expect dropped 2 3` | node 2 has refused three proposals since it last started |
 //! | `expect matched 1 2 5` · `expect next 1 2 6` | matched and next index of peer 2 at leader 1 |
-//! | `expect members 2 1 2 4 from 1 2 3 learners 5` | the membership in force at node 2 (`nobody`: unknown) |
+//! | `expect members 2 1 2 4 from 1 2 3 learners 5` | the membership in force at node 2: new voters, old voters, learners (`nobody`: unknown) |
 //! | `expect quiet` | no messages are in flight |
-//! | `expect same` | all nodes that run have applied the same, and committed and ended at the same index |
+//! | `expect same` | all running nodes have applied the same entries, and have the same commit index and last index |
 //! | `expect sent 3 1 Rejected` with `n=2` or `max=2` | how many messages of a kind have left node 3 for node 1 |
 
 use quorate_protocol::{Consensus, EntryKind, NodeId, ReadId, Role, Status};

@@ -1,9 +1,9 @@
 //! The script language that the golden tests of all cores share, and the small cluster on which scripts run.
 //!
 //! A script drives a few replicas of one core by hand: every message waits in its link's queue until the
-//! script delivers it, a crash loses every write that the script (or the node's autosync) has not made
-//! durable, and time passes only by ticks. All randomness comes from the seed, so a script always produces
-//! the same history, and reads like a transcript of it.
+//! script delivers it, and time passes only by ticks. A crash loses every write that the script has not
+//! synced, unless the node is set to sync each write at once (`autosync`). All randomness comes from the
+//! seed, so a script always produces the same history, and reads like a transcript of that history.
 //!
 //! | part | what it is |
 //! |---|---|
@@ -12,13 +12,13 @@
 //! | [`Network`] | a queue per link; links can be cut |
 //! | [`Observer`] | sees everything, and checks the properties below after every step |
 //! | [`Script`], [`Verb`] | the commands, and the `goldenscript` runner that executes them |
-//! | [`CoreAdapter`] | what a core adds: names for its messages, and what each message claims about its sender's disk |
+//! | [`CoreAdapter`] | what the tests need from each core: names for its messages, and what must be on the sender's disk when each is sent |
 //! | [`chaos`] | random runs with faults |
 //! | [`broken`] | planted bugs, which the checks must catch |
 //! | [`messages`] | random messages, and the checks of their encoding |
-//! | [`encodings`] | recorded bytes of messages, for all crates that write any |
+//! | [`encodings`] | recorded bytes of messages, for every crate that encodes messages |
 //!
-//! The state machine is the simplest that reveals errors: the list of the applied entries. A snapshot of it
+//! The state machine is just the list of the applied entries, which is enough to reveal errors. A snapshot
 //! is that list with the id of its last entry. A *round* is Raft's term, Zab's epoch, or the number of a
 //! Paxos ballot.
 //!
@@ -29,17 +29,17 @@
 //! | the core's own invariants | `Consensus::check` |
 //! | ElectionSafety: at most one leader in a round | Raft figure 3 |
 //! | LogMatching: an entry's id determines its content and its predecessor (dense logs) | Raft figure 3 |
-//! | one value to a slot and ballot; nothing accepted below a promise; a chosen value never changes (sparse logs) | Paxos Made Simple |
+//! | one value per slot and ballot; nothing accepted below a promise; a chosen value never changes (sparse logs) | Paxos Made Simple |
 //! | LeaderCompleteness: a leader's log holds all that was committed in earlier rounds | Raft figure 3 |
 //! | StateMachineSafety: an index, once committed, never changes value | Raft figure 3 |
 //! | Durable commit: a newly committed entry is on the disks of a quorum | Raft §5.3 |
 //! | Durable before sent: a promise or acknowledgement is on its sender's disk when it is sent | Raft §5.1 |
 //! | one vote per voter and round (dense logs) | Raft §5.2 |
-//! | Linearizable reads: a read's index is not before anything committed when it was requested | Raft §8 |
-//! | promises and commit indexes never go back; commits are dense; no epoch is joined that was not promised | |
+//! | Linearizable reads: a read's index covers every entry that was committed when the read was requested | Raft §8 |
+//! | promises and commit indexes never go back; entries are committed without gaps; a node adopts a leader's history only after promising that round or a later one | |
 //!
 //! The checks are independent of the script's recorded output: a violation fails the run even while the
-//! goldens are being rewritten (`UPDATE_GOLDENFILES=1`), and a script cannot mask it.
+//! recordings are being rewritten (`UPDATE_GOLDENFILES=1`), and a script cannot mask it.
 #![forbid(unsafe_code)]
 
 pub mod broken;
@@ -132,11 +132,12 @@ pub trait CoreAdapter {
     fn claims(from: NodeId, to: NodeId, message: &<Self::Core as Consensus>::Message) -> Claims;
 }
 
-/// Runs a script of `scripts/conformance`, which every core must pass with the same transcript. That
-/// transcript shows only what all cores have in common: the leader, the applied commands, the reads served.
+/// Runs a script from `scripts/conformance`. Every core must produce the same transcript for such a script.
+/// So the transcript shows only what all cores have in common: the leader, the applied commands, and the
+/// reads that were served.
 ///
 /// # Errors
-/// Fails if the transcript differs, or if a property is violated.
+/// Fails if the transcript differs from the recorded one, or if a property is violated.
 pub fn conform<D: CoreAdapter>(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
     run::<D>(path, Detail::Neutral)
 }

@@ -1,16 +1,16 @@
 //! The observer sees every replica, disk and message, and checks the properties of the whole group.
 //!
 //! In dense logs (Raft, Zab) two entries are equal only if their ballots are equal too, and each round has at
-//! most one leader. In sparse logs (Multi-Paxos, which rewrites an entry's ballot in place) entries are
-//! compared only by kind and content, and each ballot (round and node) has at most one leader; [`Slots`]
-//! checks the properties of Paxos for each slot.
+//! most one leader. Sparse logs (Multi-Paxos) rewrite an entry's ballot in place, so their entries are
+//! compared only by kind and content. There, each ballot (round and node) has at most one leader, and
+//! [`Slots`] checks the properties of Paxos for each slot.
 //!
 //! Two properties look true but are not, and so are not checked:
 //!
 //! * "No voter's log is more up to date than that of the candidate it elected." The logs may have changed
 //!   since the vote, by truncation.
 //! * "A committed entry is never truncated anywhere." A minority that has not heard of the new term may still
-//!   obey an old leader.
+//!   obey an old leader, whose entries then overwrite the committed entry on those nodes.
 
 use std::collections::BTreeMap;
 

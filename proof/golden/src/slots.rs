@@ -1,14 +1,17 @@
-//! The observer's record of logs that are written slot by slot (Multi-Paxos).
+//! The observer's record of logs that are written slot by slot (Multi-Paxos). The observer is the part of the
+//! golden tests that checks every step.
 //!
-//! A slot is decided by an instance of single-decree Paxos, whose properties (Lamport, "Paxos Made Simple",
-//! 2001) are checked here: a ballot has one value in a slot (on which P2 depends), an acceptor accepts
-//! nothing below what it promised (P1a), and once a value is chosen, every higher ballot writes the same
-//! value (P2b).
+//! Each slot is decided by an instance of single-decree Paxos. These properties from Lamport's "Paxos Made
+//! Simple" (2001) are checked for each slot:
 //!
-//! A value is chosen at the lowest ballot at which a quorum has ever had it on disk. Voters may since have
-//! overwritten it with a later ballot; their earlier acceptances still count. That ballot is determined when
-//! a node reports the entry as committed, with the quorums of that node's membership. At that point, all
-//! values that were already written at higher ballots are checked against the chosen value.
+//! * A ballot has only one value. P2 depends on this.
+//! * An acceptor accepts no ballot lower than the one it has promised (P1a).
+//! * Once a value is chosen, every higher ballot writes the same value (P2b).
+//!
+//! A value is chosen at the lowest ballot under which a quorum has ever had it on disk. A voter's acceptance
+//! still counts if the voter has since overwritten it with a later ballot. The observer determines this
+//! lowest ballot when a node reports the entry as committed, using the quorums of that node's membership. It
+//! then checks all values already written at higher ballots against the chosen value.
 
 use std::collections::{BTreeMap, BTreeSet};
 

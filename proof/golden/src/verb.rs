@@ -1,11 +1,12 @@
-//! The commands of a script.
+//! The commands of a test script.
 //!
 //! Nodes are given as positional arguments, and optional arguments as `key=value`. A node is a number from 1;
 //! an empty list of nodes means all running ones.
 //!
-//! `deliver`, `drop` and `dup` select from the messages in flight when they begin, oldest first on each link:
-//! `from=1`, `to=2`, `kind=Vote` (the core's name for a kind of message), `n=1` (at most this many on each
-//! link), `at=2` (only the one at this position, from 0, among those selected on its link).
+//! `deliver`, `drop` and `dup` act on messages that are in flight when the command begins, oldest first on
+//! each link. These arguments select the messages: `from=1`, `to=2`, `kind=Vote` (the core's name for a kind
+//! of message), `n=1` (at most this many on each link), `at=2` (on each link, only the message at this
+//! position among the selected messages, counting from 0).
 
 use goldenscript::Command;
 

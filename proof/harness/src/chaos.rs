@@ -1,14 +1,15 @@
-//! A load that runs while members are disturbed, and the checks of its result.
+//! Runs a workload while faults are injected into members, and then checks the result.
 //!
-//! Several writers load records, and a watch that was opened earlier receives their writes. [`run`] kills the
-//! leader with SIGKILL and starts it again, then each follower in turn, then all three at once; [`run_while`]
-//! lets the caller disturb the cluster. Afterwards:
+//! Several writers put test records into the store, and a watch that was opened earlier receives their
+//! writes. [`run`] kills the leader with SIGKILL and starts it again, then each follower in turn, then all
+//! three at once; [`run_while`] lets the caller inject its own faults instead. Afterwards, the following is
+//! checked:
 //!
 //! 1. every acknowledged write is in the store, and no write is in it twice ([`acknowledged`]);
 //! 2. every record exists and was written once;
 //! 3. all members return the same hash of the history (HashKV);
 //! 4. revisions are consecutive, per key and overall ([`events`](quorate_checker::events)), and the revisions
-//!    of answers follow real time ([`revision_order`]);
+//!    in answers agree with the real-time order of the requests ([`revision_order`]);
 //! 5. the operations are linearizable per key ([`linearizable`]), and every answer fits the history
 //!    ([`replay`]);
 //! 6. the watch saw every event exactly once and in order ([`watch`]).

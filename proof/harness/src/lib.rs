@@ -4,28 +4,29 @@
 //! |---|---|
 //! | [`process`] | a child process whose output is collected; killed on drop |
 //! | [`ports`] | pairs of free loopback ports |
-//! | [`cluster`] | members as processes: start, kill, stop, restart; the leader; equal hashes; an operator's commands |
+//! | [`cluster`] | members as processes: starting, killing, stopping and restarting them; finding the leader; comparing their hashes; running an operator's commands |
 //! | [`etcd`] | a genuine etcd, if this machine has one |
 //! | [`raw`] | gRPC calls for requests that a client library cannot express |
 //! | [`s3`] | an S3 client that reports whether a failed request may have taken effect |
-//! | [`records`] | records made of this machine's files |
+//! | [`records`] | test data, generated from this machine's files |
 //! | [`load`] | concurrent writers that retry and record their answers |
-//! | [`follow`] | a watch that resumes after every loss and records its events |
-//! | [`chaos`] | a load while members are killed, and its verdict |
+//! | [`follow`] | a watch that resumes whenever its connection is lost, and records its events |
+//! | [`chaos`] | runs a load while members are killed, and checks the result |
 //! | [`proxy`] | proxies between members: cuts in one or both directions, delay, throttling |
 //! | [`tmpfs`] | a small disk that can be filled, if this process may mount one |
-//! | [`storm`] | every fault at once under a mixed load, its history, and the verdict |
+//! | [`storm`] | injects all kinds of faults under a mixed load, records the history, and checks it |
 //! | [`outage`] | how long writes stall after the loss of the leader |
 //! | [`rot`] | flipped bits in the files of a stopped member |
 //! | [`upgrade`] | members that change their release under load |
 //! | [`wipe`] | a member's whole disk, lost and replaced |
 //!
-//! Clusters run the protocol that the test asks for, otherwise the one in the variable [`PROTOCOL`],
-//! otherwise the default. [`under_each_protocol`] makes one test for each protocol; the tests for Paxos and
-//! Zab run only if the variable [`ALL_PROTOCOLS`] is set.
+//! A cluster runs the consensus protocol that the test asks for. If the test names none, the environment
+//! variable [`PROTOCOL`] decides; if that is not set, the default protocol runs. [`under_each_protocol`]
+//! makes one test for each protocol; the tests for Paxos and Zab run only if the variable [`ALL_PROTOCOLS`]
+//! is set.
 //!
-//! Invariants: only processes that were started here are ended, by process id, also when a test panics; every
-//! wait has a timeout; all traffic stays on the loopback interface.
+//! Invariants: the harness ends only processes that it has started, and identifies them by process id. It
+//! ends them even when a test panics. Every wait has a timeout. All traffic stays on the loopback interface.
 #![forbid(unsafe_code)]
 
 pub mod chaos;

@@ -1,10 +1,10 @@
-//! Writers that load records through the `etcd-client` crate while members are killed.
+//! Writers that put test records into the store through the `etcd-client` crate while members are killed.
 //!
-//! Half of the writers use plain puts. A put with an unknown outcome is not repeated until the kills are over
-//! and no request can be in flight any more, since repeating it earlier could write the key twice. The other
-//! half use transactions (*if the key does not exist, put it, else read it*) and repeat each transaction
-//! until it is answered. Every attempt is recorded for the checkers. Sometimes a writer uses one of a few
-//! contended keys, so that operations overlap.
+//! Half of the writers use plain puts. A put with an unknown outcome is not repeated until the test has
+//! stopped killing members and no request can be in flight any more, since repeating it earlier could write
+//! the key twice. The other half use transactions (*if the key does not exist, put it, else read it*) and
+//! repeat each transaction until it is answered. Every attempt is recorded for the checkers. Sometimes a
+//! writer uses one of a few contended keys, so that operations overlap.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -1,15 +1,15 @@
-//! How long writes stall after the leader is killed (SIGKILL) or stopped (SIGSTOP).
+//! Measures how long writes stall after the leader is killed (SIGKILL) or suspended (SIGSTOP).
 //!
 //! Writers send small puts with a short timeout, and switch to the next endpoint if no answer comes; nothing
-//! tells them which member leads. An outage lasts from the delivery of the signal to the first
-//! acknowledgement of a put that was sent after it. The time at which a survivor first reports another leader
+//! tells them which member leads. An outage begins when the signal is delivered. It ends when a put sent
+//! after the signal is first acknowledged. The time at which a surviving member first reports another leader
 //! is recorded as well, to show how much of the outage the election takes.
 //!
-//! Each loss of the leader is one round. Between two rounds the lost member is brought back and catches up,
-//! so that every round begins with a complete cluster. The next signal falls at a random phase of the
+//! The measurement is repeated. Between repetitions the lost member is brought back and catches up, so that
+//! each repetition begins with a complete cluster. The next signal is sent at a random time between two
 //! heartbeats.
 //!
-//! Caveat: on a busy machine the scheduler's delays are included, so measure on an idle one.
+//! Caveat: the result includes the delays of the operating system's scheduler, so measure on an idle machine.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

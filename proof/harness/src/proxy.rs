@@ -1,11 +1,11 @@
-//! Proxies between members, which disturb their network without any privileges.
+//! Proxies between members. They inject network faults, and need no special privileges to do so.
 //!
 //! The advertised peer address of every member is that of a proxy, which forwards to the member's port. A
-//! member sends its messages over the connections it dialled itself, so a connection is a directed link. The
-//! proxy reads the first frame, the [`Hello`](quorate_wire::Hello), to learn the sender, and forwards it like
-//! everything else.
+//! member sends its messages over the connections it dialled itself, so each connection belongs to one
+//! *link*: one direction between two members. The proxy reads the first frame, the
+//! [`Hello`](quorate_wire::Hello), to learn the sender, and then forwards that frame like all other bytes.
 //!
-//! A [`Rule`] per directed link determines what happens to the bytes:
+//! Each link has a [`Rule`], whose fields determine what happens to the bytes:
 //!
 //! - *cut*: nothing passes, and new connections are accepted and left hanging, as with lost packets. Bytes
 //!   sent before and during the cut arrive after it, if the connection lasts that long.

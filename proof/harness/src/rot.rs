@@ -1,19 +1,22 @@
-//! Flipped bits on the disk of a stopped member.
+//! Tests flipped bits on the disk of a stopped member.
 //!
 //! One member of three is stopped, one bit of one file in its data directory is flipped, and the member is
-//! started again. Within [`RECOVERY_TIMEOUT`] it must have the same state as the others. States are compared
-//! by HashKV, which covers every revision. Its answers to serializable reads in the meantime must match the
-//! history at the revision they name. Alternatively it may end with a message that says what it cannot repair
-//! and names `--replace-lost-disk`. Everything else is a failure ([`FlipResult::good`]). Then the bit is
-//! flipped back, unless that place was overwritten, and a member that was not repaired must recover with its
-//! intact disk before the next flip.
+//! started again. Two outcomes are acceptable, and everything else is a failure ([`FlipResult::good`]):
 //!
-//! The directory is not restored from a copy: starting a member appends to its log, and a member with an
-//! older copy of its disk has lost promises it made since, which is a different fault.
+//! * Within [`RECOVERY_TIMEOUT`] the member has the same state as the others. States are compared by HashKV,
+//!   which covers every revision. In the meantime, each of its answers to a serializable read must be correct
+//!   for the revision given in that answer.
+//! * The member exits with a message that says what it cannot repair and mentions `--replace-lost-disk`.
+//!
+//! Then the bit is flipped back, unless that place was overwritten. If the member has not repaired itself, it
+//! must now recover with its intact disk, before the next flip.
+//!
+//! The directory is not restored from a copy, because a member appends to its log whenever it starts. With an
+//! older copy of its disk, it would have lost the promises made since then, which is a different fault.
 //!
 //! After every [`PHASE`] flips, the cluster writes more keys and compacts. Sometimes the member is stopped
-//! right after that, while its log has many entries that its state file lacks. At other times it is stopped
-//! once the state file has caught up.
+//! right after that, while its log has many entries that its state file (the checkpoint) lacks. At other
+//! times it is stopped once the state file has caught up.
 
 mod bits;
 mod tally;

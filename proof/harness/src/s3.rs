@@ -1,8 +1,8 @@
-//! A blocking S3 client: HTTP/1.1 with keep-alive, signature V4, path style, loopback only.
+//! A blocking S3 client: HTTP/1.1 with keep-alive, signature V4, path-style URLs, loopback only.
 //!
-//! It never repeats a request, and a [`Failure`] says whether the request may have taken effect. Tests of
-//! consistency need both, and client libraries give neither. Bodies are sent as `UNSIGNED-PAYLOAD`, so the
-//! client need not hash them and uses little processor time under load.
+//! It never repeats a request, and a [`Failure`] says whether the request may have taken effect. Consistency
+//! tests need both properties, and existing client libraries offer neither. Bodies are sent as
+//! `UNSIGNED-PAYLOAD`, so the client need not hash them and uses little processor time under load.
 
 mod http;
 mod signature;

@@ -2,23 +2,23 @@
 //! and then checks the result.
 //!
 //! Three members run with [proxies](crate::proxy) between them. For a given time a [nemesis](nemesis) kills
-//! and stops them, cuts, delays and throttles the links between them, and fills the disk of one. Meanwhile
-//! [clients](clients) put, get, compare and swap, delete, read ranges, write several keys in one transaction
-//! and read serializably. Other clients hold [leases](leases), and watchers follow everything. All of this is
-//! recorded, with timestamps from a single clock. Then everything is healed, and the cluster has
-//! [`RECOVERY_TIMEOUT`] to serve through every member and to reach one state.
+//! and pauses the members. It also cuts, delays and throttles the links between them, and fills one member's
+//! disk. Meanwhile [clients](clients) put, get, compare and swap, delete, read ranges, write several keys in
+//! one transaction and read serializably. Other clients hold [leases](leases), and watchers follow all
+//! changes. All of this is recorded, with timestamps from a single clock. Then all faults end. Within
+//! [`RECOVERY_TIMEOUT`], every member must serve requests again, and all members must reach the same state.
 //!
 //! The checks are those of the simulator (crate `quorate-checker`), applied to the recording:
 //!
-//! | property | over |
+//! | property | checked on |
 //! |---|---|
-//! | EventHistory | the store's records, read afterwards by a new watch |
-//! | Acknowledged, Replay | operations and records; stale reads are checked by Replay only |
-//! | RevisionOrder, Linearizability | operations |
+//! | EventHistory | the store's history of events, read afterwards by a new watch |
+//! | Acknowledged, Replay | the clients' operations and that history; stale reads are checked by Replay only |
+//! | RevisionOrder, Linearizability | the clients' operations |
 //! | WatchOrdered … WatchBookmarkable | each watcher's stream |
 //! | StateHash | HashKV of all members |
-//! | TransactionWhole | a transaction that wrote two keys wrote both, in one revision, or none |
-//! | LeaseNotEarly, LeaseEnds | the lease holders' recordings; no lease and none of their keys is left in the end |
+//! | TransactionWhole | a transaction with two puts writes both keys in one revision, or neither |
+//! | LeaseNotEarly, LeaseEnds | the lease holders' recordings; in the end, no lease and no key of a lease may be left |
 //! | MemberEnded | no member ended unless it was killed or its disk was full |
 //! | Convergence | after healing, all members serve and reach one state in time, and watchers catch up |
 //!

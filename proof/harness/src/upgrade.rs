@@ -1,11 +1,12 @@
-//! A cluster whose members change their release, one by one and under load.
+//! Tests rolling upgrades: the members of a cluster change their release, one by one and under load.
 //!
 //! Three members are upgraded from an old release to a new one, downgraded, and upgraded again; then the
-//! cluster's level is raised, and the old release is refused. An *exchange* restarts one member with the
-//! other release. During the first upgrade and the downgrade, a keyspace is added and the leader is killed
-//! after each exchange. During the first upgrade, a leader of each running release must also restore a member
-//! whose disk was wiped. While a member is away, the others must accept a write: two releases that do not
-//! understand each other would not form a majority.
+//! cluster's level is raised, and the cluster must refuse the old release. An *exchange* restarts one member
+//! with the other release. After each exchange of the first upgrade and of the downgrade, the test adds a
+//! keyspace and kills the leader. During the first upgrade, it also makes a member of each running release
+//! the leader in turn, and that leader must restore a member whose disk was wiped. While a member is down,
+//! the other two must accept a write. This shows that their releases understand each other, since otherwise
+//! they would not form a majority.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

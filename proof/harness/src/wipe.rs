@@ -1,10 +1,10 @@
-//! A member loses its whole disk and is replaced with `--replace-lost-disk`.
+//! Tests that a member that has lost its whole disk can be replaced with `--replace-lost-disk`.
 //!
-//! In each round a member is killed (alternately a follower and the leader), its directory is removed, and
-//! keys are written while it is down. An ordinary start must fail and name the flag. Then the member is
-//! started with that one flag. It has [`RECOVERY_TIMEOUT`] to reach the state of the others. Afterwards it
-//! must survive an ordinary restart, and its vote must count: with one of the others killed, the cluster
-//! accepts writes.
+//! In each repetition a member is killed (alternately a follower and the leader), its data directory is
+//! removed, and keys are written while it is down. An ordinary start must fail with a message that mentions
+//! the flag. Then the member is started with only that flag added. It must reach the state of the others
+//! within [`RECOVERY_TIMEOUT`]. Afterwards it must survive an ordinary restart, and its vote must count: with
+//! one of the others killed, the cluster must still accept writes.
 
 use std::time::{Duration, Instant};
 

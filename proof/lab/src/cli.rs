@@ -22,7 +22,7 @@ enum Verb {
     Compare(compare::Compare),
     #[cfg(feature = "faults")]
     Faults(crate::faults::Faults),
-    /// Inject faults into real processes. When run through `cargo lab`, it first builds the binaries that it
+    /// Inject faults into real processes. `cargo lab faults` first builds the binaries that this command
     /// needs
     #[cfg(not(feature = "faults"))]
     #[command(disable_help_flag = true)]
@@ -31,7 +31,8 @@ enum Verb {
         words: Vec<std::ffi::OsString>,
     },
     Doubt(doubt::Doubt),
-    /// Measure lookups per second of each placement function, and compare them with public crates
+    /// Measure the lookups per second of each key placement function (such as consistent hashing), and
+    /// compare with public Rust crates
     Lookups,
 }
 

@@ -1,5 +1,5 @@
-//! `quorate-lab compare`: compares the protocols in the same small simulated worlds, and optionally as real
-//! processes.
+//! `quorate-lab compare`: compares the consensus protocols by running each in the same small simulated
+//! worlds, and optionally in real processes.
 
 mod processes;
 
@@ -23,7 +23,7 @@ pub(crate) struct Compare {
     /// Also benchmark a real cluster of each protocol, for this many rounds of about a minute each
     #[arg(long, value_name = "ROUNDS", default_value_t = 0)]
     processes: u32,
-    /// The quorate binary for these clusters [default: the one in this binary's directory]
+    /// The quorate binary for --processes [default: `quorate` in the same directory as quorate-lab]
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
 }

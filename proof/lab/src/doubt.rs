@@ -4,7 +4,7 @@
 //!
 //! The worlds have five sites, ticks of 10 ms, and election timeouts of 10 to 20 ticks. Processes crash about
 //! once a second and are down for up to 5 s; nothing else fails. Sites are single processes, or groups of
-//! three in which one member crashes at a time.
+//! three members, of which only one crashes at a time.
 
 use std::time::Instant;
 
@@ -17,10 +17,12 @@ const SET: &str = "chaos_us=20000000,tick_us=10000,election_ticks=10,faults.ever
                    load.patience_us=500000,load.participants=3,commit.vote_ticks=20,commit.retry_ticks=5,\
                    commit.doubt_ticks=5,mixed=0,skew=0,limits.uncommitted_bytes=1048576,limits.proposals=100";
 
-/// Measure how long atomic commit leaves a site in doubt when processes crash
+/// Measure how long crashes leave a transaction's participants in doubt about its outcome, under two-phase
+/// and three-phase commit
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Doubt {
-    /// Number of worlds of each kind
+    /// Number of simulations for each protocol and each kind of participant (single process or replicated
+    /// group)
     #[arg(long, default_value_t = 10)]
     seeds: u64,
 }

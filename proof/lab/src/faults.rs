@@ -12,25 +12,27 @@ use quorate_harness::{Cluster, Setup, chaos, outage, records, rot, storm, wipe};
 
 use crate::beside;
 
-/// Kill, stop, corrupt and starve real processes, and check what the cluster promises
+/// Inject faults into real processes (kills, pauses, corrupt files, a full disk), and check the cluster's
+/// guarantees
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Faults {
     #[command(subcommand)]
     fault: Fault,
-    /// The quorate binary [default: the one in this binary's directory]
+    /// The quorate binary [default: `quorate` in the same directory as quorate-lab]
     #[arg(long, value_name = "PATH", global = true)]
     binary: Option<PathBuf>,
     /// The consensus protocol of the members
     #[arg(long, value_name = "NAME", global = true)]
     protocol: Option<String>,
-    /// A flag for the members, such as --serve=--read-lease-drift-percent=10; may be repeated
+    /// Pass a flag to each member's `quorate serve`, such as --serve=--read-lease-drift-percent=10; may be
+    /// repeated
     #[arg(long, value_name = "FLAG", global = true, allow_hyphen_values = true)]
     serve: Vec<String>,
 }
 
 #[derive(Debug, Clone, Subcommand)]
 enum Fault {
-    /// Run a mixed load while every fault happens at once, and check the history
+    /// Run a mixed load under process, network and disk faults, and check what the clients observed
     Storm {
         #[arg(long, default_value_t = 600)]
         seconds: u64,
@@ -38,11 +40,11 @@ enum Fault {
         seed: u64,
         #[arg(long, default_value_t = 16)]
         clients: u64,
-        /// Size of the disk that is filled
+        /// Size of the disk that the test fills up, in MiB
         #[arg(long, default_value_t = 1024)]
         disk_mib: u64,
     },
-    /// Measure how long writes stand still when the leader is killed or stopped
+    /// Measure how long writes stall when the leader is killed (SIGKILL) or paused (SIGSTOP)
     Outage {
         #[arg(long, default_value_t = 60)]
         kills: usize,
@@ -50,11 +52,11 @@ enum Fault {
         stops: usize,
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// Fail if the 99th percentile after a kill is above this
+        /// Fail if the 99th percentile of the outages after a kill exceeds this many milliseconds
         #[arg(long, default_value_t = 1_500)]
         p99_ms: u64,
     },
-    /// Flip bits in the files of a stopped member, and start it again
+    /// Flip bits in the files of a stopped member, and restart the member
     Rot {
         #[arg(long, default_value_t = 1_000)]
         flips: u64,
@@ -73,7 +75,7 @@ enum Fault {
         #[arg(long, default_value_t = 4_000)]
         keys: u64,
     },
-    /// Load records made of this machine's own files while members are killed
+    /// Write one key for each path under this machine's /usr while members are killed, and check the result
     Records {
         #[arg(long, default_value_t = 100_000)]
         records: usize,

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use quorate_figures::{Drawing, Effort, measure};
 
-/// Measure the papers' figures on these cores, and print them beside the published ones
+/// Repeat the experiments of published papers (such as Raft and Chord) on Quorate's code, and print the
+/// results beside the published numbers
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Figures {
     /// Write the charts into this directory, as SVG
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Run few trials: quick, but too few to compare
+    /// Run few trials: quick, but too rough to compare with the published numbers
     #[arg(long)]
     brief: bool,
 }

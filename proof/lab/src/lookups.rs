@@ -1,8 +1,8 @@
 //! `quorate-lab lookups`: measures the lookups per second of each placement function, and compares them with
 //! those of public crates.
 //!
-//! There are a hundred nodes. Each function looks up a million random keys, or fewer if it is slow. The
-//! public crates hash the keys themselves, and for some of them the hashing costs more than the lookup.
+//! Keys are placed on a hundred nodes. Each function looks up a million random keys, or fewer if it is slow.
+//! The public crates hash the keys themselves, and for some of them the hashing costs more than the lookup.
 //! Quorate's functions take a key that is already hashed, so they have two columns in the table: "placed"
 //! excludes the hashing, and "hashed" includes the hashing of eight bytes. The command takes about two
 //! seconds.

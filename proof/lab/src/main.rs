@@ -1,17 +1,18 @@
-//! The quorate-lab binary: everything that examines Quorate and is not part of it.
+//! The quorate-lab binary: the tools that test and measure Quorate, and are not part of the product.
 //!
 //! | command | module |
 //! |---|---|
 //! | `sim` | [`sim`]: seeded worlds in which networks, disks, clocks and processes fail |
 //! | `search` | [`search`]: every order of events in small worlds |
-//! | `figures` | [`figures`]: the papers' figures, measured on these cores |
+//! | `figures` | [`figures`]: the papers' figures, measured on Quorate's consensus cores |
 //! | `compare` | [`compare`]: the protocols side by side |
 //! | `faults` | [`faults`]: kills, full disks, flipped bits and lost disks against real processes |
-//! | `doubt` | [`doubt`]: how long atomic commit leaves a site in doubt |
+//! | `doubt` | [`doubt`]: how long atomic commit leaves a site in doubt, that is, waiting for the decision |
 //! | `lookups` | [`lookups`]: the speed of the placement functions |
 //!
 //! Results go to standard output, progress to standard error. The exit code is 0 if everything holds, 1 if a
-//! property is violated or a figure disagrees, and 2 if the command line or a file is at fault.
+//! property is violated or a figure disagrees with its paper, and 2 if the command line or a file is at
+//! fault.
 
 mod beside;
 mod cli;

@@ -6,16 +6,16 @@ use std::time::Instant;
 use clap::Args;
 use quorate_search::{Bounds, Plant, Scenario, Searched};
 
-/// Search every order of events in small worlds
+/// Check every possible order of events in small simulated clusters
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Search {
-    /// Search this protocol's core [default: all of them]
+    /// Check only this protocol [default: all protocols]
     #[arg(long, value_name = "NAME")]
     protocol: Option<String>,
-    /// Search this scenario [default: all the small ones]; "list" names them
+    /// Check only this scenario [default: all small scenarios]; "list" prints the scenarios
     #[arg(long, value_name = "NAME")]
     scenario: Option<String>,
-    /// Plant this bug, to see it found; "list" names them
+    /// Inject this known bug, to check that the search finds it; "list" prints the bugs
     #[arg(long, value_name = "BUG")]
     plant: Option<String>,
     /// Stop after this many states [default: depends on the protocol]
@@ -61,9 +61,8 @@ impl Search {
             .fold(0, |code, (protocol, (scenario, plant))| code | self.search(protocol, scenario, *plant))
     }
 
-    /// Returns the scenarios to search for a protocol. If the user has named a scenario, only that one is
-    /// searched. Otherwise it is the scenario that exposes the planted bug or, without a bug, all small
-    /// scenarios.
+    /// Returns the scenarios to search for a protocol: the scenario that the user named; otherwise the
+    /// scenario that exposes the planted bug; otherwise all small scenarios.
     fn scenarios(&self, protocol: &Searched) -> Result<Vec<(Scenario, Option<Plant>)>, u8> {
         let plant = match self.plant.as_deref().map(|name| (name, protocol.plant(name))) {
             None => None,

@@ -1,8 +1,8 @@
-//! The cores that are searched, and their rules.
+//! The consensus cores whose states are searched exhaustively, and their `Rules`.
 //!
 //! In this crate, only this module and its submodules name protocols. As in the simulator, a planted bug of a
-//! protocol replaces one method of the core's `Rules`, so the product does not contain the bug. Planted bugs
-//! of the host are implemented by the minimal host in `node`.
+//! protocol replaces one method of the core's `Rules`, so the product does not contain the bug. Bugs can also
+//! be planted in the host; the minimal host in `node` implements those.
 
 /// Defines `SearchedRules`: the published rules, but with fixed timeouts. Each entry of the macro names a
 /// `Bug`, and gives the broken rule that applies while that bug is planted.

@@ -1,8 +1,9 @@
-//! The properties, and the history that they need: which nodes have led, and what was committed.
+//! The properties that the search checks, and the history that they need: which nodes have led, and what was
+//! committed.
 //!
-//! These are history variables as in the TLA+ specification of Ongaro's dissertation: they are part of the
-//! state of the world, but no node sees them. Two worlds with equal nodes but different histories count as
-//! different states.
+//! The history is kept in *history variables*, as in the TLA+ specification of Ongaro's dissertation: they
+//! are part of the state of the world, but no node sees them. Two worlds with equal nodes but different
+//! histories count as different states.
 //!
 //! | property | checked |
 //! |---|---|
@@ -15,8 +16,8 @@
 //!
 //! In a sparse log (Paxos), an entry can be accepted again under a later ballot. So entries of such logs are
 //! identified by index and content alone. Also, several nodes may lead in the same round, each with its own
-//! ballot. For these logs, "round" in this file therefore means the [rank](crate::node::rank) of a ballot. A
-//! rank includes the node's id, so ElectionSafety holds trivially.
+//! ballot. For these logs, "round" in this file therefore means the [rank](crate::node::rank) of a ballot, a
+//! number that combines its round and its node's id. So ElectionSafety holds trivially for them.
 
 use std::collections::BTreeSet;
 

@@ -3,8 +3,9 @@
 //! Simulation (`proof/sim`) visits large worlds at random. This crate visits small ones completely: three
 //! nodes, a few rounds, a command or two, and every order in which messages arrive, are lost or are repeated,
 //! timeouts expire, disks sync and nodes crash. So if the search finds no violation, none exists within its
-//! limits. If it finds one, it reports a shortest path to it. The core is the production code, not a model of
-//! it. A *round* is Raft's term, Zab's epoch, or the number of a Paxos ballot.
+//! limits. Otherwise it reports a shortest path to the violation. The search runs the production code of a
+//! consensus core, not a model of that code. A *round* is Raft's term, Zab's epoch, or the number of a Paxos
+//! ballot.
 //!
 //! | module | subject |
 //! |---|---|
@@ -14,7 +15,7 @@
 //! | `view` | what the properties need to know about a node |
 //! | `history` | the properties, and the history variables that they need |
 //! | `scenario` | the worlds, by name |
-//! | `core` | the cores with published and with broken rules, by protocol |
+//! | `core` | the cores with correct and with broken rules, by protocol |
 //!
 //! # Why it is fast
 //!

@@ -1,14 +1,15 @@
-//! A node: a core and a minimal host, as a value.
+//! A node of the searched world: a consensus core and a minimal host, together as one value.
 //!
-//! The host keeps what must survive a crash (promise and log), the writes that are not durable yet, and the
-//! messages that wait for them. An event takes a node to its next state and produces messages and other
-//! outputs. The result depends only on the node's state and the event, so it is computed only once for each
-//! such pair (see `world`).
+//! The host keeps what must survive a crash (the promised ballot and the log), the writes that are not
+//! durable yet, and the messages that wait for them. An event takes a node to its next state and produces
+//! messages and other outputs. The result depends only on the node's state and the event, so it is computed
+//! only once for each such pair (see `world`).
 //!
 //! Two nodes are equal if their cores, disks, pending writes and waiting messages are equal. Nodes are
 //! compared by a 128-bit digest, so a core's `Hash` must cover everything that its behaviour depends on. A
-//! field that is missing from a core's `Hash` hides states from the search. A hashed field that only counts
-//! past events, such as the number of a write, makes equivalent states look different.
+//! field that is missing from a core's `Hash` hides states from the search. Conversely, `Hash` should leave
+//! out a field that only counts past events, such as the sequence number of a write, because such a field
+//! makes equivalent states look different.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -1,10 +1,10 @@
 //! The worlds that can be searched, by name.
 //!
 //! Each scenario covers a part of a protocol, with limits that keep its number of states finite. For each
-//! protocol, [`Searched::small`](crate::Searched) lists the scenarios that take only seconds. The larger
-//! scenarios have these sizes with Raft, in millions:
+//! protocol, [`Searched::small`](crate::Searched) lists the scenarios that take only seconds. The table gives
+//! the sizes of the larger scenarios with Raft, in millions of states and steps:
 //!
-//! | scenario | states | steps | all visited |
+//! | scenario | states | steps | search completed |
 //! |---|---|---|---|
 //! | `pre-votes` | 3.1 | 25 | yes |
 //! | `figure-8` | 3.0 | 20 | yes |

@@ -1,15 +1,16 @@
 //! Breadth-first search that visits each state once.
 //!
 //! A [`System`] defines the initial states, the successors of a state, and what must hold in each state. All
-//! states that are reachable within the bounds are visited in the order of their distance from the beginning,
-//! so a violation is reported by a shortest path.
+//! states that are reachable within the search's bounds are visited in the order of their distance from an
+//! initial state. So a violation is reported with a shortest path that leads to it.
 //!
 //! # Memory
 //!
-//! Each state is stored once, in the order of discovery, with the number of the state from which it was
-//! discovered. The set of known states is a hash table of these numbers. With a state of 28 bytes (see
-//! `world`) this takes about 45 bytes per state, so a hundred million states fit into 5 GB. Actions are not
-//! stored: to print a path, the successors of each state on it are computed again.
+//! Each state is stored once, and is numbered in the order of discovery. It is stored with the number of the
+//! state from which it was discovered. The set of known states is a hash table of state numbers. With a state
+//! of 28 bytes (see `world`) this takes about 45 bytes per state, so a hundred million states fit into 5 GB.
+//! The actions that lead from state to state are not stored: to print a path, the successors of each state on
+//! it are computed again.
 //!
 //! The table compares whole states, not only their hashes, so hash collisions do no harm.
 

@@ -3,8 +3,9 @@
 //! # State
 //!
 //! A state consists of six numbers: one for each of the three nodes, one for the set of messages sent, one
-//! for the [history](crate::history) that the properties need, and one for how much of the limits is used.
-//! The parts themselves are interned.
+//! for the [history](crate::history) that is needed to check the properties, and one that says how much of
+//! the search's limits has been used up. The parts themselves are interned: each distinct value is stored
+//! once, and is identified by its number.
 //!
 //! # Network
 //!
@@ -17,19 +18,20 @@
 //! A step is one of these: any node ticks; any message is delivered; pending writes become durable; a leader
 //! receives a proposal or a new target membership; a node crashes with any prefix of its pending writes on
 //! disk, and restarts. Timeouts are short and not random: a tick lasts one minimum election timeout. At each
-//! tick a leader does CheckQuorum and sends heartbeats. A follower campaigns after two ticks without a
-//! message from a leader. Since any node can tick at any time, timeouts expire in every possible order.
+//! tick a leader checks that it still hears from a quorum (CheckQuorum), and sends heartbeats. A follower
+//! campaigns after two ticks without a message from a leader. Since any node can tick at any time, timeouts
+//! expire in every possible order.
 //!
 //! The reaction of a node depends only on its state and the event, so it is computed once and cached: tens of
-//! thousands of reactions make up tens of millions of steps.
+//! millions of steps need only tens of thousands of distinct reactions.
 //!
 //! # Symmetry
 //!
-//! Nodes that begin in the same state differ only in their numbers, so up to six states are equal apart
-//! from a renaming of nodes. It is enough to visit one of them, since a renamed violation is a violation,
-//! too. To that end, a node takes no step until the node with the next lower number has taken one. This is
-//! disabled if nodes begin in different states, and for protocols that compare node numbers to order
-//! ballots or to break ties.
+//! Nodes that begin in the same state differ only in their ids, so up to six states are equal apart from a
+//! renaming of nodes. It is enough to visit one of these states, since renaming the nodes does not change
+//! whether a property is violated. To that end, a node takes no step until the node with the next lower id
+//! has taken a step. This restriction is disabled if nodes begin in different states, and for protocols that
+//! compare node ids to order ballots or to break ties.
 
 use std::hash::{Hash, Hasher};
 

@@ -12,8 +12,8 @@
 //! | links between nodes | `network` |
 //! | connections to clients and watchers | `replies`, `routes` |
 //! | the nemesis: choosing faults, link faults, process faults | `nemesis`, `links`, `processes` |
-//! | what nodes tell the object store that runs on them | `notice` |
-//! | epochs of transactions | `epochs` |
+//! | notices from nodes to the object store that runs on them | `notice` |
+//! | the periods (*epochs*) that limit how long a transaction's id can be used | `epochs` |
 
 pub mod env;
 pub mod epochs;

@@ -10,9 +10,9 @@
 //!
 //! | kind | meaning of the level | what implements the fault |
 //! |---|---|---|
-//! | action | how often the nemesis chooses it, relative to the other actions | see below |
+//! | action | how often the nemesis (the fault injector) chooses it, relative to the other actions | see below |
 //! | rate | a probability, in 1/100, 1/1,000 or 1/10,000 | the code that asks for [`Faults::level`] |
-//! | setting | a setting of the run that is not a level | the code that reads the setting |
+//! | setting | none: the class is controlled by a separate setting of the run | the code that reads the setting |
 //!
 //! The function of an action is a method of [`Base`](crate::base::Base) if the row says `any`, and of
 //! `Cluster` if it says `replica`. If the row says `files`, `quorate-sim-files` is notified instead.

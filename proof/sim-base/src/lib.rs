@@ -8,7 +8,7 @@
 //! | [`base`] | event loop, environment, network, nemesis |
 //! | [`story`] | trace hash, transcripts, trace files, diagrams |
 //! | [`verdict`] | properties, statistics, failures |
-//! | [`settings`] | what a seed draws, and what flags change |
+//! | [`settings`] | the settings of a run, which are drawn from its seed or set by flags |
 //! | [`plant`] | the table of planted bugs |
 //! | [`faults`] | the table of fault classes |
 #![forbid(unsafe_code)]

@@ -3,11 +3,11 @@
 //! A check that has never failed proves nothing. Each [`Plant`] is a mistake known from textbooks, errata or
 //! public issue trackers. A test demands that each is found within a bounded number of seeds.
 //!
-//! A bug in the rules of a protocol is a type that implements the `Rules` of a core with one method broken.
-//! These types exist only in this crate, so the product cannot enable a bug by accident; a switch in the core
-//! would allow that. They are compiled against the core, so they stay up to date, whereas patch files would
-//! soon stop applying. Bugs in the host (disk, recovery, watches) are implemented by the simulated host, for
-//! all protocols.
+//! A bug in the rules of a protocol is planted as a type that implements the `Rules` of a core with one
+//! method broken. These types exist only in this crate, so the product cannot enable a bug by accident, as it
+//! could with a switch in the core. The types are compiled against the core, so they stay up to date, whereas
+//! patch files would soon stop applying. Bugs in the host (disk, recovery, watches) are implemented by the
+//! simulated host, for all protocols.
 //!
 //! | bugs in | file |
 //! |---|---|
@@ -19,25 +19,26 @@
 //!
 //! # Mistakes that are not planted
 //!
-//! No run is known in which one of these violates a property:
+//! The following mistakes are not planted, because no run is known in which they violate a property:
 //!
 //! * A Zab follower that keeps an orphan: an entry that the leader's history does not have. In simulated
 //!   runs, synchronization always starts early enough in the log to replace any orphan. Only a scripted test
-//!   constructs a history in which the rule matters (`protocols/zab/tests/scripts/orphan.txt`).
+//!   constructs a history in which dropping the orphan matters (`protocols/zab/tests/scripts/orphan.txt`).
 //! * A Paxos membership change that is proposed while earlier slots are not chosen yet. To do harm, the
 //!   proposal would have to be lost with its leader and be recovered after many other changes. A script shows
 //!   that the core waits (`protocols/paxos/tests/scripts/far_membership.txt`).
 //! * A membership change that begins too early: before an entry of the leader's own term is committed
 //!   (Ongaro's erratum to single-server changes), or before the previous change is committed. Every change of
-//!   voters goes through a joint membership, which needs a majority of the previous voters, and we know of no
-//!   schedule that does harm. For Zab a script shows the difference
+//!   voters goes through a joint membership, which needs a majority of the previous voters. We know of no
+//!   order of events in which an early change does harm. For Zab a script shows the difference
 //!   (`protocols/zab/tests/scripts/change_waits.txt`).
 //! * A younger transaction that waits for an older one's lock, against the wait-die rule. Coordinators
 //!   resolve the resulting deadlocks by timeouts, so this only costs time.
-//! * A site that accepts transactions of forgotten epochs. No message in these worlds is late enough.
-//! * A member that tells others that it has a volume's blocks while it is leaving that volume and handing its
-//!   blocks over. For a block to be lost, four members with two opposite views of the directory would have to
-//!   remove their copies at the same time. A script checks that rule
+//! * A site that accepts a transaction from a period (*epoch*) whose transaction ids it has already
+//!   forgotten. No message in these worlds is delayed that long.
+//! * A member that confirms its copies of a volume's blocks to others, although it is leaving that volume and
+//!   handing the blocks over. For a block to be lost, four members would have to remove their copies at the
+//!   same time, while they disagree on which of them are the volume's replicas. A script checks that rule
 //!   (`services/s3/files/tests/it/member.rs`).
 
 use std::cell::Cell;

@@ -1,4 +1,5 @@
-//! The settings of a run: what its seed draws, and what flags change.
+//! The settings of a simulation run. They are drawn at random from the run's seed, and command-line flags can
+//! override them.
 //!
 //! | settings | file |
 //! |---|---|

@@ -2,7 +2,7 @@
 //!
 //! | subject | file |
 //! |---|---|
-//! | what can happen | `event` |
+//! | the events that can be recorded | `event` |
 //! | names of messages, requests and replies | `label` |
 //! | the trace hash, and recording | `trace` |
 //! | trace files | `record`, `json` |

@@ -1,4 +1,4 @@
-//! The checks during a run and at its end, and the report.
+//! The checks during a simulation run and at its end, and the run's report.
 //!
 //! | subject | file |
 //! |---|---|
@@ -19,7 +19,7 @@
 //! | KnownCommands: a member can read every committed command ([`Releases`](crate::base::releases::Releases)) | at every applied entry |
 //! | ChosenFirst, [`chosen_first`] | at every write, sync and commit |
 //! | LogRecovery, [`log_recovery`]; StateRecovery: the log still has every entry that the state lacks, unless a checkpoint was lost | at every start |
-//! | TransferBeforeRemoval: a leader that has a successor does not propose its own removal | at every change of the membership |
+//! | TransferBeforeRemoval: a leader does not propose its own removal without first trying to transfer its leadership, if another voter could take over | at every change of the membership |
 //! | ReplicaKept: no node removes a replica that is a voter | at every removal |
 //! | LogWorks: the log accepts every write unless its disk has failed | at every write |
 //! | SnapshotImage, Wire: everything that arrives decodes to what was sent | at every message |

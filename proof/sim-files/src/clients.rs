@@ -1,7 +1,8 @@
-//! Clients: each sends one request at a time to a random member, uses a few keys, and records the replies.
+//! The simulated clients of the object store. Each works on a few keys, sends one request at a time to a
+//! random member, and records the replies in the history.
 //!
-//! A request runs as a task of its member, as it does behind the S3 port, and ends with that member's
-//! process. A bucket that does not exist counts as an empty one in the history.
+//! A request runs as a task of its member, as it does in the real server, and ends if that member's process
+//! ends. A bucket that does not exist counts as an empty one in the history.
 
 mod versions;
 

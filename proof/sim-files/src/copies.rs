@@ -1,9 +1,9 @@
 //! Counts the copies of each block, checks that there are enough, and decides which copies a fault may
 //! destroy.
 //!
-//! Copies are counted on the disks themselves, including the disks of members that are down. The records of
-//! objects and parts determine which blocks must exist. The bucket's list of blobs is not used for that,
-//! because it is itself checked against the records.
+//! Copies are counted on the disks themselves, including the disks of members that are down. The buckets'
+//! records of objects and of parts of multipart uploads determine which blocks must exist. The bucket's list
+//! of blobs is not used for that, because it is itself checked against the records.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,8 @@
-//! Connects the tasks of the object store to the nodes of a cluster.
+//! Connects the async tasks of the simulated object store to the simulated nodes.
 //!
 //! Tasks share their state behind a lock and cannot borrow the nodes. So nodes queue [`Notice`]s for the
-//! tasks, tasks queue [`Order`]s for the nodes, and both queues are emptied before the next event.
+//! tasks, tasks queue [`Order`]s for the nodes, and both queues are emptied before the simulator's next
+//! event.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

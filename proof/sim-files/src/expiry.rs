@@ -1,14 +1,14 @@
 //! A model of which versions and uploads may expire, and which must. It shares no code with the product's
 //! lifecycle rules.
 //!
-//! If a command that no client has sent removes a version or an upload, the model counts that as an expiry.
-//! The version or upload must have been due just before that command. This is judged by *true time* (the
-//! simulator's clock, not a member's), by the rules that were in force, and, for a version, by its tags and
-//! its position among the versions of its key.
+//! If a command removes a version or an upload although no client sent that command, the model counts the
+//! removal as an expiry. The version or upload must have been due to expire just before that command. The
+//! model judges this by *true time* (the simulator's clock, not a member's) and by the rules that were in
+//! force. For a version, it also considers the version's tags and its position among the versions of its key.
 //!
 //! A run lasts only seconds, so true time is advanced in leaps of 25 hours, on all clocks at once. Rules
-//! count in whole days, and the extra hour keeps ages away from these boundaries. So the few seconds by which
-//! healthy clocks differ do not matter.
+//! count in whole days, and the extra hour keeps an object's age from being close to a whole number of days.
+//! So the few seconds by which healthy clocks differ do not matter.
 
 use quorate_files::Rule;
 
@@ -55,13 +55,13 @@ impl Lifecycle<'_> {
         self.rules.iter().filter(move |rule| rule.is_enabled && key.starts_with(&rule.prefix))
     }
 
-    /// Returns true if the version at the index `rank` is due to expire. `versions` are the key's versions,
-    /// the newest first.
+    /// Returns true if `versions[rank]` is due to expire. `versions` are the key's versions, the newest
+    /// first.
     ///
     /// The age of the current version counts from its own write. The age of an older version counts from the
-    /// write of the next newer version. To get the time of that write, `since` is called with `versions` up
-    /// to and including the version written. Pass [`earliest`] for a lower bound, or [`latest`] for an upper
-    /// bound.
+    /// write of the next newer version. `since` estimates the time of that write. It is given a prefix of
+    /// `versions` that ends with the version that the write created. Pass [`earliest`] for a lower bound, or
+    /// [`latest`] for an upper bound.
     fn is_due(&self, key: &str, versions: &[Version], rank: usize, since: fn(&[Version]) -> u64) -> bool {
         let version = &versions[rank];
         let size = version.summary.size;
@@ -91,11 +91,11 @@ impl Lifecycle<'_> {
         self.is_aged(days.or(Some(UPLOAD_DAYS)), began_ms)
     }
 
-    /// Compares the records before and after a command. Returns how many versions and how many uploads the
-    /// command has expired.
+    /// Compares the records before and after a command. Returns the number of versions and the number of
+    /// uploads that expired through the command.
     ///
     /// # Errors
-    /// Returns the evidence if a version or upload expired before it was due.
+    /// Returns a description of the violation if a version or upload expired before it was due.
     pub fn check(&self, before: &Records, after: &Records) -> Result<(u64, u64), String> {
         let (mut expired, mut aborted) = (0, 0);
         let early = |what: String| format!("at {} ms, under {:?}, {what}", self.now_ms, self.rules);

@@ -1,6 +1,7 @@
-//! Requests to a member's replicas, and the checks of what the groups commit.
+//! Sends requests to a simulated member's replicas, and checks the commands that the groups commit.
 //!
-//! A command counts as committed when the first replica applies it. No client gets a reply before that.
+//! The checks treat a command as committed as soon as any replica has applied it. No client gets a reply
+//! before then.
 
 use quorate_checker::objects::{self, Change, Step};
 use quorate_files::{

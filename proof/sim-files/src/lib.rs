@@ -1,16 +1,16 @@
-//! The world of files: members of the object store, with their disks, under faults.
+//! Simulates the object store: its members and their disks, under faults.
 //!
 //! This world runs the production code: [`ObjectStore`](quorate_files::ObjectStore) with all its background
 //! tasks, and the block store, on a simulated disk that can tear writes. Both run on the nodes of
-//! `quorate-sim-nodes`, whose replicas hold the directory and the buckets, and whose network carries the
-//! calls between members. The object store is written as futures, so the event loop polls an executor after
-//! each event that can wake a task.
+//! `quorate-sim-nodes`. The replicas on these nodes hold the directory and the buckets, and the nodes'
+//! network carries the calls between members. The object store is written as futures, so the event loop polls
+//! an executor after each event that can wake a task.
 //!
 //! Each module may only use the ones below it in this table:
 //!
 //! | module | subject |
 //! |---|---|
-//! | `driver` | passes events from the nodes to the tasks, and orders from the tasks to the nodes |
+//! | `driver` | passes events from the nodes to the tasks, and requests from the tasks to the nodes |
 //! | `recovery` | the course of a run, and what must hold once the faults have ended |
 //! | `nemesis`, `status` | faults; the status that members report |
 //! | `removal`, `refounding` | removals without a drain; a new cluster that finds an old cluster's blocks |
@@ -25,20 +25,20 @@
 //! | property | what it demands |
 //! |---|---|
 //! | Durable | when a record first names a blob, each block is on the disks of a majority of its replicas |
-//! | CopiesKept | blocks that a record names keep that majority, unless faults destroy copies |
+//! | CopiesKept | blocks that a record names stay on such a majority, unless faults destroy copies |
 //! | RemovalSafe | removing a member that responds leaves every block on such a majority |
 //! | ForeignKept | a cluster removes no block that belongs to another cluster |
-//! | ExpiryDue | a version or upload expires only when its bucket's rules make it due, by true time |
+//! | ExpiryDue | a version or upload expires only when its bucket's rules make it due, by the simulation's true time, whatever the members' clocks say |
 //! | StatusTrue | members that report no missing blocks have all their blocks |
 //! | BlobsListed | a bucket lists exactly the blobs that its records name |
-//! | MoveComplete | when a move settles, the new replicas have all blocks committed before they joined |
+//! | MoveComplete | when a move settles, the new replicas have every block that was committed before they joined |
 //! | ReadWhole | a download gives the bytes of one version, or a prefix of them and an error |
 //! | Linearizability | changes, conditions, renames, reads and whole paged listings are linearizable |
 //! | OneRevision | all pages of a listing show the same revision, unless it was compacted meanwhile |
 //! | AppliedOnce | a change is made at most once, and never if its client was told that it failed |
 //! | BucketFound | a bucket that exists throughout a request is found |
 //! | Available | no request fails because of a fault that the store must tolerate; see below |
-//! | Prompt | if a hang is the only fault, no upload waits for a member that has hung for two seconds |
+//! | Prompt | if one member hangs and there is no other fault, uploads stop waiting for that member after two seconds |
 //! | Liveness | the store recovers once the faults have ended; see below |
 //! | NoGarbage | after the recovery and two sweeps, disks hold only blocks that a record names |
 //!
@@ -46,11 +46,12 @@
 //! versions and uploads that are due expire, that every replica gets all its blocks, and that every object
 //! can be read at every member.
 //!
-//! Under Available, the store must tolerate moves, flipped bits, duplicated or reordered messages, a lagging
-//! directory, wrong clocks, and a single disk that is unreadable, read-only or full. A request may still fail
-//! if a volume moves back to a member that is still handing it over, if the replica that took the request's
-//! command leaves its group or stops, or if the request's bucket is closed. Available also demands that a
-//! member starts on any disk, and can read from a disk that is full or read-only.
+//! For the property Available, the object store must tolerate moves, flipped bits, duplicated or reordered
+//! messages, a lagging directory, wrong clocks, and a single disk that is unreadable, read-only or full. A
+//! request may still fail in three cases. First, a volume moves back to a member that is still handing over
+//! the volume's blocks. Second, a replica takes the request's command, and then leaves its group or stops.
+//! Third, the request's bucket is closed. Available also demands that a member starts whatever state its disk
+//! is in, and can read from a disk that is full or read-only.
 #![forbid(unsafe_code)]
 
 mod clients;

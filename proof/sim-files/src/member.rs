@@ -1,4 +1,4 @@
-//! A member as the world sees it: its process, its clock, and what is really on its disk.
+//! A member as the simulator sees it: its process, its clock, and what is really on its disk.
 //!
 //! The checks must not depend on how a process interprets a failing disk. So they read the disk directly,
 //! bypassing injected errors. If the member is down or has not loaded a block, they look for the block by

@@ -1,9 +1,10 @@
-//! The actions of the object store's operator, and the one change of the directory that the server makes by
-//! itself: giving the store its id.
+//! The actions of the simulated operator of the object store. This module also simulates the one change of
+//! the directory that the server makes by itself: giving the object store its random id.
 //!
-//! A cluster that begins with three members or more always keeps three that can hold replicas. A member loses
-//! its blocks as soon as the operator decides to remove it, so that the checks can tell at that moment
-//! whether the loss is tolerable. Its node goes on voting until the removal is committed.
+//! A cluster that begins with three members or more always keeps at least three members that can hold
+//! replicas. A member loses its blocks as soon as the operator decides to remove it, so that the checks can
+//! tell at that moment whether the loss is tolerable. The member goes on voting until the removal is
+//! committed.
 
 use quorate_group::FIRST_GROUP;
 use quorate_kv::{DirectoryChange, GroupKind, NodeSettings, Placement};

@@ -1,5 +1,5 @@
-//! The records of a bucket, as queries return them. Each comes with the true time of its write, which does
-//! not depend on any member's clock.
+//! The records of a bucket, as queries return them. Each record is paired with the time of its write by the
+//! simulator's own clock. This is the *true* time, whereas a member's clock may be wrong.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
-//! The phases of a run: first clients run while faults are injected, then both stop and the store must
-//! recover. This file also has the checks of that recovery.
+//! The two phases of a simulation of the object store. First, clients run while faults are injected. Then
+//! clients and faults stop, and the object store must recover. This file also has the checks of that
+//! recovery.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
-//! A fault: a member is started with a new or restored data directory, while its folder of blocks still has
-//! the blocks that belong to the old data directory.
+//! Simulates an operator's mistake: a member is started with a new or restored data directory, while its
+//! folder of blocks still has the blocks that belong to the old data directory.
 //!
-//! The member then runs in a separate world without faults, while the original world is suspended. The
-//! cluster in that world has the same cluster id and assigns the same group ids, so it could mistake the old
+//! The original world is suspended, and the member runs in a separate world without faults. The cluster in
+//! the separate world has the same cluster id and assigns the same group ids, so it could mistake the old
 //! blocks for its own garbage. Afterwards the member gets its old data directory back, and must still have
 //! all its blocks.
 

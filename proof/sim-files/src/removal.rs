@@ -1,9 +1,9 @@
 //! An operator who removes members without draining them, and relies on the *guard*: `secure_blocks_of`,
 //! which the server calls before it proposes a removal.
 //!
-//! If the member responds, the guard ensures that the remaining replicas have its blocks. There is one
-//! exception: a block that the member could not read at its start. If a record refers to such a block, the
-//! guard promises only that another copy of it exists.
+//! If the member to be removed responds, the guard ensures that the remaining replicas have its blocks. There
+//! is one exception: a block that the member could not read when it started. If a bucket's record refers to
+//! such a block, the guard promises only that another copy of it exists.
 //!
 //! If the member does not respond, removing it amounts to losing its disk. The operator then goes on only if
 //! the loss is one that a volume with three replicas must tolerate.

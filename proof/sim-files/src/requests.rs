@@ -1,9 +1,9 @@
-//! Tracks the commands and blocks that a client's request has sent, and decides whether the request may end
-//! with an unknown outcome.
+//! Tracks the commands and blocks that were sent for a client's request, and decides whether the request may
+//! end with an unknown outcome.
 //!
 //! A request may end that way only if the outcome of its own command is unknown. Commands of other clients or
 //! of background tasks do not count, so each command must be traced to its request. Each request runs in one
-//! task, so the task that is being polled identifies the sender of a command or block.
+//! task. So a command or block belongs to the request whose task is being polled when it is sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 

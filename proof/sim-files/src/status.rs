@@ -2,13 +2,13 @@
 //!
 //! A member reports itself healthy if it has counted its missing blocks and found none. But if an upload
 //! skips a member, at first only the uploading member knows of the gap. So a healthy member may lack some
-//! blocks of its volumes. The check requires it to have a block only in these two cases:
+//! blocks of its volumes. The check requires a healthy member to have a block only in these two cases:
 //!
-//! * A record referred to the block before the member started.
-//! * A record has referred to the block for some seconds, and the member must by now know whether it was
-//!   skipped. This is assumed if all members report themselves healthy and know the current directory, and
-//!   none has a pending hint for a skipped member. Also, no member may have crashed since the record was
-//!   written, because a crash can lose such a hint.
+//! * An object's record referred to the block before the member started.
+//! * A record has referred to the block for some seconds, and by now the member must know whether the upload
+//!   skipped it. The check assumes that the member knows this if all members report themselves healthy and
+//!   know the current directory, and none has a pending hint for a skipped member. Also, no member may have
+//!   crashed since the record was written, because a crash can lose such a hint.
 
 use quorate_files::{BlockId, Health};
 

@@ -1,16 +1,18 @@
-//! The world of Chord: nodes without disks join, leave and fail, keys move between them, and lookups run.
+//! The world of Chord: nodes without disks join, leave and fail, while keys move between them and lookups
+//! run.
 //!
 //! The process of a node consists of a [`quorate_chord::Chord`] and the keys that it holds. A node that
-//! crashes loses everything and joins again with another identifier. The host does the work that Chord leaves
-//! to the application: the host transfers keys when another node becomes responsible for them, passes on keys
-//! for which it is not responsible, and joins again when joining fails.
+//! crashes loses everything and joins again with another identifier. Each node's host does the work that
+//! Chord leaves to the application. It transfers keys when another node becomes responsible for them, passes
+//! on keys for which it is not responsible, and joins again when joining fails.
 //!
-//! There are two kinds of runs. *Gentle* runs keep to the assumptions of Zave's theorem: no live node is
-//! considered dead (timeouts are longer than anything that can delay a reply, and no message is lost), and no
-//! node fails or leaves if this would leave a member without a live successor or the ring with too few
-//! principals (members that no successor list skips). Zave's invariant is checked after every step that
-//! changes a pointer. *Rough* runs lose messages, cut links and let clocks jump, so live nodes are considered
-//! dead; the only guarantee is that the ring is repaired after the faults have ended.
+//! There are two kinds of runs. *Gentle* runs keep to the assumptions of Zave's theorem: first, no live node
+//! is considered dead, because no message is lost and timeouts are longer than any delay of a reply. Second,
+//! a node fails or leaves only if every member keeps a live successor and enough *principals* remain. A
+//! principal is a member that no successor list skips. Zave's invariant is checked after every step that
+//! changes a node's predecessor or successors. *Rough* runs lose messages, cut links and let clocks jump, so
+//! live nodes are considered dead; the only guarantee is that the ring is repaired after the faults have
+//! ended.
 //!
 //! Chord alone does not rejoin rings that a partition has separated. So in rough runs each host regularly
 //! asks a well-known node to look up the host's own identifier. If the lookups keep returning another node,
@@ -22,7 +24,7 @@
 //! | the periodic work of a node | `maintenance` |
 //! | keys and their transfer | `keys` |
 //! | messages between hosts | `message` |
-//! | nodes as the invariant sees them | `views` |
+//! | the states of the nodes on which the invariant is checked | `views` |
 //! | the recovery phase | `recovery` |
 
 mod keys;

@@ -1,7 +1,8 @@
 //! Gives messages, requests and replies the labels that traces display.
 //!
-//! Worlds carry bytes and do not depend on the protocol; only here are the bytes decoded for display. The
-//! names are those of the papers and of etcd's API. Nothing here is called unless the run is recorded.
+//! A world passes messages on as bytes, so it does not depend on the protocol. Only this module decodes the
+//! bytes for display. The labels use the names from the protocols' papers and from etcd's API. Nothing here
+//! is called unless the run is recorded.
 
 mod chord;
 mod commit;

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`world`] | the worlds of consensus and of atomic commit, built on a cluster of replicas |
 //! | [`load`] | clients and watchers |
-//! | [`label`] | names of messages, by protocol |
+//! | [`label`] | the names under which traces show each protocol's messages |
 //! | [`node`], [`chord`] | replicas with their process, log and disk; nodes of Chord and their world |
 #![forbid(unsafe_code)]
 

@@ -1,8 +1,8 @@
 //! A node that holds replicas and can crash. This file decides what survives a crash, and when the node runs.
 //!
-//! A [`Durable`] survives: the disk of the log, as far as it was synced, and the last checkpoint of the
-//! state. Everything else belongs to the [`Host`] and is lost with it. Each start begins a new *incarnation*
-//! (`life` in the code); an event for an earlier incarnation is dropped.
+//! Only the node's [`Durable`] survives a crash. It holds the synced part of the log's disk, and the last
+//! checkpoint of the state. Everything else belongs to the [`Host`] and is lost. Each start begins a new
+//! *incarnation* (`life` in the code); an event for an earlier incarnation is dropped.
 //!
 //! A process whose disk fails ends itself and is restarted after a while. A node whose log cannot be
 //! recovered, or whose disk is gone, is *lost*: it does not start again, and the operator replaces it.
@@ -14,7 +14,7 @@
 //! |---|---|
 //! | the process, and what its replicas share | `host`, `process` |
 //! | a replica: the product's orderer, and its settings | `replica`, `config` |
-//! | its state machine with the clients: of a keyspace, a site of atomic commit, or a bucket | `service`; `keyspace`, `watches`; `ledger`; `bucket` |
+//! | a replica's state machine and its clients | `service`; for a keyspace `keyspace` and `watches`, for a site of atomic commit `ledger`, for a bucket `bucket` |
 //! | several keyspaces: starting and removing replicas, transactions across them | `directory`, `transactions` |
 //! | the log: recovery, disk faults, fuzzing on copies | `durable`, `journal`, `disk_faults`, `log_fuzz` |
 //! | calls between the object stores of nodes | `call` |

@@ -1,12 +1,12 @@
-//! Worlds whose nodes are replicas of a log.
+//! The simulated worlds whose nodes hold replicas of a log.
 //!
-//! The worlds in the table are built on a [`Cluster`](cluster::Cluster): groups of replicas, each with an
-//! operator, and the faults that need a disk or an operator. The worlds differ in their load and in what is
-//! checked at the end.
+//! The worlds in the table are built on a [`Cluster`](cluster::Cluster). It provides groups of replicas, a
+//! simulated operator for each group, and the faults that involve a disk or an operator. The worlds differ in
+//! their load and in what is checked at the end.
 //!
 //! | world | file |
 //! |---|---|
-//! | one group that serves a store, optionally with further keyspaces on the same nodes | `consensus` |
+//! | one group that serves a key-value store, optionally with further keyspaces on the same nodes | `consensus` |
 //! | several groups or single processes that commit transactions together | `commit` |
 //! | keyspaces under an operator's random commands | `operations` |
 //!

@@ -2,9 +2,10 @@
 //! simulated clocks.
 //!
 //! The simulator runs the production code: the consensus core, the replica around it, the log with every byte
-//! of its segments, the frames between peers, the state machine, leases and watches. It simulates everything
-//! that can fail: messages are lost, delayed, duplicated and reordered, links fail in one or both directions,
-//! processes crash, lose or tear unsynced writes, pause, and have clocks of different rates.
+//! of its segments, the encoding of messages between peers, the state machine, leases and watches. It
+//! simulates everything that can fail: messages are lost, delayed, duplicated and reordered; links fail in
+//! one or both directions; processes crash or pause; unsynced writes are lost or torn; and clocks run at
+//! different rates.
 //!
 //! A run is determined by its seed, down to the last byte; [`Report::trace_hash`] is a digest of everything
 //! that happened. So a failure is reported by its seed and repeated by one command. FoundationDB and
@@ -16,7 +17,7 @@
 //! |---|---|
 //! | `quorate-sim` | one run, many runs, shrinking a failed run; interactive worlds for the lab |
 //! | `quorate-sim-files` | the object store on a cluster of replicas |
-//! | `quorate-sim-nodes` | replicas and nodes of Chord, with their operators, clients and worlds |
+//! | `quorate-sim-nodes` | nodes with replicas, and Chord nodes, with their operators, clients and worlds |
 //! | `quorate-sim-base` | event loop, network, nemesis, settings, checks, traces; the tables of faults and of bugs |
 //!
 //! # Invariants

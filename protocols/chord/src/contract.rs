@@ -1,4 +1,4 @@
-//! A node's interface: its configuration, the events that it takes, and the effects that it emits.
+//! A Chord node's interface: its configuration, the events that it takes, and the effects that it emits.
 //!
 //! The node's state changes only in [`Chord::step`](crate::Chord::step). It has no clock (ticks are events),
 //! no socket, and no randomness but a seed. Messages may be lost, delayed, duplicated and reordered; requests

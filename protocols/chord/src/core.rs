@@ -208,7 +208,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Returns the answer to a query for this node's pointers.
+    /// Returns the answer to a query for this node's pointers (its predecessor and successors).
     ///
     /// After a restart, one of this node's pointers may still lead to its earlier incarnation, which had the
     /// same address. The node then receives its own query. It answers `Absent`, because that incarnation is

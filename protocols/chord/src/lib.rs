@@ -7,13 +7,13 @@
 //! (IEEE Transactions on Software Engineering, 2017), cited as Zave. Where they differ, this crate follows
 //! Zave, because the original protocol can break the ring.
 //!
-//! # How their terms map to types
+//! # How the papers' terms map to types
 //!
 //! | papers | here |
 //! |---|---|
 //! | identifier | [`Id`]: a place on a circle of 2^64 |
 //! | node, with its address | [`Peer`] |
-//! | successor list, predecessor (succList, prdc) | [`View`], of [`Chord::view`] |
+//! | successor list, predecessor (succList, prdc) | [`View`], returned by [`Chord::view`] |
 //! | finger\[i\].node | `fingers`: the successor of the node's own identifier plus 2^i |
 //! | find_successor, find_predecessor, closest_preceding_finger | [`Event::Lookup`]; [`Message::Step`], [`Message::Route`] |
 //! | join | [`Event::Join`] |
@@ -37,8 +37,9 @@
 //!
 //! Zave's two invariants concern the ring as a whole, and hold as long as failures stay within the limits
 //! that her proof assumes. First, every member has a live successor. Second, there are at least r + 1
-//! *principals*: members that no successor list skips (r is the length of that list). It follows that there
-//! is one ring, in order, and that every member can reach it. The invariants of a single node are:
+//! *principals*, where r is the length of a successor list. A principal is a member that is not skipped by
+//! any successor list. It follows that there is one ring, ordered by identifier, and that every member can
+//! reach it. The invariants of a single node are:
 //!
 //! 1. Its successor list is in ring order from the node on, has no duplicates, never contains the node
 //!    itself, and has at most r entries.
@@ -51,8 +52,8 @@
 //!
 //! * A node that does not answer in time is considered dead. If it is alive, it can drop out of the ring
 //!   until it notifies its successor again. Zave's proof assumes that no live node is considered dead.
-//! * While pointers converge, two nodes may both consider themselves responsible for a key. Data stored this
-//!   way must tolerate that, as a cache does. Do not store a lock this way.
+//! * While pointers converge, two nodes may both consider themselves responsible for a key. Data placed by
+//!   Chord must tolerate that, as a cache does. Do not use Chord to place a lock.
 
 #![no_std]
 #![forbid(unsafe_code)]

@@ -1,16 +1,17 @@
 //! The operations that change the ring: join, stabilise, rectify, leave.
 //!
-//! Source: Zave, figures 4 to 6. A node changes a pointer only after an answer from the node it will point
-//! to. Such a query and its answer are an *exchange*. A node has one exchange at a time, and does not reveal
-//! its pointers meanwhile. So the change might as well have happened when the answer was sent. Zave's proof
-//! requires this, since in her model the query and the change are one atomic step.
+//! Source: Zave, figures 4 to 6. A node's *pointers* are its predecessor and its successors. Before a node
+//! points to another node, it queries that node and waits for the answer. The query and its answer are an
+//! *exchange*. A node has one exchange at a time, and does not reveal its pointers meanwhile. So the change
+//! might as well have happened when the answer was sent. Zave's proof requires this, since in her model the
+//! query and the change are one atomic step.
 //!
 //! In the table, "its list" is the successor list of the queried node.
 //!
 //! | operation | the node queries | the node then |
 //! |---|---|---|
-//! | join | the member that would be its predecessor | copies its list, or queries a nearer node in it |
-//! | stabilise | the first successor | copies its list; continues with its predecessor if that is nearer |
+//! | join | the member that would be its predecessor | copies its list, or queries a nearer node from that list |
+//! | stabilise | the first successor | copies its list; then queries the successor's predecessor, if that is nearer |
 //! | | that predecessor | copies its list |
 //! | | (the first successor does not answer) | makes the next node in its own list the first successor |
 //! | rectify, when notified | the predecessor, unless the notifying node is nearer | adopts the notifying node, if there is no answer |

@@ -1,8 +1,9 @@
 //! Chord's rules, one method each.
 //!
-//! They are separate from the implementation for two reasons: a reader finds them in one place with their
-//! source, and a simulator can run the same code with one rule broken, to prove that its checkers notice, and
-//! to measure what the mistake costs. Production runs [`Corrected`], which overrides nothing.
+//! They are separate from the implementation for two reasons. First, a reader finds them in one place, each
+//! with its source in the literature. Second, a simulator can run the same code with one rule broken, to
+//! prove that its checkers notice the mistake, and to measure what the mistake costs. Production runs
+//! [`Corrected`], which overrides nothing.
 
 /// The default methods are the rules of Zave and of the journal version of the Chord paper (TON). Overriding
 /// a method gives either a variant that is known to be wrong, or the behaviour of the original protocol of

@@ -6,12 +6,12 @@
 //!
 //! # What is durable
 //!
-//! Durable state changes by [`Record`]s only. The driver requests one with [`Effect::Propose`]. The host
-//! appends it to the group's log, or to the process's own log on disk, and then passes it back with
-//! [`Event::Applied`]: on every replica, in the order of the log, and again after a restart. Applying a
-//! record is deterministic and always possible: a record that comes too late changes nothing. So two replicas
-//! that both drive do no harm. A message is emitted only after the state that it reports has been applied, so
-//! the host may send the message at once.
+//! Durable state changes by [`Record`]s only. The *driver* (the replica that drives) requests a record with
+//! [`Effect::Propose`]. The host appends the record to the group's log, or to the process's own log on disk,
+//! and then passes it back with [`Event::Applied`]: on every replica, in the order of the log, and again
+//! after a restart. Applying a record is deterministic and always possible: a record that comes too late
+//! changes nothing. So two replicas that both drive do no harm. A message that reports a change of state is
+//! emitted only after the change's record has been applied, so the host may send the message at once.
 //!
 //! The driver's other state (timers, votes, transactions waiting for locks) is volatile. A host sends
 //! [`Event::Drive`] once a leader has applied everything its predecessors committed. Sending it earlier is

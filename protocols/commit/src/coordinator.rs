@@ -1,10 +1,11 @@
 //! The coordinator: collects votes, decides, and notifies the participants until all have acknowledged.
 //!
-//! `Init → Preparing → Deciding → Committed | Aborted → Notifying → Forgotten`. The coordinator records
-//! nothing before the decision. So when another replica becomes the site's *driver* (the replica that acts
-//! for the site), it does not know of undecided transactions. When a participant enquires about such a
-//! transaction, the new driver records an abort and then answers Abort. Three-phase commit has one more step,
-//! `Ready`. That step is durable, since from then on the participants may commit without the coordinator.
+//! A transaction passes through these states: `Init → Preparing → Deciding → Committed | Aborted → Notifying
+//! → Forgotten`. In two-phase commit, the coordinator records nothing before the decision. So when another
+//! replica becomes the site's *driver* (the replica that acts for the site), it does not know of undecided
+//! transactions. When a participant enquires about such a transaction, the new driver records an abort and
+//! then answers Abort. Three-phase commit has one more state, `Ready`. That state is recorded durably, since
+//! from then on the participants may commit without the coordinator.
 //!
 //! An abort needs no acknowledgement (presumed abort): a participant that has not received it will enquire.
 

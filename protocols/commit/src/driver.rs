@@ -1,4 +1,5 @@
-//! The driver: the part of a site that is not replicated.
+//! The driver: the part of a site that sends messages and proposes records. Unlike the site's state, it is
+//! not replicated.
 //!
 //! Only applying a record changes the durable [`State`]; handling a tick, a message or a request only reads
 //! it. A host that shares the state with concurrent readers therefore keeps the driver and the state apart,

@@ -1,5 +1,5 @@
-//! The encoding of the durable state, called its *image*: a snapshot for the disk or for a replica that lags
-//! behind.
+//! Encodes a site's durable state as an *image*. An image is a snapshot, which is written to disk or sent to
+//! a replica that lags behind.
 //!
 //! An image includes the prepared transactions: they must still be prepared on a replica that is restored
 //! from it.

@@ -43,15 +43,16 @@
 //!
 //! BHG §7.3: AC1, all sites that decide decide the same; AC2, no site reverses its decision; AC3, commit only
 //! if all have voted Yes; AC4, if all vote Yes and nothing fails, the transaction commits; AC5, once failures
-//! end, all sites decide. In addition: every lock belongs to a transaction that is not resolved yet; no
-//! undecided data is read; an outcome reported to a client is durable.
+//! end, all sites decide. In addition: every lock belongs to a transaction that is not resolved yet; no read
+//! sees the changes of an undecided transaction; an outcome reported to a client is durable.
 //!
 //! # Caveats
 //!
-//! * A parallel commit cannot be aborted on a timeout while a participant whose vote is missing is down,
-//!   because that participant may have voted Yes.
+//! * In a parallel commit (the module `parallel`), a transaction counts as committed once all Yes votes and
+//!   the coordinator's list of participants are durable. So if a participant is down and its vote is unknown,
+//!   the transaction cannot be aborted on a timeout: that participant may have voted Yes.
 //! * Two-phase commit blocks while the coordinator's site is down and no participant knows the decision. A
-//!   site that is a group is down while a majority of its replicas is.
+//!   replicated site counts as down while a majority of its replicas is down.
 
 #![no_std]
 #![forbid(unsafe_code)]

@@ -1,17 +1,18 @@
-//! Parallel commit: a form of two-phase commit that answers the client one consensus round earlier.
+//! Parallel commit: a form of two-phase commit that answers the client sooner, by the time it takes to
+//! replicate one record.
 //!
 //! Two-phase commit makes two things durable one after the other: the votes, then the decision. Parallel
 //! commit instead writes a *staging record* ([`Record::Ready`]), which lists the participants, *while* the
-//! votes are collected. Once that record and a Yes of every participant are durable, the transaction is
+//! votes are collected. Once that record and every participant's Yes vote are durable, the transaction is
 //! committed. None of these records can be overwritten, so every observer comes to the same result. The
 //! coordinator's *driver*, the replica that acts for it, tells the client at once, and records the decision
-//! afterwards. CockroachDB calls this parallel commits; Gray and Lamport's Paxos Commit (2006) saves the same
-//! round, with a consensus instance for each vote.
+//! afterwards. CockroachDB calls this parallel commits. Gray and Lamport's Paxos Commit (2006) saves the same
+//! delay, with a consensus instance for each vote.
 //!
-//! The price: the coordinator can no longer abort on its own. After a timeout, or when a new driver takes
-//! over, it queries all participants for their votes. A participant that has not voted yet then records a No;
-//! only a No aborts the transaction. If a vote is missing and its participant is down, the coordinator must
-//! wait, because that participant may have voted Yes.
+//! The price is that the coordinator can no longer abort on its own. After a timeout, or when a new driver
+//! takes over, the coordinator queries all participants for their votes. A participant that has not voted yet
+//! then records a No; only a No aborts the transaction. If a vote is missing and its participant is down, the
+//! coordinator must wait, because that participant may have voted Yes.
 
 use crate::contract::{Effects, send};
 use crate::ids::{Ballot, Timestamp, TxnId};

@@ -1,9 +1,10 @@
 //! The participant: locks, votes, and transactions in doubt.
 //!
-//! `Idle → VotedNo | Prepared → Committed | Aborted`. Each vote is a record, even a No, so a vote once sent
-//! never changes. If a participant has voted Yes and no decision arrives, it asks the coordinator, and later
-//! also the other participants. A participant that is asked before it has voted records a No, and then
-//! answers that the transaction is aborted.
+//! A participant goes from `Idle` to `VotedNo` or `Prepared`, and from `Prepared` to `Committed` or
+//! `Aborted`. Each vote, even a No, is stored as a durable record, so a vote once sent never changes. If a
+//! participant has voted Yes and no decision arrives, it asks the coordinator, and later also the other
+//! participants. A participant that is asked before it has voted records a No, and then answers that the
+//! transaction is aborted.
 
 use alloc::vec::Vec;
 

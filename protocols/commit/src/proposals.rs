@@ -1,11 +1,12 @@
-//! Records that the driver has proposed or will propose, and that are not applied yet.
+//! The commit protocol's log records that are not applied yet. The *driver* (the leader of the site's group)
+//! has proposed them, or will propose them.
 //!
 //! A group's log commits records at a limited rate, and queues the excess in order of arrival. A decision
 //! could then wait behind the votes of new transactions, and delay every participant in doubt. So only a
-//! limited number of records (the *window*) is proposed at a time, and the others wait here. Records that end
-//! a transaction or answer an enquiry go first, because they release locks. Records that start a transaction
-//! still cannot starve: only records of transactions that have already started can overtake them, and each of
-//! those transactions needs only a few.
+//! limited number of records (the *window*) is proposed at a time, and the others wait here. A record goes
+//! first if it ends a transaction or answers another site's enquiry about the outcome, because such records
+//! release locks. Records that start a transaction still cannot starve: only records of transactions that
+//! have already started can overtake them, and each of those transactions needs only a few.
 //!
 //! A record is not proposed again merely because it takes long to be applied. The cause is then that the log
 //! is slow or has no quorum, and duplicates would delay all other records once the log makes progress again.

@@ -1,13 +1,14 @@
 //! Waiting for locks: wait-die.
 //!
-//! Rosenkrantz, Stearns and Lewis (1978): an older transaction waits for a younger one, a younger one dies
-//! (is aborted). So no transaction ever waits for an older one, at any site, and there are no deadlocks,
-//! although no site knows the waits at others. A transaction that dies is retried with its original age, and
-//! eventually is the oldest.
+//! Rosenkrantz, Stearns and Lewis (1978): a transaction waits if a younger transaction has the lock that it
+//! needs, and *dies* (is aborted) if an older transaction has it. So no transaction ever waits for an older
+//! one, at any site, and there are no deadlocks, although no site knows which transactions wait at other
+//! sites. A transaction that dies is retried with its original age, and eventually is the oldest.
 //!
-//! A transaction is blocked by a conflicting transaction in three cases: that transaction is prepared, has a
-//! proposed record, or is older and waiting. Without the third case, a stream of young transactions that
-//! share a lock could starve an old one that needs the lock exclusively.
+//! A transaction is blocked by a conflicting transaction in three cases: that transaction is prepared; or a
+//! record for it has been proposed but not yet applied; or it is older and is itself waiting. Without the
+//! third case, a stream of young transactions that share a lock could starve an old one that needs the lock
+//! exclusively.
 //!
 //! Invariant: no waiting transaction is blocked by an older one.
 

@@ -1,9 +1,10 @@
 //! Reads as of a timestamp, and closed timestamps.
 //!
-//! A timestamp is closed at a site when no further transaction commits there at or before it: all
-//! transactions that are prepared now, or will prepare in the future, have later timestamps. So a read at a
-//! closed timestamp needs no lock, sees no undecided data, and always returns the same result; reads at
-//! several sites with one timestamp see a consistent snapshot. Any replica can serve such a read.
+//! A timestamp is *closed* at a site once no further transaction can commit there with that timestamp or an
+//! earlier one. This means that all transactions that are prepared now, or will prepare in the future, have
+//! later timestamps. So a read at a closed timestamp needs no lock, sees no undecided data, and always
+//! returns the same result. Reading several sites at the same closed timestamp gives a consistent snapshot.
+//! Any replica can serve such a read.
 
 use alloc::vec::Vec;
 

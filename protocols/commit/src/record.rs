@@ -3,11 +3,11 @@
 //! | record | by | what it records, irrevocably |
 //! |---|---|---|
 //! | [`Prepare`](Record::Prepare), [`Refuse`](Record::Refuse) | participant | its vote: Yes or No |
-//! | [`Promise`](Record::Promise), [`Accept`](Record::Accept) | participant, three phases | the attempts it joined |
+//! | [`Promise`](Record::Promise), [`Accept`](Record::Accept) | participant, in three-phase commit | its part in the attempts to reach a decision |
 //! | [`Resolve`](Record::Resolve) | participant | the decision |
-//! | [`Ready`](Record::Ready), [`Decide`](Record::Decide) | coordinator | its intent, then the decision |
+//! | [`Ready`](Record::Ready), [`Decide`](Record::Decide) | coordinator | its intent to commit, then the decision |
 //! | [`Local`](Record::Local) | the only participant | vote and decision in one |
-//! | [`Forget`](Record::Forget), [`Close`](Record::Close), [`Floor`](Record::Floor) | either | |
+//! | [`Forget`](Record::Forget), [`Close`](Record::Close), [`Floor`](Record::Floor) | coordinator or participant | bookkeeping: see each variant |
 //!
 //! In the literature on presumed abort, the records of an abort and of a No vote need not be durable. Here
 //! they are durable, because a site's *driver* (the replica that runs the protocol for the site) can be
@@ -19,8 +19,9 @@
 //! * *Ready*, in three-phase commit, is durable too: from then on the participants can commit without the
 //!   coordinator, so a later abort by the coordinator must have no effect.
 //!
-//! A participant evaluates its work when the record is applied, not when it is proposed. So all replicas
-//! evaluate the same state, which includes the locks taken by a former driver's records.
+//! A participant evaluates its part of a transaction when the record is applied, not when it is proposed. So
+//! all replicas evaluate it against the same state, which includes the locks taken by a former driver's
+//! records.
 
 use alloc::vec::Vec;
 

@@ -25,8 +25,8 @@ impl<S: Resource, R: Rules> Site<S, R> {
         Site::with(config, State::new(resource))
     }
 
-    /// Restores a site from an image, the output of [`encode`](Self::encode). The replica does not run the
-    /// commit protocol (act as the *driver*) yet.
+    /// Restores a site from an image, the output of [`encode`](Self::encode). The restored replica is not yet
+    /// the site's *driver*, the replica that runs the commit protocol for the site.
     ///
     /// # Errors
     /// Fails if the bytes are not such an image.
@@ -40,8 +40,9 @@ impl<S: Resource, R: Rules> Site<S, R> {
         self.state.encode(out);
     }
 
-    /// Restores a site from an image that holds only a part `T` of the resource. `complete` builds the whole
-    /// resource from that part.
+    /// Restores a site from an image (its encoded state). The image holds only a part, `T`, of the site's
+    /// resource, which is the data that transactions act on. `complete` builds the whole resource from that
+    /// part.
     ///
     /// # Errors
     /// Fails if the bytes are not such an image.

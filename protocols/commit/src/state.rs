@@ -7,10 +7,11 @@
 //!
 //! # Invariants ([`State::check`])
 //!
-//! 1. Exactly the prepared transactions hold their locks, and no two of them conflict.
-//! 2. No transaction is both prepared and finished, or both ready and decided.
-//! 3. The timestamps of the prepared transactions are distinct. All are later than the closed timestamp, at
-//!    or before which nothing more may commit.
+//! 1. A transaction holds its locks if and only if it is prepared. No two prepared transactions conflict.
+//! 2. No transaction is both prepared and finished, or both *ready* (its coordinator has recorded the intent
+//!    to commit) and decided.
+//! 3. The timestamps of the prepared transactions are distinct. All are later than the *closed timestamp*. No
+//!    further transaction may commit at or before the closed timestamp.
 
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,5 @@
-//! Three-phase commit: how participants terminate a transaction without the coordinator.
+//! Three-phase commit: how participants terminate a transaction without the coordinator. A participant is
+//! *uncertain* if it has voted Yes but has not pre-committed.
 //!
 //! | [`Termination`] | an uncertain participant | a pre-committed one | assumption |
 //! |---|---|---|---|
@@ -9,14 +10,18 @@
 //! The first two are correct only under their assumptions, and exist to show how they fail without them.
 //!
 //! `Quorum` is Keidar and Dolev's E3PC. In an *attempt*, one participant tries to reach a decision under a
-//! ballot of its own. Attempts are safe for the same reasons as in Paxos: a participant that joins an attempt
-//! joins no earlier one any more; an attempt adopts the decision accepted in the latest attempt that it
-//! learns of; and two majorities have a member in common. The coordinator's own attempt is the earliest, and
-//! always proposes to commit. A participant that has not voted votes No when queried, so that no commit is
-//! possible.
+//! ballot of its own. Attempts are safe for the same reasons as in Paxos:
+//!
+//! * Once a participant has joined an attempt, it joins no earlier one.
+//! * If the answers show that earlier attempts have accepted decisions, an attempt adopts the latest of them.
+//! * Any two majorities have a member in common.
+//!
+//! The coordinator's own attempt is the earliest, and always proposes to commit. If a participant is queried
+//! before it has voted, it votes No, so that no commit is possible.
 //!
 //! In Skeen's protocol, a participant reports whether it has been down since it voted. The state of such a
-//! participant counts only if all participants have answered (BHG §7.5, recovery and total failure).
+//! participant counts only if all participants have answered (Bernstein, Hadzilacos and Goodman, §7.5,
+//! recovery and total failure).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 

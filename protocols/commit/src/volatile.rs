@@ -1,5 +1,5 @@
-//! The volatile state of a site: the waiting reads, and whatever the site's leader keeps in addition to the
-//! durable state. All of it can be lost at any moment.
+//! The volatile state of a site: the reads that are waiting to be served, and whatever the site's leader
+//! keeps in addition to the durable state. All of it can be lost at any moment.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

@@ -1,11 +1,12 @@
-//! The work of a transaction at one site, and the resource that carries it out.
+//! The work of a transaction at one site, and the *resource*: the data store that carries the work out.
 //!
-//! The core sees the keys and ranges that are read and written, and locks them; it passes the payload to a
-//! [`Resource`]. etcd's Txn is one-shot: comparisons and two branches, all given from the start. So all locks
-//! are taken at once, at prepare: those of the comparisons and of both branches. Under these locks the
-//! resource evaluates the comparisons and the reads. Once the transaction is decided, the resource is told
-//! which branch to apply. All participants apply the same branch: the first one if the comparisons hold at
-//! all of them, and otherwise the second.
+//! The core of the commit protocol sees only which keys and ranges are read and written, and locks them. It
+//! passes the rest of the work, the payload, to a [`Resource`]. A transaction is like etcd's `Txn`: it has
+//! comparisons and two branches, all known from the start. So the locks for the comparisons and for both
+//! branches are taken at once, when the transaction is prepared. Under these locks the resource evaluates the
+//! comparisons and the reads. Once the transaction is decided, the resource is told which branch to apply.
+//! All participants apply the same branch: the first one if the comparisons hold at every participant, and
+//! otherwise the second.
 
 use alloc::vec::Vec;
 

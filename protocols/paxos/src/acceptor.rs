@@ -3,8 +3,8 @@
 //! Slots are accepted in any order. An acceptor reports the slots that it has just accepted, and the index up
 //! to which it has no holes. It learns what is chosen from the leader's commit index. It commits only the
 //! slots that hold *this* leader's proposal, because other slots may hold a different value, accepted under a
-//! lesser ballot. Once a slot's value is chosen, every later leader proposes only that value there. So a
-//! leader can send an old chosen value as an ordinary proposal, and a follower that missed it accepts it.
+//! lesser ballot. Once a slot's value is chosen, every later leader proposes only that value there. So if a
+//! follower has missed a chosen value, the leader can send it as an ordinary proposal.
 
 use alloc::vec::Vec;
 

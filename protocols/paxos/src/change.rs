@@ -1,23 +1,23 @@
 //! Changing the membership.
 //!
 //! As in the other protocols, a change of voters takes two entries. The first makes the membership joint.
-//! Once it is chosen, the second leaves the joint membership. Each is in force from the moment its slot is
-//! filled. A change that affects only learners takes one entry.
+//! Once it is chosen, the second entry ends the joint membership. Each entry is in force from the moment its
+//! slot is filled. A change that affects only learners takes one entry.
 //!
-//! Paxos needs two more rules, because its slots are filled in any order and keep what was accepted in them
-//! for ever:
+//! Paxos needs two more rules, because its slots are filled in any order, and because accepted values are
+//! never truncated:
 //!
 //! * **A membership is proposed only when everything before it is chosen** ([`Rules::may_change`]); proposals
 //!   that arrive meanwhile are held back, for one round trip. Otherwise one acceptor might accept a
 //!   membership far ahead in the log, and a new leader might not find it in phase 1. Many changes later, when
 //!   the log has grown to that slot, that obsolete membership could take effect, although its quorums
 //!   intersect none of the present ones. With the rule, a slot that holds a membership proves that all
-//!   earlier slots were chosen when it was proposed, so the memberships found in a log, chosen or not, always
-//!   form one sequence of changes. (Lamport, Malkhi and Zhou, "Reconfiguring a State Machine", 2010, §4,
-//!   bounds the slots in flight after a change; here no slot before the change may be in flight.)
-//! * **A joint membership is left only when enough of the incoming voters have every slot up to it**, not
-//!   only the slot that holds it. Afterwards phase 1 no longer asks the outgoing voters, so the incoming
-//!   voters must be able to report every slot. (Raft gets this from its consistency check.)
+//!   earlier slots were chosen when that membership was proposed. So the memberships found in a log, chosen
+//!   or not, always form one sequence of changes. (Lamport, Malkhi and Zhou, "Reconfiguring a State Machine",
+//!   2010, §4, bounds the slots in flight after a change; here no slot before the change may be in flight.)
+//! * **A joint membership is left only when enough of the incoming voters have every slot up to the one that
+//!   holds it**, and not just that one slot. Afterwards phase 1 no longer asks the outgoing voters, so the
+//!   incoming voters must be able to report every slot. (Raft gets this from its consistency check.)
 
 use alloc::vec::Vec;
 use bytes::Bytes;

@@ -1,11 +1,12 @@
-//! Elections: waiting for a leader, asking whether a ballot would be promised, promising it.
+//! Elections: a follower waits for a leader, then asks whether the acceptors would promise a new ballot, and
+//! then collects their promises.
 //!
 //! A follower that has not heard from a leader for its election timeout first asks the acceptors whether they
 //! would promise its next ballot (PreVote). It begins that ballot only when enough of them say yes. An
 //! acceptor that has heard from its leader within the minimum election timeout refuses PreVotes and prepares,
 //! unless they come from that leader. Competing proposers are safe, but each new ballot interrupts the
-//! proposals in progress. (This is the election of a distinguished proposer, which "Paxos Made Simple" §2.4
-//! leaves open.)
+//! proposals in progress. ("Paxos Made Simple" §2.4 calls the leader the distinguished proposer, and leaves
+//! open how it is elected.)
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

@@ -1,9 +1,10 @@
 //! The dispatch of incoming messages: a message's ballot is checked before its content.
 //!
-//! A leader's message is processed unless a greater ballot was promised. If the message's ballot is the
-//! greater one, it becomes the promised ballot. The ballot of a prepare is checked in module `election`.
-//! Answers count only if they are about the ballot that this node campaigns or leads with. A message is
-//! dropped if its ballot is implausible, for example a prepare under another node's ballot.
+//! A leader's message is processed unless this node has promised a greater ballot. If the message's ballot is
+//! greater than the promised one, it becomes the promised ballot. The ballot of a prepare message is checked
+//! in the module `election`. A reply counts only if it carries the ballot under which this node is
+//! campaigning or leading. A message is dropped if its ballot is implausible, for example a prepare whose
+//! ballot does not belong to its sender.
 
 use quorate_protocol::{Ballot, ClientMessage, NodeId};
 

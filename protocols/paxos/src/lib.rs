@@ -17,11 +17,13 @@
 //!   that cannot win does not disturb a leader.
 //! * **CheckQuorum**: a leader steps down if, within an election timeout, it has not heard from enough
 //!   acceptors to choose a value.
-//! * **Reads by quorum round**, also through followers; **leases**; **parallel fsync**; forwarding; learners;
-//!   joint membership; leadership transfer; priority. For a host, all of these behave as in `protocols/raft`,
-//!   and a leader's bookkeeping is the same: [`quorate_protocol::leadership`].
+//! * **Reads confirmed by a round of heartbeats**, also through followers; **read leases**; **parallel
+//!   fsync** (the leader sends entries while it syncs them); forwarding of proposals; learners; joint
+//!   membership; leadership transfer; election priorities. For a host, all of these behave as in
+//!   `protocols/raft`, and a leader's bookkeeping is the same: [`quorate_protocol::leadership`].
 //! * **Flexible quorums**: each membership sets the sizes of its write quorum and its election quorum.
-//! * **CampaignInstead**: a candidate that lacks slots which others have compacted asks one of them to lead.
+//! * **CampaignInstead**: if a candidate lacks slots that other nodes have compacted, it asks one of those
+//!   nodes to lead.
 //! * **Damaged logs**: an acceptor that has lost what it accepted promises nothing until it has accepted
 //!   those slots anew.
 //!
@@ -33,7 +35,8 @@
 //!    least as great as the ballots under which that slot and all earlier slots were first chosen. So a
 //!    proposal for an applied or compacted slot has the chosen value if its ballot is at least that of the
 //!    last applied or compacted slot.
-//! 4. Every slot up to `matched` holds what the leader of the promised ballot proposes there.
+//! 4. In every slot up to `matched`, a node holds the value that its current leader proposes for that slot.
+//!    Its current leader is the node of the ballot that it has promised.
 //! 5. A leader's slots have no holes, and its slots after `commit` are accepted under its own ballot.
 //! 6. Nothing is acknowledged before everything written so far is durable.
 #![no_std]

@@ -1,15 +1,15 @@
-//! Phase 1, the candidate's side: gathering promises, and choosing the values to propose when there are
-//! enough.
+//! Phase 1, the candidate's side: it gathers promises and, once it has a quorum of them, selects the values
+//! to propose.
 //!
-//! One prepare covers all slots after the candidate's commit index. A promise reports what its sender has
-//! accepted there; a long report comes in parts, each requested by a prepare that begins where the last part
-//! ended. The candidate immediately adopts the values that an acceptor knows to be chosen; of the rest it
-//! keeps, for each slot, the value of the greatest ballot.
+//! One `Prepare` message covers all slots after the candidate's commit index. A promise reports what its
+//! sender has accepted in those slots. A long report comes in parts, each requested by a `Prepare` that
+//! begins where the last part ended. The candidate immediately adopts the values that an acceptor knows to be
+//! chosen; for each other slot, it keeps the reported value with the greatest ballot.
 //!
-//! An acceptor that has compacted slots which the candidate needs does not promise, because its report would
+//! If an acceptor has compacted slots that the candidate needs, it does not promise, because its report would
 //! lack chosen values. It answers [`Body::Compacted`], and the candidate may find that it holds those values
-//! itself. If it does not hold them, it cannot get that acceptor's promise. When only such promises are
-//! missing for a quorum, the candidate asks the acceptor that has compacted furthest to campaign instead
+//! itself. If it does not hold them, it cannot get that acceptor's promise. If the promises of such acceptors
+//! would complete a quorum, the candidate asks the acceptor that has compacted furthest to campaign instead
 //! ([`Body::CampaignInstead`]). That acceptor needs no slot that the others have compacted, so they can all
 //! promise to it. It has to be asked, because it may not know yet that it is a voter.
 //!
@@ -170,17 +170,18 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Handles the reply that `from` has compacted all slots up to `base`, which are therefore chosen.
+    /// Handles a reply in which `from` says that it has compacted all slots up to `base`. These slots are
+    /// therefore chosen.
     ///
     /// This node commits those slots in order, and stops at the first slot that is empty or has a lesser
-    /// ballot than `base`. This is safe because the leader of the ballot of `base`, or of a greater ballot,
-    /// knew the chosen value and proposed no other.
+    /// ballot than `base`. This is safe: any leader whose ballot is at least that of `base` knew the chosen
+    /// values, and proposed no others.
     ///
     /// The commit matters after a restart: the node may hold the chosen entries without knowing that they are
     /// chosen. If no other node can lead, this reply is its only way to find out.
     ///
     /// Nothing is committed if `base` is [`REBUILD_GAP`] or more slots ahead: such a gap means that the group
-    /// was rebuilt.
+    /// was rebuilt from one replica after it had lost its majority.
     pub(crate) fn on_compacted(&mut self, from: NodeId, base: LogId, out: Out) {
         let mut upto = self.node.commit;
         let is_same_log = base.index.0.saturating_sub(upto.0) < REBUILD_GAP;
@@ -219,8 +220,8 @@ impl<R: Rules> Paxos<R> {
     /// such acceptors would complete a quorum. The selected acceptor needs no slot that the others have
     /// compacted, so they can all promise to it.
     ///
-    /// The acceptor might never campaign unasked, because it may lack the slot that makes it a voter. Only
-    /// one acceptor is asked, because competing ballots would preempt each other.
+    /// Without this request the acceptor might never campaign, because its log may lack the membership change
+    /// that makes it a voter. Only one acceptor is asked, because competing ballots would preempt each other.
     pub(crate) fn delegate_campaign(&self, out: Out) {
         let own = self.node.id();
         let (ballot, elected, since, most) = match &self.state {
@@ -247,15 +248,16 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Campaigns in place of `from`, which cannot lead under this ballot because it needs slots that this
-    /// node has compacted. `from` is asked for a promise too, even if it is not a voter in the membership
-    /// known here.
+    /// Campaigns in place of the node `from`. That node cannot lead under `ballot`, because it needs slots
+    /// that this node has compacted. `from` is asked for a promise too, even if it is not a voter in the
+    /// membership known here.
     ///
-    /// This node declines if it knows that it was removed. `since` is the slot of the membership in which
-    /// `from` saw this node as a voter. The node was removed if it has committed that slot and is not a voter
-    /// in any membership from its commit index on. A removed server is needed only "until the C_new entry is
-    /// committed" (Ongaro's dissertation §4.2.2). After that, enough other nodes hold the new membership and
-    /// campaign by themselves. A campaign of the removed node would only preempt their campaigns.
+    /// This node declines if it knows that it was removed. `from` knows a membership in which this node is a
+    /// voter, and `since` is the slot of that membership. This node was removed if it has committed that slot
+    /// and is not a voter in any membership from its commit index on. A removed server is needed only "until
+    /// the C_new entry is committed" (Ongaro's dissertation §4.2.2). After that, enough other nodes hold the
+    /// new membership and campaign by themselves. A campaign of the removed node would only preempt their
+    /// campaigns.
     pub(crate) fn campaign_instead(&mut self, from: NodeId, ballot: Ballot, since: Index, out: Out) {
         if ballot < self.promised {
             return self.answer_stale(from, out);

@@ -4,12 +4,12 @@
 //! following is specific to this protocol:
 //!
 //! * A round of heartbeats is confirmed by a write quorum. None of its acceptors had promised a greater
-//!   ballot when it answered, and every later leader needs a promise from one of them. So no later leader had
-//!   chosen anything before the round began.
+//!   ballot when it answered, and every later leader needs a promise from one of them. So no later leader can
+//!   have got a value chosen before these heartbeats were sent.
 //! * An acceptor that answers a heartbeat refuses every other candidate for an election timeout.
-//!   [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not tick at the same instant,
-//!   and by the configured bound on clock drift. Acceptors make one exception, for a campaign that the leader
-//!   itself requested. That is safe, because the leader has then given up its lease.
+//!   [`Rules::lease_ticks`] shortens the lease by the configured bound on clock drift, and by one more tick
+//!   because nodes do not tick at the same instant. Acceptors make one exception, for a campaign that the
+//!   leader itself requested. That is safe, because the leader has then given up its lease.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 

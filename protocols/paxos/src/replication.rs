@@ -1,4 +1,4 @@
-//! Phase 2, the leader's side: sending proposals to the acceptors, and finding out what is chosen.
+//! Phase 2, the leader's side: sending proposals to the acceptors, and finding out which values are chosen.
 //!
 //! A leader sends proposals before they are on its own disk, but counts its own acceptance only once they are
 //! durable. It counts slot by slot: a slot is chosen when a write quorum has accepted it under this ballot,

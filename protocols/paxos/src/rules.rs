@@ -55,9 +55,9 @@ pub trait Rules {
     /// ("Paxos Made Simple", §2.5). `promised` serves as that stored record, because a proposer first
     /// promises each ballot to itself. `seen`, the greatest round in any message received, is only in memory.
     ///
-    /// If `seen` is far ahead of `promised`, another proposer keeps beginning rounds that this node does not
-    /// promise. That proposer may begin more of them before this node campaigns. So this node skips some
-    /// extra rounds, or it might never overtake the other proposer.
+    /// If `seen` is far ahead of `promised`, another proposer keeps starting new rounds without getting this
+    /// node's promise. That proposer may start still more rounds before this node campaigns. So this node
+    /// skips a few extra rounds; otherwise it might never overtake the other proposer.
     fn next_round(promised: Ballot, seen: u64) -> Option<u64> {
         let missed = seen.saturating_sub(promised.round);
         promised.round.max(seen).checked_add(1 + (missed / 4).min(MAX_ROUNDS_LEFT_OUT))

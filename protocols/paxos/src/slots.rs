@@ -1,14 +1,15 @@
 //! The accepted entries: at most one per slot, with the ballot it was last accepted under.
 //!
-//! Slots are filled in any order. But they are almost always filled in the order of their indexes. So the
-//! entries that follow the base (the last compacted entry) without a hole are stored contiguously in a
-//! [`Run`], as in [`quorate_protocol::Log`]. Entries beyond the first hole wait in a map and move to the run
-//! when the hole is filled.
+//! Slots may be filled in any order, but they are almost always filled in the order of their indexes. So the
+//! entries from the base (the last compacted entry) up to the first hole are stored contiguously in a
+//! [`Run`], as in [`quorate_protocol::Log`]. Entries after the first hole wait in the map `beyond`, and move
+//! to the run when the hole is filled.
 //!
 //! # Invariants
 //!
 //! 1. The entry at position i of the run has index `base.index + 1 + i`.
-//! 2. Every entry in `beyond` comes after at least one hole, and no further than [`WINDOW`] after the run.
+//! 2. Every entry in `beyond` comes after at least one hole, and at most [`WINDOW`] slots after the end of
+//!    the run.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

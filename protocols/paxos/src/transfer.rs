@@ -1,6 +1,6 @@
 //! Leadership transfer. The mechanism is shared with the other protocols: [`quorate_protocol::transfer`]. The
-//! target begins the next ballot, and sets the flag `transfer` in its prepare message. Without that flag,
-//! acceptors that still hear from the leader would refuse the ballot.
+//! target (the node that is to lead next) begins the next ballot, and sets the flag `transfer` in its prepare
+//! message. Without that flag, acceptors that still hear from the leader would refuse the ballot.
 
 use quorate_protocol::NodeId;
 

@@ -1,12 +1,13 @@
 //! Fixed little-endian layouts for messages between peers and for log records.
 //!
-//! One writer and one reader serve every core, so that framing (`wire`) and the log (`wal`) are independent
-//! of the protocol. A core encodes its own messages: otherwise `wire` would depend on every core, or all
-//! messages would have to fit one shape. The writer does not copy a large value, but keeps it as a separate
-//! segment for a vectored write. Small values are copied into the last segment. The reader does not copy
-//! either: a decoded value is a slice of the input buffer.
+//! All consensus cores use the same `Writer` and `Reader`, so that framing (`wire`) and the log (`wal`) are
+//! independent of the protocol. A core encodes its own messages: otherwise `wire` would depend on every core,
+//! or all messages would have to fit one shape. The writer does not copy a large value, but keeps it as a
+//! separate buffer for a vectored write. Small values are copied into the last buffer. The reader does not
+//! copy either: a decoded value is a slice of the input buffer.
 //!
-//! Nothing here can panic on bad input: every read is checked and returns [`Malformed`].
+//! Nothing here can panic on bad input: every read is checked, and returns [`Malformed`] if the input is
+//! invalid.
 //!
 //! Most layouts are declared with [`layout!`](crate::layout), which generates both encoder and decoder.
 

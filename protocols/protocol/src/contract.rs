@@ -1,24 +1,25 @@
 //! The contract between a consensus core and its host: the core takes events and emits effects.
 //!
-//! A core's state changes only in [`Consensus::step`]. It has no clock (ticks are events), no socket, no
-//! disk, no thread, and its only randomness is a seed. The host carries the effects out, **in the order they
-//! were emitted**, and reports back with events.
+//! A core's state changes only in [`Consensus::step`]. The core has no clock (ticks are events), no socket,
+//! no disk, no thread, and its only randomness is a seed. The host carries the effects out, **in the order
+//! they were emitted**, and reports back with events.
 //!
 //! # Durability
 //!
-//! The core numbers its writes ([`Seq`]) and every [`Effect::Send`] carries the number of the write it must
-//! wait for; 0 means none. A host may sync as many writes together as it likes and must report completion in
-//! order: `Durable(n)` means that every write up to `n` is on disk. An [`Outbox`](crate::Outbox) holds the
-//! sends that wait. A failed write is fatal: the host must not report or send anything more for that replica.
+//! The core numbers its writes ([`Seq`]). Every [`Effect::Send`] carries the number of the write that must be
+//! durable before the message is sent; 0 means none. A host may sync as many writes together as it likes, but
+//! must report completion in order: `Durable(n)` means that every write up to `n` is on disk. An
+//! [`Outbox`](crate::Outbox) holds the messages until then. A failed write is fatal: the host must not report
+//! or send anything more for that replica.
 //!
 //! # Snapshots
 //!
 //! The core never sees the state machine's bytes. When a peer needs entries that are compacted, the core
-//! emits [`Effect::SendSnapshot`]. The host prepares a snapshot of its state, and answers
-//! [`Event::SnapshotReady`] with the last entry that the snapshot covers. The core then sends a message, to
+//! emits [`Effect::SendSnapshot`]. The host prepares a snapshot of its state, and replies with
+//! [`Event::SnapshotReady`], which names the last entry in the snapshot. The core then sends a message, to
 //! which the transport attaches the snapshot. The transport recognises that message by
 //! [`Consensus::carries_snapshot`]. The receiving host delivers the message only once the whole snapshot is
-//! staged (received, but not installed yet). If the core needs the snapshot, it emits
+//! staged (received, but not installed yet). If the receiving core needs the snapshot, it emits
 //! [`Effect::InstallSnapshot`], and then an ordinary write that resets the log.
 
 use alloc::vec::Vec;

@@ -1,11 +1,11 @@
-//! Log entries, and the writes a core requests.
+//! Log entries, and the disk writes that a core requests from its host.
 //!
-//! There are two forms of logs, because replicas differ in what they may discard. A follower in Raft or Zab
-//! that replaces an entry discards all entries after it, because its leader's log does not have them
-//! ([`WriteOp::Append`]). An acceptor in Paxos keeps what it has accepted in a slot until it accepts
-//! something else in that slot ([`WriteOp::Put`]): if rewriting slot 7 dropped slot 8, a chosen value could
-//! be forgotten. For the same reason a snapshot drops the whole log in Raft and Zab ([`WriteOp::Reset`]), but
-//! in Paxos only the slots that it covers ([`WriteOp::Purge`]).
+//! There are two forms of logs, because the protocols differ in what a replica may discard. In Raft and Zab,
+//! a follower that replaces an entry discards all later entries, because its leader's log does not have them
+//! ([`WriteOp::Append`]). In Paxos, an acceptor keeps a slot's value until it accepts another value for that
+//! slot ([`WriteOp::Put`]). If rewriting slot 7 dropped slot 8, a chosen value could be forgotten. For the
+//! same reason, installing a snapshot drops the whole log in Raft and Zab ([`WriteOp::Reset`]), but in Paxos
+//! it drops only the slots that the snapshot covers ([`WriteOp::Purge`]).
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -119,15 +119,15 @@ pub struct Recovered {
     pub applied: LogId,
     /// The membership at `applied`. It is empty if none was recorded yet; `Config::voters` is then in force.
     pub membership: Membership,
-    /// The greatest entry, by (round, index), that is known to have been durable in the log. If it is after
-    /// the last of `entries`, the entries in between are damaged and must be restored by the peers. Until
-    /// then the replica does not campaign, and it votes as if its log ended with this entry, because a quorum
-    /// that committed those entries may have included this replica.
+    /// The id of the greatest entry, by (round, index), that is known to have been durable in the log. If
+    /// this id is after the last of `entries`, the entries in between are damaged and must be restored by the
+    /// peers. Until then the replica does not campaign, and it votes as if its log still reached this id. The
+    /// reason is that the replica may have been part of a quorum that committed the damaged entries.
     ///
-    /// A log written by [`WriteOp::Put`] uses this field differently. It is zero unless damage has been found
-    /// in the log. After damage it combines the greatest ballot and the greatest index that the log had held,
-    /// which may come from different entries. The replica then promises nothing until every slot up to that
-    /// index is chosen, or accepted anew under at least that ballot.
+    /// A log written by [`WriteOp::Put`] (Paxos) uses this field differently. The field is zero unless damage
+    /// has been found in the log. After damage it combines the greatest ballot and the greatest index that
+    /// the log had held, which may come from different entries. The replica then promises nothing until every
+    /// slot up to that index is chosen, or is accepted again under that ballot or a later one.
     pub held: LogId,
 }
 

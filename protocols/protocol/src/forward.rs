@@ -1,4 +1,4 @@
-//! Proposals that a follower forwards to its leader, each proposed at most once.
+//! Forwards proposals from a follower to its leader, so that each is proposed at most once.
 //!
 //! When a connection breaks, the messages in flight are lost. A client cannot resend a write, because it
 //! might be applied twice. A node can resend, because it numbers its messages:
@@ -8,9 +8,10 @@
 //!   or when no acknowledgement comes for some heartbeat intervals.
 //! * The leader takes (that is, proposes) the messages of a stream in order and without gaps, so it takes
 //!   each only once. It acknowledges them together, once per heartbeat interval.
-//! * A node leads a round at most once. When its leadership has ended, it still knows the last message that
-//!   it took from each stream, and can take no more. The sender learns which message that was by resending
-//!   its oldest unacknowledged message, and forwards the proposals that were not taken to the next leader.
+//! * A node leads a round at most once. When its leadership has ended, it can take no more messages, but it
+//!   still knows the last one that it took from each stream. The sender resends its oldest unacknowledged
+//!   message, and the former leader's reply says how far it had got. The sender then forwards the remaining
+//!   proposals to the next leader.
 //! * A former leader that has restarted no longer knows which messages it took. The proposals that it may
 //!   have taken are not proposed again: they may have been committed, and only the client can decide what to
 //!   do.

@@ -1,9 +1,9 @@
-//! The state that a leader keeps in every protocol: its peers' progress, its own writes in progress, the
+//! The state that a leader keeps in every protocol: its peers' progress, its own disk writes in progress, the
 //! reads and proposals that it has accepted, its lease, and the transfer of its leadership.
 //!
-//! `Leadership` sends no messages itself: a core asks it what is due, and then sends the messages of its
-//! protocol. Each protocol has its own code for elections, for accepting entries, for catching up, and for
-//! deciding which entries are committed.
+//! `Leadership` sends no messages itself: a core asks it which messages are due, and then sends them in the
+//! form of the core's protocol. Each protocol has its own code for elections, for accepting entries, for
+//! catching up, and for deciding which entries are committed.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;

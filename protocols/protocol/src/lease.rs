@@ -4,10 +4,10 @@
 //! the promises of a quorum last, no other node can have been elected, and the leader may serve reads at
 //! once. The leader counts its lease from the tick in which it *sent* the heartbeat.
 //!
-//! A promise stays in force when the leader is deposed, and when the voter restarts: a restarted voter
-//! refuses all candidates for as long as a promise that it may have given can last.
+//! A promise stays in force when the leader is deposed, and when the voter restarts. A restarted voter does
+//! not know whether it has given a promise, so it refuses all candidates for the full duration of one.
 //!
-//! The protocols decide how many ticks a lease lasts, and what a promise forbids.
+//! Each consensus protocol decides how many ticks a lease lasts, and what a promise forbids.
 
 use alloc::collections::VecDeque;
 use core::hash::{Hash, Hasher};

@@ -2,10 +2,10 @@
 //!
 //! Messages, commands, snapshots, the log and the state have no versions of their own. Instead, a release
 //! that adds anything to them defines a new level. A release reads and writes a range of levels: its newest
-//! one, and at least the one before. So nodes are upgraded one by one, in any order: the cluster stays at the
-//! old level until all of them support the next. Then its leader raises the level by one. Releases without
-//! the new level cannot read the log entry that raises it, and cannot be members from then on. The level
-//! never falls.
+//! one, and at least the one before. So nodes can be upgraded one by one, in any order: the cluster stays at
+//! the old level until all nodes support the next level. Then the cluster's leader raises the level by one. A
+//! release without the new level cannot read the log entry that raises the level, so from then on no member
+//! can run such a release. The level never falls.
 //!
 //! A new cluster starts at the lowest level, since its first members may run different releases. It then
 //! rises level by level, as in an upgrade.

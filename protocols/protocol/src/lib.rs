@@ -6,7 +6,7 @@
 //!
 //! | module | for every core |
 //! |---|---|
-//! | [`node`] | the state of the local node: election timer, numbered writes, pending reads, forwards |
+//! | [`node`] | the state of the local node: election timer, sequence numbers of disk writes, pending reads, forwarded proposals |
 //! | [`forward`] | proposals on their way from a follower to the leader |
 //! | [`leadership`] | a leader's bookkeeping: peers, heartbeats, reads, lease, leadership transfer |
 //! | [`peer`] | a peer's replication progress, and what to send next |
@@ -17,7 +17,7 @@
 //!
 //! # Example
 //!
-//! A host drives any core in the same way. This one has a disk that completes every write at once.
+//! A host drives any core in the same way. The host below has a disk that completes every write at once.
 //!
 //! ```
 //! use quorate_protocol::{Consensus, Effect, Event, Index, NodeId, Outbox};

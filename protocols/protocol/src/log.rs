@@ -6,7 +6,8 @@
 //!
 //! # Invariants
 //!
-//! 1. Entries are dense: the entry at position i has index `base.index + 1 + i`.
+//! 1. Entries are dense: the entry at position i has index `base.index + 1 + i`, where `base` is the last
+//!    purged entry.
 //! 2. The rounds of the entries' ballots never decrease along the log.
 
 use alloc::vec;
@@ -25,11 +26,11 @@ pub struct Log {
     base: LogId,
     run: Run,
     members: Memberships,
-    /// The last entry that the log held before the disk lost entries. It is zero if nothing is lost, and
-    /// becomes zero once the log is restored that far.
+    /// The last entry that the log held before the disk lost entries. The field is zero if nothing is lost,
+    /// and is reset to zero once the log is restored up to that entry.
     ///
-    /// Only recovery sets this field. If appending entries advanced it, it would point beyond the end of the
-    /// log after a truncation, and the truncated entries would look lost.
+    /// Only recovery sets this field. Appends must not advance it: after a truncation, the field would then
+    /// point beyond the end of the log, and the truncated entries would look lost.
     lost: LogId,
     violation: Option<Violation>,
 }

@@ -2,9 +2,9 @@
 //!
 //! A [`Membership`] lists the voters and the learners. While it changes it is *joint*: the voters of the old
 //! and of the new configuration each form a quorum of their own, and nothing is decided without both (Raft
-//! §6; dissertation §4.3). One log entry enters a joint membership and another leaves it, and each takes
-//! effect when it is *appended*, committed or not; so truncating a log can restore an earlier membership.
-//! [`Memberships`] keeps track of that.
+//! §6; Ongaro's dissertation, §4.3). One log entry enters a joint membership and another leaves it, and each
+//! takes effect when it is *appended*, committed or not; so truncating a log can restore an earlier
+//! membership. [`Memberships`] remembers the earlier memberships for that purpose.
 //!
 //! All protocols here follow two rules: only one change is in progress at a time, and a leader begins a
 //! change only after it has committed an entry of its own. (etcd issue 12359 and the erratum to Raft's
@@ -12,7 +12,8 @@
 //!
 //! # Invariants
 //!
-//! No node is both a voter of the incoming configuration and a learner. (An outgoing voter may be a learner.)
+//! No node is both a voter of the new configuration and a learner. (A voter of only the old configuration may
+//! be a learner.)
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

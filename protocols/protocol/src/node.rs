@@ -1,6 +1,6 @@
-//! The state that every core keeps about the local node, in any role: the election timer, the sequence
-//! numbers of its writes, the role it last announced to its host, and the reads and proposals it has passed
-//! on to the leader.
+//! The state that every core keeps about the local node, in any role. It consists of the election timer, the
+//! sequence numbers of the node's writes, the role last announced to the host, and the reads and proposals
+//! that were forwarded to the leader.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -188,15 +188,16 @@ impl Node {
             || self.lease.forbids(candidate)
     }
 
-    /// Schedules an earlier campaign when the connection to `peer` is lost or established.
+    /// Schedules an earlier campaign. The core calls this both when the connection to `peer` is lost and when
+    /// it is established.
     ///
     /// If `peer` was the leader, its process may have ended. A lost connection reveals this at once, whereas
-    /// missing heartbeats reveal it only after a timeout. So the node campaigns unless it hears the leader
-    /// within two heartbeats. If only this connection is broken, PreVote makes the campaign harmless: voters
-    /// that hear the leader refuse.
+    /// missing heartbeats reveal it only after a timeout. So the node campaigns unless it hears from the
+    /// leader within two heartbeat intervals. If only this connection is broken, PreVote makes the campaign
+    /// harmless: voters that still hear from the leader refuse to vote.
     ///
-    /// A node that has just started also campaigns early, once it has a connection. If there is a leader,
-    /// that leader has connected too, and its heartbeat arrives before the campaign begins.
+    /// A node that has just started also campaigns early, once it is connected to any peer. If there is a
+    /// leader, that leader has connected too, and its heartbeat arrives before the campaign begins.
     pub fn on_connection_lost(&mut self, peer: NodeId, membership: &Membership) {
         if self.leader == Some(peer) && !self.unreachable {
             self.unreachable = true;

@@ -1,9 +1,8 @@
-//! Messages that wait for a write.
+//! Holds back messages until the disk writes that they depend on are durable.
 //!
-//! This is the only place that keeps a message from being sent before the write it depends on is durable: a
-//! host puts every [`Effect::Send`](crate::Effect::Send) in here and sends only what comes out. Messages to
-//! one receiver leave in the order they were put in, except that a message which waits for nothing may
-//! overtake others that wait.
+//! No other code enforces this rule, so a host puts every [`Effect::Send`](crate::Effect::Send) in here and
+//! sends only what comes out. Messages to one receiver leave in the order they were put in, except that a
+//! message which waits for nothing may overtake others that wait.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

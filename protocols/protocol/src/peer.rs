@@ -6,11 +6,11 @@
 //!
 //! # Batching on completion
 //!
-//! While a message is in flight to a replicating peer, new proposals wait and go out as one message when the
-//! answer arrives. A second message is sent before that answer only if the waiting proposals fill a whole
-//! message. In measurements this is faster than pipelining every proposal, wherever a round trip costs no
-//! more than an fsync (docs/learn/raft.md). On a link with high latency the messages fill up, so that several
-//! are in flight anyway.
+//! While a message is in flight to a peer in the state *replicate*, new proposals wait and go out as one
+//! message when the answer arrives. A second message is sent before that answer only if the waiting proposals
+//! fill a whole message. In measurements this is faster than pipelining every proposal, wherever a round trip
+//! costs no more than an fsync (docs/learn/raft.md). On a link with high latency the messages fill up, so
+//! that several are in flight anyway.
 //!
 //! # Invariants
 //!

@@ -2,14 +2,15 @@
 //!
 //! A leader records its commit index, and confirms by a round of heartbeats that it still leads. Once its
 //! state machine has applied up to the recorded index, it may serve every read that arrived before the round
-//! began. The leader numbers the rounds. Only one round is in flight at a time, and reads that arrive
-//! meanwhile share the next round. A follower asks its leader for the index and serves the read itself.
+//! began. The leader numbers these rounds of heartbeats. Only one round is in flight at a time, and reads
+//! that arrive meanwhile share the next round. A follower asks its leader for the index and serves the read
+//! itself.
 //!
-//! A follower identifies each request by a token. After every restart, its tokens count up from a new random
-//! number. So a late reply to a request from before the restart is not mistaken for the reply to a new
-//! request (etcd issue 20418 is about such a mix-up).
+//! A follower identifies each such request by a number, its *token*. After every restart, its tokens count up
+//! from a new random number. So a late reply to a request from before the restart is not mistaken for the
+//! reply to a new request (etcd issue 20418 is about such a mix-up).
 //!
-//! Each protocol decides when a round may begin.
+//! Each protocol decides when a round of heartbeats may begin.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -1,9 +1,9 @@
-//! A sequence of log entries without gaps, which gives the size in bytes of any range in constant time.
+//! A sequence of log entries without gaps. It can return the size in bytes of any range in constant time.
 //!
 //! # Invariant
 //!
-//! `ends[i]` is the total size of the entries up to and including position i, purged entries included. So the
-//! size of any range is a subtraction.
+//! `ends[i]` is the total size of the entries up to and including position i. This total includes the entries
+//! that were purged from the front. So the size of any range is the difference between two such totals.
 
 use alloc::collections::VecDeque;
 

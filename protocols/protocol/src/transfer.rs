@@ -1,8 +1,8 @@
-//! Leadership transfer (Ongaro's dissertation §3.10, which works for the leader of any protocol).
+//! Leadership transfer (Ongaro's dissertation §3.10). The method works with any consensus protocol.
 //!
-//! The leader takes no more proposals, brings the target up to its last entry, and then sends the target a
-//! single request to campaign (TimeoutNow). If no other node leads within an election timeout, the leader
-//! goes on as before.
+//! The leader takes no more proposals, replicates its whole log to the target (its designated successor), and
+//! then sends the target a single request to campaign (TimeoutNow). If no other node leads within an election
+//! timeout, the leader goes on as before.
 //!
 //! During a transfer the leader reports to its host that no leader is known: proposals and reads wait as
 //! they do between leaderships, and go on when a leader is known again.

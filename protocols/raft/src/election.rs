@@ -1,4 +1,5 @@
-//! Terms, votes and leader election (§5.2, §5.4.1; dissertation §9.6 for PreVote, §6.2 for CheckQuorum).
+//! Terms, votes and leader election (Raft paper §5.2, §5.4.1; Ongaro's dissertation §9.6 for PreVote, §6.2
+//! for CheckQuorum).
 //!
 //! When its election timeout expires, a follower first asks whether it *could* win, without changing its term
 //! (PreVote). It begins a term and asks for votes only after a quorum has said yes. If a voter has heard from

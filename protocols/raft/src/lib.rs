@@ -41,7 +41,8 @@
 //! * **PreVote** (dissertation §9.6): a node that cannot win does not disturb the leader.
 //! * **CheckQuorum** (dissertation §6.2): a leader that hears from no quorum within an election timeout steps
 //!   down, and a voter that hears from a leader ignores candidates.
-//! * **Reads by quorum round** (ReadIndex, dissertation §6.4), also at followers; many reads share one round.
+//! * **Reads confirmed by a quorum** (ReadIndex, dissertation §6.4), also at followers. Many reads share one
+//!   round of heartbeats.
 //! * **Parallel fsync** (dissertation §10.2.1): a leader sends entries before they are on its own disk; its
 //!   own copy counts towards a quorum only once it is durable.
 //! * **Joint membership**, learners, leadership transfer, priority, reads by lease: modules `membership`,
@@ -55,10 +56,11 @@
 //! # Invariants
 //!
 //! 1. The term never decreases, and at most one vote is given in each.
-//! 2. `base <= commit <= last`; an entry at or before `commit` never changes.
+//! 2. `base <= commit <= last`, where `base` is the index just before the log's first entry. An entry at or
+//!    before `commit` never changes.
 //! 3. A leader never truncates its log.
-//! 4. A follower's `matched` is how far its log is known to agree with the *current* leader's; its commit
-//!    index never passes it.
+//! 4. A follower's `matched` is the index up to which its log is known to agree with the *current* leader's
+//!    log. The follower's commit index never exceeds `matched`.
 //! 5. An append is acknowledged only after everything written so far is durable.
 #![no_std]
 #![forbid(unsafe_code)]

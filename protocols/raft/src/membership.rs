@@ -1,11 +1,12 @@
-//! Changing the membership (§6; dissertation chapter 4).
+//! Changing the membership (Raft paper, §6; Ongaro's dissertation, chapter 4).
 //!
-//! A change of voters takes two entries: one that makes the membership joint, and, once that is committed,
-//! one that leaves the joint membership. Each is in force from the moment it is appended, on every node that
-//! appends it. A change of learners alone takes one entry, because no quorum changes. A leader that inherits
-//! a joint membership appends the second entry as soon as the first is committed (etcd issue 12136). A leader
-//! that the new membership excludes leads until that membership is committed, without counting itself in
-//! quorums, and then steps down (§6, etcd issue 11038).
+//! A change of voters takes two entries. The first makes the membership *joint*: it then needs a quorum of
+//! both the old and the new voters. Once that entry is committed, the second switches to the new voters
+//! alone. Each entry takes effect on a node as soon as that node appends it. A change of learners alone takes
+//! one entry, because no quorum changes. A new leader that inherits a joint membership appends the second
+//! entry as soon as the first is committed (etcd issue 12136). If the new membership excludes the leader, the
+//! leader stays in office until that membership is committed, without counting itself in quorums. It then
+//! steps down (§6, etcd issue 11038).
 //!
 //! A node that is asked for a vote answers even if it is not a member according to its own log: it may have
 //! been made a voter by an entry that it does not have yet (§6: "servers ... accept ... messages from servers

@@ -1,8 +1,8 @@
 //! Raft's messages and their encoding.
 //!
-//! One variant per message with exactly its own fields. Every message carries its sender's term, except a
-//! PreVote, whose term is the one its sender *would* campaign in. `docs/learn/raft.md` has a table of all
-//! messages.
+//! Each message is an enum variant that has only the fields of that message. Every message carries its
+//! sender's term, except a PreVote, which carries the term in which its sender *would* campaign.
+//! `docs/learn/raft.md` has a table of all messages.
 
 use alloc::vec::Vec;
 use quorate_protocol::{ClientMessage, Entry, Index, LogId, Membership, layout};

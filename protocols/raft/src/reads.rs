@@ -2,13 +2,13 @@
 //! of messages (dissertation §6.4.1). The mechanisms are shared with the other protocols:
 //! [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. The following is specific to this protocol:
 //!
-//! * [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not tick at the same instant,
-//!   and by the configured bound on clock drift. If clocks drift more, reads can be stale: the simulator
-//!   shows such reads with the plant `lease-without-drift-bound`, which leaves out the bound. So leases are
-//!   off unless configured.
-//! * A voter keeps its promise not to elect another node even after a message of a later term has deposed the
-//!   leader. The only exception is a campaign that the leader itself requested, because in that case the
-//!   leader has revoked its lease.
+//! * [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not tick at the same instant. It
+//!   also subtracts the configured bound on clock drift. If clocks drift more than that, reads can be stale.
+//!   The simulator shows such reads with the plant `lease-without-drift-bound`, which leaves out the bound.
+//!   Because of this risk, leases are off unless configured.
+//! * A lease rests on the voters' promises not to elect another node while it lasts. A voter keeps that
+//!   promise even after a message of a later term has deposed the leader. The only exception is a campaign
+//!   that the leader itself requested, because in that case the leader has revoked its lease.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 

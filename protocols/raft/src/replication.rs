@@ -1,8 +1,8 @@
-//! Log replication from the leader to the followers, and commitment (§5.3, §5.4.2, §7).
+//! Log replication from the leader to the followers, and commitment (Raft paper §5.3, §5.4.2, §7).
 //!
-//! A leader sends entries before they are on its own disk (dissertation §10.2.1); its own copy counts towards
-//! a quorum only when the write that holds it is durable. The commit index is sent with the next entries, or
-//! in a message of its own if there are none.
+//! A leader sends entries before they are on its own disk (Ongaro's dissertation §10.2.1); its own copy
+//! counts towards a quorum only when the write that holds it is durable. The commit index is sent with the
+//! next entries, or in a message of its own if no entries follow.
 
 use alloc::vec;
 use alloc::vec::Vec;

@@ -1,8 +1,8 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate from the core for two reasons. Each is written next to the sentence of the paper it
-//! implements, and a simulator can run the same core with one rule broken, to prove that its checkers notice.
-//! Production runs [`Paper`], which overrides nothing.
+//! The rules are separate from the core for two reasons. First, each rule can be written next to the sentence
+//! of the paper that it implements. Second, a simulator can run the same core with one rule broken, to prove
+//! that the simulator's checkers notice. Production runs [`Paper`], which overrides nothing.
 
 use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId, Random};
 
@@ -107,10 +107,10 @@ pub trait Rules {
         true
     }
 
-    /// Returns whether a node restarts its election timer when it enters a candidate's later term but refuses
-    /// to vote for that candidate. By default it restarts the timer, which differs from the paper: there the
-    /// timer runs "without receiving AppendEntries RPC from current leader or granting vote to candidate"
-    /// (figure 2).
+    /// Returns whether a node restarts its election timer when it refuses its vote to a candidate, but adopts
+    /// the candidate's later term. By default the node restarts the timer. This differs from the paper, where
+    /// a follower campaigns once the timeout elapses "without receiving AppendEntries RPC from current leader
+    /// or granting vote to candidate" (figure 2).
     ///
     /// Safety does not depend on this rule. With PreVote the case is rare, because a candidate that a quorum
     /// would refuse does not begin a term.

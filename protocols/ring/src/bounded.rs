@@ -11,14 +11,15 @@
 //! In the paper, the placement depends on the order in which keys arrive, so that equal sets may be placed
 //! differently. Here each node ranks the keys in a fixed order, and a full node keeps the keys that come
 //! first. A displaced key continues on its walk, and may displace another. This is Gale and Shapley's
-//! deferred acceptance, whose result does not depend on the order of arrival. So the placement is a function
-//! of the nodes and keys: any member can compute it, and an auditor can check it.
+//! algorithm for stable matching (deferred acceptance), whose result does not depend on the order of arrival.
+//! So the placement is a function of the nodes and keys: any member can compute it, and an auditor can check
+//! it.
 //!
 //! # Invariants
 //!
 //! 1. No node exceeds its capacity.
-//! 2. No key could be nearer the start of its walk: every earlier node on the walk is full, and prefers all
-//!    of its keys to this key.
+//! 2. No key could be nearer the start of its walk: every earlier node on the walk is full, and ranks all of
+//!    its own keys before this key.
 //!
 //! # Caveats
 //!

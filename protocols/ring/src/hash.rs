@@ -1,13 +1,14 @@
 //! The hash function: XXH64.
 //!
-//! Source: Collet, "xxHash fast digest algorithm", the specification beside the reference implementation
-//! (revision 0.2.0, XXH64). It is public, unchanged since 2014, has test vectors, passes the usual
-//! statistical tests, and takes sixty lines. So it is implemented here instead of being taken from a
-//! dependency, whose next version might return other values. It does not protect against an attacker who
-//! chooses the keys.
+//! Source: Collet, "xxHash fast digest algorithm", the specification that comes with the reference
+//! implementation (revision 0.2.0, XXH64). The algorithm is public, has not changed since 2014, has test
+//! vectors, passes the usual statistical tests, and needs only sixty lines of code. So it is implemented here
+//! instead of being taken from a dependency, whose next version might return other values. It does not
+//! protect against an attacker who chooses the keys.
 //!
-//! Two hashes are combined with [`mix`], the finaliser of SplitMix64 (Steele, Lea and Flood, OOPSLA 2014). It
-//! is a bijection on 64 bits, and far cheaper than running XXH64 over the 16 bytes of both hashes.
+//! Two hashes are combined with [`mix`], the finaliser of SplitMix64 (Steele, Lea and Flood, OOPSLA 2014).
+//! That function is a bijection on 64 bits, and far cheaper than running XXH64 over the 16 bytes of both
+//! hashes.
 
 const P1: u64 = 0x9e37_79b1_85eb_ca87;
 const P2: u64 = 0xc2b2_ae3d_27d4_eb4f;

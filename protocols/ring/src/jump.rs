@@ -3,15 +3,16 @@
 //! Source: Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (2014), figure 1.
 //!
 //! Buckets are numbered from 0. When their number grows from n to n + 1, a key moves to the new bucket with
-//! probability 1/(n + 1), so all buckets keep equal shares. The algorithm computes these moves (*jumps*) for
-//! a key directly, and returns the last one that lands in an existing bucket. It needs no table, and its
-//! balance is perfect. But only the last bucket can be removed without moving the keys of others.
+//! probability 1/(n + 1), so all buckets keep equal shares. The algorithm directly computes the buckets to
+//! which a key moves (*jumps*) as n grows, and returns the last of these buckets that exists. It needs no
+//! table, and its balance is perfect. But only the last bucket can be removed without moving the keys of
+//! others.
 //!
 //! # Nodes that leave
 //!
-//! Here the last node takes over the bucket number of a node that leaves. So the keys of both nodes move: two
-//! shares instead of one. The numbering depends on the order in which nodes join and leave, so every member
-//! must apply these changes in the same order.
+//! In this implementation, each node has one bucket. When a node leaves, the last node takes over its bucket
+//! number. So the keys of both nodes move: two shares instead of one. The numbering depends on the order in
+//! which nodes join and leave, so every member must apply these changes in the same order.
 
 use alloc::vec::Vec;
 

@@ -1,12 +1,13 @@
 //! Placement as pure values: which nodes are responsible for a key.
 //!
-//! Four methods with one trait ([`Placement`]), so that one test suite covers all of them:
+//! There are four methods of placement. All implement one trait ([`Placement`]), so that one test suite
+//! covers them:
 //!
 //! | type | source | lookup | weights | keys that move between the other nodes when one joins or leaves |
 //! |---|---|---|---|---|
 //! | [`Ring`] | Karger and others, "Consistent Hashing and Random Trees" (STOC 1997); virtual nodes as in Stoica and others (2001) and Dynamo (DeCandia and others, SOSP 2007) | one step, on average | yes | none |
 //! | [`Rendezvous`] | Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998) | O(nodes) | yes | none |
-//! | [`Jump`] | Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (2014) | O(log nodes) | no | none if the last one leaves; otherwise the last one's |
+//! | [`Jump`] | Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (2014) | O(log nodes) | no | none, except that the last node's keys move when any other node leaves |
 //! | [`Maglev`] | Eisenbud and others, "Maglev: A Fast and Reliable Software Network Load Balancer" (NSDI 2016) | one table access | yes | a few |
 //!
 //! In addition, [`Bounded`] implements consistent hashing with bounded loads (Mirrokni, Thorup,
@@ -26,12 +27,13 @@
 //! 1. The result is a function of the key and the *set* of nodes. The order of the nodes matters only to
 //!    [`Jump`], whose nodes are numbered. The result of [`Bounded`] does not depend on the order of earlier
 //!    changes either.
-//! 2. Only integers and IEEE 754's basic operations are used, whose results the standard defines to the last
-//!    bit. So every platform returns the same results, in this version and later ones. Golden vectors in the
-//!    tests verify it.
+//! 2. Only integers and IEEE 754's basic operations are used, and the standard defines their results to the
+//!    last bit. So every platform returns the same results, in this version and later ones. Golden vectors in
+//!    the tests verify it.
 //! 3. A preference list (the nodes that should store a key, in order) has no node twice, and has as many
-//!    nodes as requested if there are enough. It takes a second node from a zone only after one from every
-//!    other zone, a third only after two, and so on, as far as those zones have nodes.
+//!    nodes as requested if there are enough. It uses the zones evenly: it takes a second node from a zone
+//!    only after it has taken one from every other zone, and so on. Zones that have no nodes left are
+//!    skipped.
 //!
 //! # Caveats
 //!

@@ -4,16 +4,17 @@
 //! §3.4 and its pseudocode 1.
 //!
 //! Each node has its own order of preference for the entries of a table (a permutation given by an offset and
-//! a skip). The nodes take turns, each taking the free entry that it prefers most, until the table is full. A
-//! lookup reads one entry. The shares are equal to within one entry. The price is that when a node leaves,
-//! some entries also move between the other nodes (the paper's §5.3), which never happens with rendezvous and
-//! the ring.
+//! a step size, the *skip*). The nodes take turns, each taking the free entry that it prefers most, until the
+//! table is full. A lookup reads one entry. The nodes' shares of the table differ by at most one entry. The
+//! price is that when a node leaves, some entries also move between the other nodes (the paper's §5.3). That
+//! never happens with rendezvous hashing or a hash ring.
 //!
 //! # Weights
 //!
-//! The paper's pseudocode has no weights. Here each node earns `weight / heaviest` credits per round, and
-//! takes a turn whenever it has a whole credit to spend. So the heaviest node takes a turn in every round.
-//! With different weights, shares are proportional to within about an entry.
+//! The paper's pseudocode has no weights. Here each node earns `weight / heaviest` credits in each pass over
+//! the nodes, where `heaviest` is the greatest weight. A node takes a turn whenever it has a whole credit to
+//! spend. So the heaviest node takes a turn in every pass. Each node's share is proportional to its weight,
+//! to within about one entry.
 
 use alloc::vec::Vec;
 

@@ -4,9 +4,10 @@
 //!
 //! "The list of nodes that is responsible for storing a particular key is called the preference list"
 //! (Dynamo, §4.6). Each method defines a *walk* for a key: a sequence that has every node once, beginning
-//! with the key's owner. A preference list takes nodes from the walk, but a node whose zone is already in the
-//! list waits until every other zone has had its turn. So copies share a zone only if there are fewer zones
-//! than copies, and the first node in the list is always the owner.
+//! with the key's *owner*, the node on which the method places the key. A preference list takes nodes in the
+//! order of the walk. But if the list already has a node from the same zone, a node is put off until every
+//! other zone has had its turn. So copies share a zone only if there are fewer zones than copies, and the
+//! first node in the list is always the owner.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

@@ -1,10 +1,10 @@
-//! The replicas of many groups on the nodes of a cluster, and the choice of their leaders.
+//! Places the replicas of many groups on the nodes of a cluster, and chooses the groups' leaders.
 //!
 //! This is consistent hashing with bounded loads (see [`Bounded`](crate::Bounded)), but each key gets several
 //! nodes. Starting at a group's key, the ring is searched for nodes that have room. The first such nodes get
 //! the group's replicas, in different zones if there are enough zones. An existing replica holds data, so it
-//! stays where it is unless its node should have no replicas, or exceeds the bound. So the placement depends
-//! on history, and few replicas move.
+//! stays where it is unless its node should have no replicas, or exceeds the bound on its load. So the
+//! placement depends on history, and few replicas move.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

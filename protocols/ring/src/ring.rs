@@ -10,14 +10,15 @@
 //!
 //! # Balance
 //!
-//! With V tokens a node's share varies by about 1/√V of the mean: among a hundred nodes, the fullest has five
-//! times its share at V = 1, and 1.2 times at V = 100. The module `bounded` handles the remaining imbalance.
+//! With V tokens per node, a node's share of the keys varies by about 1/√V of the mean: among a hundred
+//! nodes, the fullest has five times the mean share at V = 1, and 1.2 times at V = 100. The module `bounded`
+//! handles the remaining imbalance.
 //!
 //! # Lookup
 //!
-//! Tokens are sorted, and evenly spread, since they are hashes. So a table indexed by their uppermost bits,
-//! with as many entries as tokens, gives the start of the search. A lookup then takes one or two comparisons,
-//! where a binary search of 100,000 tokens takes seventeen, each a likely cache miss.
+//! Tokens are sorted, and evenly spread, since they are hashes. So a table with as many entries as tokens can
+//! map the uppermost bits of a hash to the place where the search should start. A lookup then takes one or
+//! two comparisons, where a binary search of 100,000 tokens takes seventeen, each a likely cache miss.
 
 use alloc::vec::Vec;
 

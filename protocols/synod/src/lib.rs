@@ -1,13 +1,13 @@
 //! Single-decree Paxos: several proposers compete, and one value is chosen permanently.
 //!
-//! Source: Lamport, "Paxos Made Simple" (2001), cited as PMS §n; its ancestor is "The Part-Time Parliament"
-//! (1998), whose synod decides one decree. Separate quorums for the two phases: Howard, Malkhi and
-//! Spiegelman, "Flexible Paxos" (2016).
+//! Source: Lamport, "Paxos Made Simple" (2001), cited as PMS §n; the algorithm first appeared in "The
+//! Part-Time Parliament" (1998), which calls it the Synod protocol. Separate quorums for the two phases:
+//! Howard, Malkhi and Spiegelman, "Flexible Paxos" (2016).
 //!
 //! The three roles are three types, each a value that takes a message and returns one. They are small enough
 //! for an exhaustive search of all states of a few nodes (`tests/search.rs`). That search is the purpose of
-//! this crate. Its result matters because `protocols/paxos` runs an instance of this algorithm for each slot
-//! of its log, under the same rules.
+//! this crate. The search's result matters because `protocols/paxos` runs an instance of this algorithm for
+//! each slot of its log, under the same rules.
 //!
 //! # Durability
 //!
@@ -22,7 +22,7 @@
 //!
 //! # Invariants
 //!
-//! 1. Only a proposed value is chosen, and at most one is (PMS §2.1).
+//! 1. Only a proposed value is chosen, and at most one value is chosen (PMS §2.1).
 //! 2. At most one value is proposed under each ballot (PMS's requirement P2 depends on this).
 //! 3. Once a value is chosen under a ballot, every greater ballot proposes the same value (P2b).
 //! 4. An acceptor's promised ballot never decreases, and it accepts no proposal of a lesser ballot (P1a).

@@ -1,8 +1,8 @@
 //! Quorums.
 //!
 //! A value is chosen once a write quorum has accepted it. Phase 1 is complete once an election quorum has
-//! promised. Safety needs only that every write quorum intersects every election quorum ("Flexible Paxos",
-//! 2016); majorities are one way to achieve that.
+//! promised to accept no lower ballot. Safety needs only that every write quorum intersects every election
+//! quorum ("Flexible Paxos", 2016); majorities are one way to achieve that.
 
 use quorate_protocol::{Membership, NodeId};
 

@@ -3,8 +3,8 @@
 //!
 //! A leader sends entries before they are on its own disk; its own copy counts only when the write that holds
 //! it is durable. While a message is in flight to a follower, new proposals wait and go out as one message
-//! when the answer arrives. The commit index is sent with the next proposal, or in a message of its own if
-//! there is none.
+//! when the answer arrives. The commit index is sent with the next proposal, or in a message of its own if no
+//! proposal follows.
 
 use alloc::vec;
 use alloc::vec::Vec;

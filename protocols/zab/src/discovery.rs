@@ -1,10 +1,11 @@
-//! Phase 1: a quorum accepts a new epoch, and none of its members has a better history than the leader.
+//! Phase 1 of Zab (discovery). In this phase, a quorum accepts a new epoch, and the leader makes sure that no
+//! node in that quorum has a better (more up-to-date) history than its own.
 //!
-//! The elected node collects the epochs that a quorum of followers has accepted (CEPOCH) and picks a greater
-//! one. It accepts that epoch itself, durably, and asks the others to accept it (NEWEPOCH). Their
-//! acknowledgements (ACK-E) promise to follow no earlier leader, and report their histories. The paper's
-//! leader then adopts the best of these histories. Here, as in ZooKeeper, the leader adopts none. It gives up
-//! instead if every quorum contains a node with a better history than its own. That is unlikely, because the
+//! The elected node asks a quorum of followers for their last accepted epochs (CEPOCH), and picks a greater
+//! one. It accepts that epoch itself, durably, and asks the others to accept it (NEWEPOCH). In its
+//! acknowledgement (ACK-E), each follower promises to follow no earlier leader, and reports its history. In
+//! the paper, the leader then adopts the best of these histories. Here, as in ZooKeeper, the leader keeps its
+//! own history. It gives up if every quorum contains a node with a better one. That is unlikely, because the
 //! election prefers the node with the best history.
 //!
 //! Two nodes that are elected at once may pick the same epoch. A follower accepts that epoch from only one of

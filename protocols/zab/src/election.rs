@@ -1,17 +1,18 @@
-//! Phase 0: fast leader election (Medeiros §3.4).
+//! Phase 0 of Zab: fast leader election (Medeiros §3.4).
 //!
-//! A node that has not heard a leader for its timeout looks for one: it votes for itself and notifies all
-//! voters. A notified node joins the election unless it hears a leader. A node that sees a vote for a better
-//! history (by currentEpoch, then last zxid, then node id) changes its vote and notifies all voters. The node
-//! on which a quorum agrees is elected. Three things differ from ZooKeeper's election:
+//! A node starts an election if it has not heard from a leader within its timeout: it votes for itself and
+//! notifies all voters. A notified node joins the election unless it still hears from a leader. A node that
+//! sees a vote for a node with a better history changes its vote and notifies all voters. Histories are
+//! compared by currentEpoch, then by last zxid, then by node id. The node on which a quorum agrees is
+//! elected. Three things differ from ZooKeeper's election:
 //!
-//! * A node that joins an election votes for itself only if its history is better than that in the vote it
-//!   received. Otherwise it adopts that vote, so most elections have one candidate.
+//! * A node that joins an election votes for itself only if its history is better than the history in the
+//!   vote it received. Otherwise it adopts that vote, so most elections have one candidate.
 //! * The election ends as soon as a quorum agrees.
 //! * A node that looks for the leader gets its answer from the elected node, not from the followers.
 //!
-//! The election is only a hint (the paper's leader oracle). It may elect two nodes, or one whose history is
-//! not the best; the next phases detect that.
+//! Safety does not depend on the election (the paper's leader oracle). It may elect two nodes, or one whose
+//! history is not the best; the next phases detect that.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -153,12 +154,13 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Returns true if this follower ignores a vote from `asker`, normally because it has recently heard
-    /// from its leader.
+    /// Returns true if this follower ignores a vote from `asker`, normally because it has recently heard from
+    /// its leader.
     ///
     /// There is an exception for a follower that helped to elect its leader but has not accepted an epoch
-    /// from it yet. Such a follower joins a later election round, because the elected node may have crashed.
-    /// Otherwise the followers could keep each other waiting for that node.
+    /// from it yet. Such a follower does not ignore a vote from a later election round, because the elected
+    /// node may have crashed. Without this exception, the followers could ignore each other's votes while
+    /// they all wait for that node.
     fn ignores_election(&self, asker: NodeId, round: u64, vote: Vote) -> bool {
         let RoleState::Following(following) = &self.state else { return false };
         if following.leader == asker {

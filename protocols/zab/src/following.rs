@@ -1,17 +1,18 @@
-//! A follower's view of its leader and of the session, and the messages that arrived early.
+//! A follower's view of its leader and of its session, and the messages that arrived early. A *session*
+//! begins each time the leader synchronises the follower.
 //!
 //! A session's messages must be processed in order, but hosts need not deliver them in order. So early
 //! messages are held back, up to `max_inflight` messages and `max_uncommitted_bytes`; beyond that, the ones
-//! with the highest indexes are dropped. Entries are ordered by their index. The only other message whose
-//! position matters is NEWLEADER, which occurs once in each session. A commit index holds for the whole
-//! epoch, in whatever order it arrives.
+//! with the highest indexes are dropped. Entries are ordered by their index. Apart from entries, the only
+//! message whose position matters is NEWLEADER, which occurs once in each session. A commit index is valid
+//! for the whole epoch, so it does not matter when it arrives.
 //!
 //! A follower notices that a message is missing when a later one arrives early, or from a heartbeat, which
 //! says how far the leader has sent. The follower then waits for a heartbeat interval, and asks to be
 //! synchronised again only if no message has arrived in order during that time. Its request names the last
 //! session that it has heard of. If the leader has begun a later session since, it ignores the request,
-//! because the answer is already on its way. So a request begins only one session, however often it is
-//! repeated and however long answers take.
+//! because the new synchronisation is already on its way. So a request begins only one session, however often
+//! it is repeated and however long answers take.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

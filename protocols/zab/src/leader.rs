@@ -1,5 +1,5 @@
-//! The state that a Zab leader keeps besides the shared `Leadership`: whether its epoch is established, and
-//! the session with each peer.
+//! The state that a Zab leader keeps besides the shared `Leadership`: whether a quorum has accepted it as the
+//! leader of its epoch (the epoch is then *established*), and its session with each peer.
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};

@@ -3,31 +3,35 @@
 //! Source: Junqueira, Reed and Serafini, "Zab: High-performance broadcast for primary-backup systems" (DSN
 //! 2011), cited as §n; Medeiros, "ZooKeeper's atomic broadcast protocol: theory and practice" (2012), for
 //! fast leader election and for where ZooKeeper's implementation differs from the paper; Hunt and others,
-//! "ZooKeeper: wait-free coordination for internet-scale systems" (2010). Incidents are cited by the number
-//! of ZooKeeper's issue.
+//! "ZooKeeper: wait-free coordination for internet-scale systems" (2010). ZooKeeper's known bugs are cited by
+//! their numbers in its issue tracker.
 //!
 //! `docs/learn/zab.md` maps the papers' terms to types and lists all messages. The rules on which safety
 //! depends are the methods of [`Rules`].
 //!
 //! # Sessions
 //!
-//! Zab's broadcast does not check the preceding entry: it requires channels that never lose, repeat or
-//! reorder messages. Here *sessions* provide that on top of any transport. Each synchronisation of a follower
-//! begins a session with a new number. What the leader then sends belongs to that session, ordered by log
-//! index. A follower takes only what comes next in its session, and holds back early messages (module
-//! `following`). If a message stays missing, the follower asks to be synchronised again, which begins a new
-//! session from where its log ends. A heartbeat says how far the leader has sent, so that the loss of the
-//! last message is noticed too.
+//! Unlike in Raft, a follower in Zab's broadcast phase does not check that it has the preceding entry. So Zab
+//! requires channels that never lose, repeat or reorder messages. Here *sessions* provide that on top of any
+//! transport. Each synchronisation of a follower begins a session with a new number. The messages that the
+//! leader then sends belong to that session, and are ordered by log index. A follower processes only the next
+//! message of its session, and holds back early messages (module `following`). If a message stays missing,
+//! the follower asks to be synchronised again, which begins a new session from where its log ends. A
+//! heartbeat carries the last index that the leader has sent, so that the loss of the last message is noticed
+//! too.
 //!
 //! A leader's bookkeeping is shared with the other protocols: [`quorate_protocol::leadership`].
 //!
 //! # Invariants
 //!
-//! 1. The accepted epoch never decreases, a node accepts at most one leader for each epoch, and currentEpoch
-//!    never exceeds acceptedEpoch.
-//! 2. `base <= commit <= last`; an entry at or before `commit` never changes.
-//! 3. A node sets currentEpoch to an epoch e only when its log holds the history of e's leader up to
-//!    NEWLEADER. To keep this true across a crash, currentEpoch is written after the entries.
+//! 1. A node stores two epochs: acceptedEpoch, the last one that it has accepted, and currentEpoch, the last
+//!    one whose leader's history it has adopted. acceptedEpoch never decreases, a node accepts at most one
+//!    leader for each epoch, and currentEpoch never exceeds acceptedEpoch.
+//! 2. `base <= commit <= last`, where `base` is the index just before the log's first entry. An entry at or
+//!    before `commit` never changes.
+//! 3. A node sets currentEpoch to an epoch e only when its log holds all the entries that e's leader has sent
+//!    before its NEWLEADER message. To keep this true across a crash, currentEpoch is written after the
+//!    entries.
 //! 4. Once a follower has begun a session with the leader of an epoch, its log is a prefix of that leader's
 //!    history, and it is not truncated again in that epoch.
 //! 5. A leader never truncates its log, and proposes nothing before its epoch e is established, that is,

@@ -1,17 +1,18 @@
-//! Changing the membership: joint memberships, as in the other protocols here.
+//! Changes the membership through a *joint membership*, which needs a quorum of both the old and the new
+//! voters.
 //!
-//! A change of voters takes two entries: one that makes the membership joint, and, once that is committed,
-//! one that leaves the joint membership. Each is in force from the moment it is appended, on every node
-//! that appends it. A candidate counts quorums in the last membership of its own history. If that
-//! membership is outdated, each of its quorums contains a node with a better history, so the candidate
-//! cannot lead. (ZooKeeper's own reconfiguration, of 2012, works differently: a quorum of the new
-//! configuration acknowledges the history of the old one. Joint memberships are used here because Raft and
+//! A change of voters takes two entries. The first makes the membership joint. Once it is committed, the
+//! second entry switches to the new voters alone. Each entry takes effect on a node as soon as that node
+//! appends it. A candidate counts quorums by the last membership in its own history. If that membership is
+//! outdated, each of its quorums contains a node with a more up-to-date history, so the candidate cannot
+//! lead. (ZooKeeper's own reconfiguration, of 2012, works differently: a quorum of the new configuration
+//! acknowledges the history of the old one. Joint memberships are used here because this project's Raft and
 //! Paxos use them too.)
 //!
-//! A change of learners (the papers call them observers) takes one entry. A leader that inherits a joint
-//! membership leaves that membership as soon as an entry of its own epoch is committed. A leader that the new
-//! membership excludes leads until that membership is committed, without counting itself in quorums, and then
-//! steps down.
+//! A change of learners (the papers call them observers) takes one entry. A new leader that inherits a joint
+//! membership appends the second entry as soon as an entry of its own epoch is committed. If the new
+//! membership excludes the leader, the leader stays in office until that membership is committed, without
+//! counting itself in quorums. It then steps down.
 
 use quorate_protocol::{EntryKind, Membership};
 

@@ -1,7 +1,8 @@
 //! Zab's messages and their encoding.
 //!
-//! One variant per message with exactly its own fields. Every message carries an epoch: the one its sender
-//! leads or follows in, or the last one it has accepted. `docs/learn/zab.md` has a table of all messages.
+//! Each message is an enum variant that has only the fields of that message. Every message carries an epoch:
+//! the epoch in which its sender leads or follows, or else the last epoch that the sender has accepted.
+//! `docs/learn/zab.md` has a table of all messages.
 
 use alloc::vec::Vec;
 use quorate_protocol::{Ballot, ClientMessage, Entry, Index, LogId, Membership, NodeId, layout};

@@ -2,17 +2,17 @@
 //! mechanisms are shared with the other protocols: [`quorate_protocol::reads`] and
 //! [`quorate_protocol::lease`]. The following is specific to this protocol:
 //!
-//! * The paper's reads are local and may be stale. Here a read waits for a round of heartbeats that began
-//!   after the read arrived. A quorum answers that it has accepted no later epoch. A later epoch would need
-//!   the acceptance of at least one of those voters, so no later epoch was established before the read
-//!   arrived.
+//! * In the Zab paper, reads are local and may be stale. Here a read waits for a round of heartbeats that
+//!   began after the read arrived. A quorum of voters answer that they have accepted no later epoch. A later
+//!   epoch would need the acceptance of at least one of those voters, so no later epoch was established
+//!   before the read arrived.
 //! * A voter that answers a heartbeat promises to accept no other node's epoch, and to elect no other node,
-//!   for an election timeout. [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not
-//!   tick at the same instant, and by the configured bound on clock drift. If clocks drift more, reads can be
-//!   stale. That is why leases are off unless configured.
+//!   for an election timeout. [`Rules::lease_ticks`] shortens the lease by the configured bound on clock
+//!   drift, and by one more tick because nodes do not tick at the same instant. If clocks drift more, reads
+//!   can be stale. That is why leases are off unless configured.
 //! * The promise has two exceptions. A voter joins an election that the leader itself requested, because that
-//!   leader has revoked its lease. And it accepts an epoch that a quorum has accepted already, because that
-//!   quorum could accept the epoch only after its promises had ended, so the lease is over.
+//!   leader has revoked its lease. A voter also accepts an epoch that a quorum has accepted already. The
+//!   voters of that quorum could do so only after their own promises had ended, so the lease is over.
 
 use quorate_protocol::{ClientMessage, NodeId, ReadId};
 

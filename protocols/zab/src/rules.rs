@@ -1,9 +1,9 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate from the core for two reasons. Each is written next to the sentence of the paper it
-//! implements, and a simulator can run the same core with one rule broken, to prove that its checkers notice.
-//! Production runs [`Paper`], which overrides nothing. If ZooKeeper once broke a rule, the rule's comment
-//! cites the ZooKeeper issue.
+//! They are separate from the core for two reasons. First, each rule stands next to the sentence that it
+//! implements from the Zab paper. Second, a simulator can run the same core with one rule broken, to prove
+//! that its checkers notice. Production runs [`Paper`], which overrides nothing. If ZooKeeper once broke a
+//! rule, the rule's comment cites the ZooKeeper issue.
 
 use quorate_protocol::{Ballot, Index, Membership, Random};
 
@@ -12,10 +12,11 @@ use crate::message::History;
 /// The provided methods are the paper's rules; overriding one makes a known-bad variant.
 pub trait Rules {
     /// Returns whether a node with the history `leader` may lead a node with the history `own`. The leader's
-    /// history is that of a node f such that "either f'.a < f.a, or f'.a = f.a and f'.zxid <= f.zxid" for
-    /// every other node f' in the quorum, where `a` is currentEpoch (§V-A, phase 1). The rule is checked
-    /// twice: in the vote, where an error would be harmless, and when a follower acknowledges the new epoch
-    /// (ACK-E), where safety depends on it.
+    /// history must be the most recent in its quorum. In the paper's words (§V-A, phase 1), it is the history
+    /// of a node f such that "either f'.a < f.a, or f'.a = f.a and f'.zxid <= f.zxid" for every other node f'
+    /// in the quorum, where `a` is currentEpoch. The rule is checked twice. The first check is in the leader
+    /// election, where an error would be harmless. The second is made when a follower acknowledges the new
+    /// epoch (ACK-E), and safety depends on it.
     fn may_lead(leader: History, own: History) -> bool {
         leader.rank() >= own.rank()
     }

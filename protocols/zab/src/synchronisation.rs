@@ -1,10 +1,11 @@
-//! Phase 2: a quorum adopts the leader's history, which commits that history. Each follower is synchronised
-//! in a numbered *session*. A follower that arrives later, or has missed a message, begins a new session in
-//! the same way.
+//! Phase 2 of Zab: a quorum adopts the leader's history (its log), and that history is thereby committed.
+//! Each follower is synchronised in a numbered *session*. A follower that arrives later, or has missed a
+//! message, begins a new session in the same way.
 //!
 //! The leader first finds where the follower's history diverges from its own. From the follower's last entry
-//! it derives the latest entry at which the two histories can agree. If the follower does not have that
-//! entry, it names an earlier one. Each such exchange rules out at least one epoch.
+//! the leader derives the latest entry at which the two histories can agree. If the follower does not have
+//! that entry, the follower replies with an earlier entry of its own. Each such exchange rules out at least
+//! one epoch.
 //!
 //! The follower then truncates its log after the common entry (TRUNC), and is sent the entries that follow
 //! (DIFF). If the leader's log does not reach back that far, a snapshot of the state machine is sent first

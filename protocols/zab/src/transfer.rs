@@ -1,7 +1,7 @@
 //! Leadership transfer, which the papers leave out. The mechanism is shared with the other protocols:
-//! [`quorate_protocol::transfer`]. The target's vote for itself (a `Notification`) has the flag `transfer`
-//! set, so that voters do not refuse the target just because they still hear from the leader. The leader
-//! steps down when it receives that notification.
+//! [`quorate_protocol::transfer`]. The target (the node that is to lead next) sends a `Notification` with a
+//! vote for itself. That message has the flag `transfer` set, so that voters do not refuse the target just
+//! because they still hear from the leader. The leader steps down when it receives that notification.
 
 use quorate_protocol::NodeId;
 

@@ -1,9 +1,9 @@
 //! The administration of the object store: access keys, buckets, objects, and the members' storage status.
-//! Served by the default keyspace only.
+//! These calls must be addressed to the default keyspace.
 //!
-//! The work runs on the object store's runtime, so that it takes no time from the threads that serve etcd's
-//! API. Names of buckets are checked here by S3's rules. The store's internal buckets have names that break
-//! these rules, so these calls cannot reach them.
+//! The work runs on the object store's own async runtime, so that it takes no time from the threads that
+//! serve etcd's API. Names of buckets are checked here by S3's rules. The object store's internal buckets
+//! have names that break these rules, so these calls cannot reach them.
 
 mod activity;
 mod buckets;

@@ -1,16 +1,17 @@
-//! Fuzz targets: the decoders that untrusted input reaches, each as a function of the input bytes.
+//! Fuzz targets for the decoders of untrusted input. Each target is a function that takes the input bytes.
 //!
-//! Compiled only for this crate's tests, which replay every input that ever found a bug, and with the feature
-//! `fuzzing` for the fuzzer in `fuzz/`. `docs/develop/checking.md` says how to run it and how to add a
-//! target.
+//! This module is compiled in only two cases: for this crate's tests, which replay every input that ever
+//! found a bug; and with the feature `fuzzing`, for the fuzzer in `fuzz/`. `docs/develop/checking.md` says
+//! how to run the fuzzer and how to add a target.
 //!
 //! The format of an input is as close as possible to the bytes that a real sender would send. Where a
 //! checksum or a signature guards a decoder, the target computes the checksum or signature, since a fuzzer
 //! cannot guess it.
 //!
-//! The files of the log and the state are not among the targets. The simulator and the tests of
-//! `platform/wal` and `platform/storage` already damage them in every way. Besides, the storage engine may
-//! panic on a damaged file, which the store catches and reports as damage.
+//! There are no targets for the files of the log and of checkpoints. The simulator and the tests of
+//! `platform/wal` and `platform/storage` already damage these files in every way. Besides, redb, the database
+//! library that stores checkpoints, may panic on a damaged file. `platform/storage` catches such a panic and
+//! reports it as damage.
 
 mod client;
 mod cores;

@@ -26,8 +26,8 @@ fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn Service
 }
 
 impl Node {
-    /// Starts a member. It serves clients once it has applied all entries committed earlier, for which it
-    /// needs a majority.
+    /// Starts a member. The member serves clients only after it has applied all entries that were committed
+    /// before the start. To get that far, it must be able to reach a majority of the members.
     ///
     /// # Errors
     /// Fails for any of the reasons in [`StartError`]. A failed start loses no data on disk.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `kinds` | the table of kinds, each with its service |
 //! | `start` | opens ports and files, finds the member's identity, runs the services, and stops them again |
-//! | `admin` | the object store's administration, which is served on etcd's port to etcd's users |
+//! | `admin` | the object store's administration, which is served on etcd's port and authenticated with the cluster's users |
 //! | `backup` | the calls through which `quorate backup` and `quorate restore` reach every kind of group |
 #![forbid(unsafe_code)]
 

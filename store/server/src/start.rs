@@ -5,7 +5,7 @@
 //! 1. The configuration is checked.
 //! 2. [`bootstrap`] finds the member's identity.
 //! 3. [`ports`] binds the ports.
-//! 4. [`data_dir`] opens the log and the states.
+//! 4. [`data_dir`] opens the log and each group's checkpoint.
 //! 5. [`assembly`] puts everything together and starts the threads.
 //! 6. While the member runs, [`replica_manager`] starts and stops the replicas of all groups but the first.
 //!

@@ -1,5 +1,5 @@
-//! Builds the Debian package. It has the files for `/usr` and the scripts and settings of `packaging/debian`,
-//! and it depends on the packages of the shared libraries that the binary needs.
+//! Builds the Debian package. It contains the files to install in `/usr`, and the scripts and settings from
+//! `packaging/debian`. It declares a dependency on each package whose shared libraries the binary needs.
 
 use std::fs;
 use std::path::Path;

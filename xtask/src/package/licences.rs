@@ -1,5 +1,5 @@
-//! Collects the licence texts of all libraries in the binary, because these licences require that the
-//! packages include them.
+//! Collects the licence texts of all libraries in the binary, because the licences require Quorate's packages
+//! to include these texts.
 //!
 //! The libraries are those that `cargo tree` lists, without build-time dependencies. Their licence texts come
 //! from the sources that Cargo has unpacked, and equal texts are listed once. If a library has no licence

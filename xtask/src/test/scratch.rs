@@ -1,7 +1,8 @@
-//! The directory for the tests' data: in memory if the machine has room there, otherwise on the disk.
+//! The directory for the tests' data. It is in memory if the machine has room there, and otherwise on the
+//! disk. If `TMPDIR` is set, the directory is always created in `TMPDIR`.
 //!
-//! On a shared disk an fsync can take longer than an election timeout. No cluster can then meet the tests'
-//! expectations, such as that no request fails. If `TMPDIR` is set, the directory is always created there.
+//! Memory is preferred because an fsync on a shared disk can take longer than an election timeout. No cluster
+//! could then meet the tests' expectations, for example that no request fails.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

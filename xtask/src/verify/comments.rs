@@ -1,8 +1,8 @@
 //! Checks that no doc comment merely repeats the name of its item.
 //!
-//! The check reports one-line comments whose words all occur in the item's name, articles and prepositions
-//! aside. A comment should say what the name does not, or be left out. The derive macros of `clap` print
-//! comments as help texts, so files that use them are exempt.
+//! The check reports a one-line comment if all its words, apart from articles and prepositions, occur in the
+//! item's name. A comment should say what the name does not, or be left out. The derive macros of `clap`
+//! print comments as help texts, so files that use these macros are exempt.
 
 use crate::finding::Finding;
 use crate::scan::{Source, words};

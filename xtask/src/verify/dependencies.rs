@@ -1,9 +1,9 @@
 //! Checks that crates depend on each other in one direction, that pure crates are pure, and that only the
 //! files listed in [`PROTOCOLS`] use the crates of Raft, Paxos and Zab.
 //!
-//! [`EDGES`] defines the architecture, so review a new edge as a change of the architecture. Dev-dependencies
-//! are not in the table: only [`super::layers`] restricts them. The version of each dependency must be
-//! declared only in the workspace's manifest.
+//! [`EDGES`] is the table of allowed dependencies. It defines the architecture, so review a new entry as a
+//! change of the architecture. Dev-dependencies are not in the table: only [`super::layers`] restricts them.
+//! The version of each dependency must be declared only in the workspace's manifest.
 
 use crate::finding::Finding;
 use crate::scan::{Source, line_of, words};

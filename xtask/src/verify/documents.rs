@@ -1,8 +1,9 @@
 //! Links, paths and commands in documents must exist.
 //!
-//! Checked in every Markdown file: relative links and their anchors; paths in backticks that begin with a
-//! folder of this workspace; commands of the binaries and of `cargo xtask`, in backticks and in code blocks.
-//! In Rust files: paths in backticks in comments. `ARCHITECTURE.md` must list every crate.
+//! In every Markdown file, these are checked: relative links and their anchors; paths in backticks that begin
+//! with a folder of this workspace; commands of the binaries and of `cargo xtask`, in backticks and in code
+//! blocks. In Rust files, the paths in backticks in comments are checked. `ARCHITECTURE.md` must list every
+//! crate.
 //!
 //! Caveats: the only Markdown syntax that is recognized is fenced blocks, code spans, inline links and `#`
 //! headings. Only the first subcommand of a command line is checked, not its flags. The changelog may name

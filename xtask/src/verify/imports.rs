@@ -1,8 +1,8 @@
-//! Imports inside a crate form layers, not cycles.
+//! Checks that the imports inside a crate form layers, not cycles.
 //!
 //! There are three rules. An import cycle has at most [`LARGEST_CYCLE`] files. The folders of a crate's `src`
 //! form no cycle at all. In the largest crates, the folders are ordered in [`LAYERS`], and no folder may
-//! import a higher one.
+//! import from a folder of a higher layer.
 //!
 //! An import is a path that begins with `crate` or `super`, in a `use` declaration or in the code. It counts
 //! as an import of the file that defines the item, so re-exports are followed. Paths into a module's own

@@ -1,7 +1,7 @@
-//! Comments and documents use plain English and the field's terms, not private ones.
+//! Checks that comments and documents use plain English and standard technical terms, not the project's own
+//! jargon.
 //!
-//! The check looks for a list of unwanted phrases that tend to recur. Text in backticks quotes code, and is
-//! exempt.
+//! The check searches for unwanted phrases that tend to recur. Text in backticks is code, and is exempt.
 
 use crate::finding::Finding;
 use crate::scan::{Source, words};

@@ -2,8 +2,8 @@
 //!
 //! An absolute path in a comment, a document or a script must begin with a directory that every system has,
 //! or be one of our HTTP routes or examples. A link is worth keeping only if its host will still exist in
-//! years, so hosts are listed here one by one. Hosts that do not name a public site (loopback, `example.org`,
-//! names without a dot, IP addresses) are allowed, because tests and examples need them.
+//! years, so the allowed hosts are listed here one by one. Hosts that do not name a public site (loopback,
+//! `example.org`, names without a dot, IP addresses) are allowed, because tests and examples need them.
 
 use crate::finding::Finding;
 use crate::scan::Source;

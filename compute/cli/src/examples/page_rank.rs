@@ -1,9 +1,9 @@
 //! PageRank (Brin and Page, 1998): a page is important if important pages link to it.
 //!
-//! In every round, each page divides its rank among the pages that it links to. A page's new rank is computed
-//! from the shares that it receives. The links are persisted, since each round would otherwise read them
-//! again. The ranks of a round are read only once, so they are not persisted. The final ranks are the
-//! exception, because sorting reads its input twice.
+//! In every iteration, each page divides its rank among the pages that it links to. A page's new rank is
+//! computed from the shares that it receives. The links are persisted (cached), since each iteration would
+//! otherwise read them again. The ranks of an iteration are read only once, so they are not persisted. The
+//! final ranks are the exception, because sorting reads its input twice.
 
 use quorate_dataset::{Context, Dataset, Text};
 

@@ -1,6 +1,6 @@
 //! Counts words, the most frequent first.
 //!
-//! `emit` turns each word into the pair `(word, 1)`. `reduce_by_key` sums the numbers of each word in two
+//! `emit` turns each word into the pair `(word, 1)`. `reduce_by_key` sums the counts of each word in two
 //! steps: first within each part of the input, and then over all parts, after the shuffle has brought equal
 //! words together. So a word crosses the shuffle once for each part, not once for each time it occurs.
 //! Sorting reads its input twice, so the counts are persisted: otherwise all files would be read twice.

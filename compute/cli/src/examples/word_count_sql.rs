@@ -1,7 +1,8 @@
 //! Counts words with SQL.
 //!
-//! The lines become a table, and the query's result becomes a dataset again. Like `reduce_by_key`, DataFusion
-//! counts within each part of the input before the shuffle brings equal words together.
+//! The dataset of input lines is turned into a table, and the query's result is turned back into a dataset.
+//! Like `reduce_by_key`, DataFusion counts within each part of the input before the shuffle brings equal
+//! words together.
 
 use quorate_dataset::{Context, Dataset, Error, Text};
 

@@ -1,5 +1,5 @@
-//! Starts a cluster of real processes, with a store of its own. A [`Gate`] blocks a job's tasks until
-//! the test lets them continue.
+//! Starts a compute cluster of real processes, and a Quorate server for it to use. A [`Gate`] blocks a job's
+//! tasks until the test lets them continue.
 
 use std::fs::{self, File};
 use std::net::TcpListener;

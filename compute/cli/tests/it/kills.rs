@@ -1,4 +1,4 @@
-//! Tests that kill processes of a cluster while a job runs. The job's result must equal that of a run in a
+//! These tests kill processes of a cluster while a job runs. The job's result must equal that of a run in a
 //! single process.
 
 use std::process::{Child, Stdio};

@@ -1,5 +1,5 @@
-//! Tests that an output file has the format that its extension names, that reading it back gives the same
-//! table, and that it does not replace an existing file by default.
+//! Tests output files. A file must be in the format indicated by its extension, and reading it back must give
+//! the same table. By default, an output must not replace an existing file.
 
 use crate::shell::Shell;
 

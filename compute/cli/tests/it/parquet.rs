@@ -1,5 +1,5 @@
 //! Tests that values are read from Parquet files unchanged, and that files with different columns are merged
-//! into one table, as for other formats.
+//! into one table, as files of other formats are.
 
 use std::sync::Arc;
 

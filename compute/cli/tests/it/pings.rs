@@ -1,5 +1,5 @@
-//! Tests that a cluster's processes notice an unreachable store, without sending more HTTP/2 keepalive pings
-//! than etcd allows.
+//! Tests that the processes of a compute cluster notice when the store (Quorate or etcd) becomes unreachable.
+//! To notice this, they must not send more HTTP/2 keepalive pings than etcd allows.
 
 use std::collections::HashSet;
 use std::io::{self, Read, Write};

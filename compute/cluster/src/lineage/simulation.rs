@@ -1,5 +1,5 @@
-//! Simulates Ballista's graph of stages under our scheduling policy and under Ballista's own, with executors
-//! that die, freeze and resume. A seed determines each run.
+//! Simulates how Ballista runs a job's graph of stages, under our scheduling policy and under Ballista's own.
+//! Executors die, freeze and resume. A seed determines each run.
 //!
 //! The simulation computes no data. Each task only checks the list of files that it is told to read: they
 //! must cover every partition of its input exactly once.

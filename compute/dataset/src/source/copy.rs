@@ -1,5 +1,5 @@
-//! Guards `COPY … TO`. Without these checks, DataFusion would silently replace an existing file, add files to
-//! a folder that is not empty, and write NaN into JSON as null.
+//! Safety checks for the SQL statement `COPY … TO`. Without these checks, DataFusion would silently replace
+//! an existing file, add files to a folder that is not empty, and write NaN into JSON as null.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;

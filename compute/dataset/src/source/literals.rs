@@ -1,7 +1,7 @@
-//! Long integer literals.
+//! Turns integer literals that exceed 64 bits into decimals.
 //!
-//! DataFusion reads an integer literal beyond 64 bits as a double, which cannot tell neighbouring integers
-//! apart: a query for one id would find several.
+//! Otherwise DataFusion would read such a literal as a double, which cannot tell neighbouring integers apart:
+//! a query for one id would find several.
 
 use datafusion::sql::sqlparser::ast::{CastKind, DataType, ExactNumberInfo, Expr, UnaryOperator, Value};
 

@@ -1,5 +1,6 @@
-//! Warns if a query orders or compares a column of numbers or times that was inferred as text, because some
-//! of its values are of another type. Text has a different order: "9.5" is greater than "100".
+//! Warns if a query orders or compares a column that holds numbers or times, but whose type was inferred as
+//! text. That happens if some of the column's values are of another type. Text has a different order: "9.5"
+//! is greater than "100".
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! Plans queries leniently. A query that cannot be planned is tried again in three ways: with its column
-//! names capitalized as in the files, with `.tsv` files read as lines, and with empty columns typed as
-//! numbers.
+//! names changed to the letter case that they have in the files; with `.tsv` files read as plain lines of
+//! text; and with columns that have no values treated as numeric.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

@@ -1,9 +1,9 @@
 //! Reads text files as lines.
 //!
 //! The leaf of the query plan is a table of *splits*. Each split is a file and a range of bytes in it. Both
-//! DataFusion and Ballista can divide such a table among tasks. The files, taken together, are cut into one
-//! equal part for each partition; the lines keep their order. A line belongs to the split in which it begins.
-//! A file that is compressed or not in UTF-8 is not cut.
+//! DataFusion and Ballista can divide such a table among tasks. The files, taken together, are cut into parts
+//! of equal size, one for each partition; the lines keep their order. A line belongs to the split in which it
+//! begins. A file that is compressed or not in UTF-8 is not cut.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};

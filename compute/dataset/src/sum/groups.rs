@@ -1,5 +1,5 @@
-//! The sums of many groups. Each sum is stored in the type of the summed values. A group gets an additional,
-//! wider integer only if its running sum has overflowed that type.
+//! Computes `sum` for each group of a `GROUP BY`. Each sum is stored in the type of the summed values. A
+//! group gets an additional, wider integer only if its running sum has overflowed that type.
 
 use std::sync::Arc;
 

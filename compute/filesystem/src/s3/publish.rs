@@ -1,15 +1,15 @@
-//! How an output appears in a bucket.
+//! Publishes a job's output: makes its finished files visible in a bucket, under their final names.
 //!
 //! | the server | steps | the output is complete |
 //! |---|---|---|
-//! | renames folders, as Quorate does | each file is renamed into one folder, and that to the output with `If-None-Match: *` | as soon as any of it is visible |
-//! | does not | [`STARTED`] is created with `If-None-Match: *`, the files are copied, [`SUCCESS`] is written | when it has [`SUCCESS`] |
+//! | can rename folders, as Quorate can | the files are renamed into one folder, which is then renamed to the output with `If-None-Match: *` | as soon as any of it is visible |
+//! | cannot rename folders | [`STARTED`] is created with `If-None-Match: *`, the files are copied, [`SUCCESS`] is written | when it has [`SUCCESS`] |
 //!
 //! Every step may be repeated, even by two processes at once, because a scheduler that has lost its
 //! leadership may not know it yet and may publish alongside its successor. For the same reason a failed copy
 //! is not undone: the other process might be about to declare the output complete.
 //!
-//! A server that does not know RenameObject may take the request for a PUT of an empty object, and
+//! A server that does not know RenameObject may mistake the request for a PUT of an empty object, and
 //! answer 200. So the status proves nothing, and support is probed by renaming a throwaway folder.
 
 use std::io::{self, ErrorKind, Read};

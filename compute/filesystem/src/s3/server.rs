@@ -1,8 +1,8 @@
 //! The S3 server that the `AWS_*` environment variables specify.
 //!
-//! Credentials come from these variables alone. Without credentials, `object_store` would ask the machine's
-//! metadata service, so this module always passes credentials to it. `object_store` never reads the
-//! environment itself.
+//! Credentials come from these variables alone. This module reads them; the crate `object_store` never reads
+//! the environment itself. If `object_store` got no credentials, it would ask the cloud's instance metadata
+//! service for some. To prevent that, this module always passes credentials.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};

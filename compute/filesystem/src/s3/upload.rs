@@ -1,7 +1,7 @@
-//! Writes an object: a small one with one request, a large one in parts.
+//! Writes an object: in a single request if it is small, and as a multipart upload if it is large.
 //!
-//! One part is sent while the next is filled, so memory holds two. The object exists only after
-//! [`Upload::finish`].
+//! One part is sent while the next is filled, so two parts are in memory at a time. The object exists only
+//! after [`Upload::finish`].
 
 use std::io::{self, Write};
 

@@ -1,5 +1,5 @@
-//! The bytes of some columns of a row group. They are fetched at once, since a request for each page would be
-//! slow in a bucket.
+//! The bytes of selected columns in a Parquet row group. They are fetched in advance, in large ranges,
+//! because a separate request for each Parquet page would be slow on S3.
 
 use std::io::{Cursor, Read};
 use std::ops::Range;

@@ -1,11 +1,12 @@
-//! Assesses every group and volume of a cluster: whether it serves, and how many more members it can lose.
+//! Assesses every group and volume of a cluster: whether it can serve requests, and how many more members it
+//! can lose.
 //!
-//! Status, health checks, metrics and the [guards](super::guards) of operators' commands all use
-//! `Survey::assess`. They differ only in the members that they assume to be gone.
+//! Status, health checks, metrics and the [guards](super::guards) that refuse unsafe operator commands all
+//! use `Survey::assess`. They differ only in which members they assume to be gone.
 //!
-//! A group is judged by the membership that its replicas report, not by the directory. The directory no
-//! longer lists a removed member, although the group needs that member's vote until it has committed the
-//! removal.
+//! A group is judged by the membership that its replicas report, not by the directory. The reason is that the
+//! directory drops a removed member at once, but the group needs that member's vote until the group has
+//! committed the removal.
 //!
 //! Invariant: the result is never better than the reports justify. A member that is up but cannot report does
 //! not count towards any quorum. Its groups are [`State::Unknown`] unless the other members form a quorum.

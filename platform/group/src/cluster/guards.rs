@@ -1,6 +1,6 @@
 //! Decides whether an operator's command is safe, for commands that take replicas away.
 //!
-//! Each function returns the groups that stand in the command's way. If there are none, every group that is
+//! Each function returns the groups for which the command is unsafe. If there are none, every group that is
 //! serving now keeps its quorum, and the command makes no outage permanent.
 
 use alloc::format;
@@ -46,10 +46,10 @@ impl Survey {
     /// blocks through the removal. The first group is not checked here: etcd's rules for membership changes
     /// cover it.
     ///
-    /// A running member hands its blocks over, and keeps voting for some seconds after its removal. In a
-    /// cluster of two, those seconds are enough for each group to commit the removal. In a larger cluster
-    /// they are not enough, because a group keeps the member as a voter until the data has been copied to the
-    /// replacement replica.
+    /// If the removed member is running, it hands its blocks over to other members, and keeps voting for some
+    /// seconds after its removal. In a cluster of two, those seconds are enough for each group to commit the
+    /// removal. In a larger cluster they are not enough, because a group keeps the member as a voter until
+    /// the data has been copied to the replacement replica.
     pub fn against_removal(&self, member: u64) -> Vec<Health> {
         let voters: Vec<u64> = self.members.voters().collect();
         let can_shrink =

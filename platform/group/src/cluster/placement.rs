@@ -1,6 +1,6 @@
-//! Chooses the members that hold the replicas of each keyspace, and the one that leads, by consistent hashing
-//! with bounded loads (`quorate-ring`). Each kind is balanced separately: a member with more than its share
-//! of idle keyspaces still has room for volumes.
+//! Chooses the members that hold the replicas of each keyspace, and the member that leads it. The choice is
+//! made by consistent hashing with bounded loads (`quorate-ring`). Each kind of group is balanced separately.
+//! So a member with more than its share of idle keyspaces can still be given volumes.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

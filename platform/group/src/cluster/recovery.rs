@@ -2,9 +2,10 @@
 //! and what cannot be brought back.
 //!
 //! A rebuild gives up the writes that only lost members had, so it is planned only if the group certainly
-//! cannot elect a leader. To be certain, the plan needs a report from every other member that holds replicas,
-//! and counts a voter as missing only if it is gone or has no replica. A group is rebuilt from its most
-//! advanced replica, as in CockroachDB's loss-of-quorum recovery and TiKV's online unsafe recovery.
+//! cannot elect a leader. To be certain, the plan needs a report from every surviving member that holds
+//! replicas. It counts a voter as missing only if that member is gone, or has no replica of the group. A
+//! group is rebuilt from its most advanced replica, as in CockroachDB's loss-of-quorum recovery and TiKV's
+//! online unsafe recovery.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

@@ -1,12 +1,12 @@
 //! Decides which replicas a member starts and removes, so that they match the directory. This covers all
-//! groups but the first.
+//! groups except the first group.
 //!
 //! A member's directory can be stale: the member may lag in the first group, and after a restart it begins
 //! with its last checkpoint. A stale directory may omit the member from a group in which it now votes. It may
 //! also list the member for a group whose replica the member has already removed. Therefore:
 //!
-//! 1. No replica is created before the first group has caught up after the start. Replicas on the disk are
-//!    resumed at once.
+//! 1. After a start, the member creates no replica until its replica of the first group has caught up.
+//!    Replicas on the disk are resumed at once.
 //! 2. A replica that the directory no longer lists is first *suspended*: it ignores its peers, so no leader
 //!    can make it a voter again. It is removed only if a linearizable read, begun after the suspension,
 //!    confirms that the directory does not list it.

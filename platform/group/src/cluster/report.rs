@@ -1,7 +1,7 @@
 //! What a member reports about itself for the [assessment](super::assessment) of the cluster.
 //!
-//! A report uses only values that the replicas have already published, so building it wakes no quiescent
-//! group.
+//! A report is built from the status that each replica has last published. The replicas are not asked, so
+//! building a report does not wake a quiescent group.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -3,16 +3,16 @@
 //! alternative, which is to coalesce the heartbeats of idle groups.
 //!
 //! - The *leader* quiesces when all entries are committed and all connected members have them. It tells those
-//!   members, and stops its clock.
+//!   members, and stops its clock (it gets no more ticks).
 //! - A *follower* that has committed all those entries stops its clock, too. Any other follower keeps
 //!   ticking; it will campaign, which wakes the others.
 //! - A group wakes on a request, and on any event that makes its core write, apply or send. It also wakes
 //!   whenever a connection opens or closes, because otherwise a dead leader would go unnoticed. A leader that
 //!   stops answering pings counts as a closed connection.
 //! - A message also wakes the group, unless it arrives so soon after quiescing that it may be a reply to the
-//!   last heartbeat. This rule is needed because a follower that did not quiesce will campaign. Replicas that
-//!   have a leader ignore vote requests, so that follower would campaign for ever. With the rule, its
-//!   requests wake the leader, whose heartbeats end the campaign.
+//!   last heartbeat. This rule is needed for a follower that did not quiesce. Such a follower campaigns, but
+//!   replicas that have a leader ignore vote requests. Without the rule, the follower would campaign for
+//!   ever. With the rule, its vote requests wake the leader, whose heartbeats end the campaign.
 //!
 //! To a consensus core, a stopped clock is a slow clock, which is safe. Only read leases rely on clocks.
 

@@ -1,8 +1,8 @@
 //! Batches linearizable reads. In this module, a *group* is such a batch.
 //!
-//! The consensus core handles one read at a time, and that read confirms a whole batch. Reads that arrive
-//! meanwhile form the next batch. If the core's read fails (the leadership ended, or no leader is known), it
-//! is retried a little later, until the reads time out.
+//! The consensus core is given only one read request at a time, and that request stands for a whole batch.
+//! Reads that arrive meanwhile form the next batch. If the core's request fails (the leadership ended, or no
+//! leader is known), it is retried a little later, until the reads time out.
 
 use alloc::vec::Vec;
 

@@ -17,11 +17,11 @@ impl<C: Consensus> Orderer<C> {
 
     /// Treats the log as committed up to its first hole, and adds an entry at `index` that makes this replica
     /// the only voter. A new consensus core starts after that entry. Requests in progress are forgotten. No
-    /// write may be in progress, because the new core numbers its writes from the start.
+    /// write may be in progress, because the new core restarts the sequence numbers of writes.
     ///
     /// Returns the entries to apply, ending with the entry at `index`. Before the next input, the host must
-    /// apply them, make the state durable, and then reset the log to the last of them. If the member crashes
-    /// before the state is durable, the rebuild must be repeated.
+    /// apply them, make the state durable, and then reset the log so that it continues after the last of
+    /// these entries. If the member crashes before the state is durable, the rebuild must be repeated.
     pub fn rebuild(&mut self, index: Index, random: Random) -> Vec<Entry> {
         debug_assert!(self.needs_rebuild(index) && !self.is_writing());
         let status = self.core.status();

@@ -1,16 +1,16 @@
 //! Changes the membership of a leader's core towards the [`Target`], one change at a time.
 //!
-//! 1. A new leader notes the last index of its log. It follows a target only if that index had been applied
-//!    when the target was determined. An older target could bring back former members, and those may be
-//!    switched off. It would not be enough to wait for an entry with the leader's own ballot, because
-//!    Multi-Paxos proposes old entries again under the new ballot.
+//! 1. A new leader notes the last index of its log. The leader acts on a target only if the target was
+//!    determined after that index had been applied. An older target could bring back former members, and
+//!    those may be switched off. It would not be enough to wait for an entry with the leader's own ballot,
+//!    because Multi-Paxos proposes old entries again under the new ballot.
 //! 2. Before a change that takes away its own vote, a leader transfers its leadership. Otherwise the group
 //!    would have no leader for an election timeout. If no voter takes over in time, the change is made
 //!    anyway.
-//! 3. Former members remove their replicas once a move is *settled*. For that, the core must have adopted and
-//!    committed the target membership, and a quorum must then confirm the leadership. The confirmation rules
-//!    out a deposed leader, whose membership may match the target merely because it has missed a later
-//!    change.
+//! 3. Former members remove their replicas once a move is *settled*. A move settles in two steps: the core
+//!    must have adopted and committed the target membership, and a quorum must then confirm the leadership.
+//!    The confirmation rules out a deposed leader, whose membership may match the target merely because it
+//!    has missed a later change.
 
 use quorate_protocol::{Index, Membership, NodeId, Status};
 

@@ -1,4 +1,4 @@
-//! The rights of a principal.
+//! The rights of a *principal*: the user or member on whose behalf a request is made.
 //!
 //! The rules and the order of the checks are etcd's (`server/auth/store.go`,
 //! `server/etcdserver/apply/apply_auth.go`), with one difference: a put within a transaction needs the same
@@ -103,7 +103,7 @@ fn allow(is_allowed: bool) -> Result<(), Error> {
 }
 
 impl Auth {
-    /// Returns a principal's rights to keys.
+    /// Returns which keys a principal (the caller) may read and write.
     ///
     /// # Errors
     /// * Returns [`Error::UserNameEmpty`] if the client is not authenticated.
@@ -126,7 +126,7 @@ impl Auth {
     ///
     /// # Errors
     /// Returns [`Error::UserNameEmpty`] if authentication is on and the principal is anonymous or a
-    /// `ClusterUser`.
+    /// `ClusterUser` (a user of the default keyspace, whom this keyspace does not know).
     pub fn check_known(&self, principal: &Principal) -> Result<(), Error> {
         match principal {
             Principal::Anonymous | Principal::ClusterUser { .. } if self.enabled => Err(Error::UserNameEmpty),

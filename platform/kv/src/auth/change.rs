@@ -107,7 +107,7 @@ impl Auth {
         Ok(())
     }
 
-    /// Returns the token that the command in log entry `index` issues.
+    /// Returns the token for a login. `index` is the log index of the login command.
     ///
     /// # Errors
     /// Returns [`Error::AuthRevisionOld`] if the password has changed since `revision`, the auth revision at

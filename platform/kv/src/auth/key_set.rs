@@ -1,7 +1,7 @@
 //! Sets of keys, as the union of ranges.
 //!
-//! As in etcd, a user may read a range that the union of its permissions covers: `a..c` and `c..e` together
-//! cover `b..d`.
+//! As in etcd, a user may read a range if the user's permissions together cover it: `a..c` and `c..e`
+//! together cover `b..d`.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

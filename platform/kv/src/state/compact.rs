@@ -6,10 +6,10 @@
 //! show that difference, so they all skip records that have yet to be removed ([`State::survives`]).
 //!
 //! The removal runs in *passes*. A pass visits, in key order, the keys that have records to remove. A new
-//! compaction does not restart a running pass, or frequent compactions would starve the last keys. The pass
-//! applies the new revision to the remaining keys, and another pass follows. After the member restarts, a new
-//! pass begins at the first key. That is safe because a key's records are removed oldest first, so any
-//! partial removal leaves a valid state.
+//! compaction does not restart a running pass, because with frequent compactions the last keys would then
+//! never be reached. Instead, the pass uses the new compaction's revision for its remaining keys, and another
+//! pass follows. After the member restarts, a new pass begins at the first key. That is safe because a key's
+//! records are removed oldest first, so any partial removal leaves a valid state.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

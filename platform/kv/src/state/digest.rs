@@ -37,10 +37,10 @@ impl<S: Storage> State<S> {
     /// Returns the checksum of all records up to `revision`. Members with equal contents return the same
     /// checksum, and so does an etcd with the same history (`docs/etcd/reference.md`, Maintenance).
     ///
-    /// The checksum includes all records after the compact revision. An older record is included only if it
-    /// was still its key's live record at `revision`. As in etcd, there is an exception: if no key was live
-    /// at `revision`, all records that the compaction kept are included. Tombstones up to the compact
-    /// revision are never included.
+    /// The checksum includes all records after the *compact revision*, at which the history was last
+    /// compacted. An older record is included only if it was still its key's live record at `revision`. As in
+    /// etcd, there is an exception: if no key was live at `revision`, all records that the compaction kept
+    /// are included. Tombstones up to the compact revision are never included.
     ///
     /// A `revision` of 0 means the newest. As in etcd, a negative `revision` yields the checksum of an empty
     /// sequence of records.
@@ -54,8 +54,8 @@ impl<S: Storage> State<S> {
         Ok(hash.expect("no step has as many records"))
     }
 
-    /// Begins to compute [`hash_kv`](Self::hash_kv) in steps. [`continue_hash_kv`](Self::continue_hash_kv)
-    /// takes each step.
+    /// Begins to compute [`hash_kv`](Self::hash_kv) in steps. Call
+    /// [`continue_hash_kv`](Self::continue_hash_kv) for each step.
     ///
     /// # Errors
     /// Fails if `revision` is in the future or has been compacted.

@@ -1,7 +1,7 @@
-//! Loading a snapshot into a store that has never been written.
+//! Loading a snapshot into a key-value store that has never been written.
 //!
-//! Until a load is finished, its records are in the storage and in a separate index, which reads do not use.
-//! Any other write to the store aborts the load and discards its records.
+//! Until a load is finished, its records are kept in the `Storage` but indexed separately, so reads do not
+//! see them. Any other write to the store aborts the load and discards its records.
 //!
 //! An unfinished load needs no flag in the storage. A store that was never written is at revision 1 and has
 //! no records. So if a store at revision 1 does have records, they belong to an unfinished load.

@@ -1,12 +1,12 @@
 //! Reads of key ranges (`docs/etcd/reference.md`, Range).
 //!
-//! At the newest revision, the index has everything but the values. The number of keys in a range is the
-//! difference between the ranks of its two ends, where a rank is the number of smaller live keys. Filtering
-//! and sorting read no record, unless the sort is by value. A read with a limit fetches only the records that
-//! it returns.
+//! For a read at the newest revision, the in-memory index has everything but the values. The number of keys
+//! in a range is the difference between the ranks of its two ends, where a rank is the number of smaller live
+//! keys. Filtering and sorting need no record from the storage, unless the sort is by value. A read with a
+//! limit fetches only the records that it returns.
 //!
-//! At an older revision, the count is either derived from the present count and the changes since that
-//! revision, or found by visiting the keys of the range.
+//! At an older revision, the number of keys is either derived from the present count and the changes since
+//! that revision, or found by visiting the keys of the range.
 //!
 //! Records that are equal in the sorted field are returned in ascending key order; etcd does not specify
 //! their order.

@@ -4,13 +4,14 @@
 //! 1. *decide*: evaluate the conditions on the state before the transaction. This includes the conditions of
 //!    nested transactions, even if other operations precede them. The results determine which branches run.
 //! 2. *check*: check the operations of these branches only, on the state before the transaction: first the
-//!    puts (the lease must exist, and so must a key whose value is to be kept), then the revisions of ranges.
+//!    puts, then the revisions that range reads ask for. A put's lease must exist. If a put keeps the key's
+//!    old value (`ignore_value`), the key must exist.
 //! 3. *run*: execute the operations in order; each sees the changes before it.
 //!
-//! One check goes beyond etcd's. It concerns a put that keeps the value of a key which the same transaction
-//! has deleted. Validation normally refuses such a put as a duplicate key, but misses it if the deleted range
-//! is unbounded (its end is `\0`). In that case etcd panics. Here the put is refused like any put that keeps
-//! the value of a missing key.
+//! One check goes beyond etcd's. It concerns a transaction that deletes a key, and then puts that key with
+//! `ignore_value`. Validation normally refuses such a put as a duplicate key, but misses it if the deleted
+//! range is unbounded (its end is `\0`). In that case etcd panics. Here the put is refused like any put of a
+//! missing key with `ignore_value`.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -39,7 +40,7 @@ pub fn txn_is_read_only(txn: &Txn) -> bool {
 }
 
 impl<S: Storage> State<S> {
-    /// Executes a transaction for which [`txn_is_read_only`] is true, without the log.
+    /// Executes a transaction for which [`txn_is_read_only`] is true, without writing a log entry.
     ///
     /// # Errors
     /// Fails if a range read in the chosen branch fails. Returns [`Error::KeyNotFound`] if that branch has

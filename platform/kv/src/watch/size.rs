@@ -1,5 +1,5 @@
-//! The encoded size of watch messages in etcd's wire format. It decides where a response is split into
-//! fragments, and when a stream or a batch of history is full.
+//! The encoded size of watch messages in etcd's wire format. This size determines where a response is split
+//! into fragments. It also determines when a stream's buffer, or a batch of past events, is full.
 
 use alloc::vec::Vec;
 

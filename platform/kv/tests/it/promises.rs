@@ -1,6 +1,6 @@
-//! The six guarantees of the `Hub`, which delivers watch events, hold for any interleaving of writes, slow
-//! clients, compactions, catching up and snapshots. The `watch` module lists the guarantees, and the test
-//! module `client` checks them.
+//! Tests that the six guarantees of the `Hub`, which delivers watch events, always hold. The tests interleave
+//! writes, slow clients, compactions, snapshots, and watchers that catch up. The `watch` module lists the
+//! guarantees, and the test module `client` checks them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

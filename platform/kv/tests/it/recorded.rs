@@ -1,7 +1,7 @@
-//! Compares the state machine with answers recorded from etcd 3.4.23 and 3.5.1. Parts of an answer that the
-//! server adds outside the state machine are not checked. Each assertion names its row in the tables below; a
-//! letter after a number marks a related case. The rows of each table run in order, and the first table
-//! begins with an empty store. In the tables, `r` is the revision in the response header.
+//! Compares the state machine with answers recorded from etcd 3.4.23 and 3.5.1. The server adds some parts of
+//! an answer outside the state machine; these parts are not checked. Each assertion names its row in the
+//! tables below; a letter after a number marks a related case. The rows of each table run in order, and the
+//! first table begins with an empty store. In the tables, `r` is the revision in the response header.
 //!
 //! # Keys
 //!
@@ -41,7 +41,7 @@
 //! | 30 | empty Txn | succeeded=true, r unchanged |
 //! | 31 | [put t1, put t2, range t..u, delete none] | r+1; each response header r+1; range sees both with mod r+1; delete 0 with header r+1 |
 //! | 32 | [put k, put k]; [put k, delete k] | InvalidArgument, duplicate key |
-//! | 33 | [delete a, delete a..z] | OK, deleted 1 and rest, one revision |
+//! | 33 | [delete a, delete a..z] | OK; the first deletes 1 key and the second the rest, in one revision |
 //! | 34 | [txn{success:[put k], failure:[put k]}] | OK; nested header empty |
 //! | 35 | [range n(exists), delete n prev, range n, put m, range m] | headers r, r+1, r+1, r+1, r+1 |
 //! | 36 | 129 puts; 128 puts | InvalidArgument, too many operations; OK one revision |
@@ -79,7 +79,7 @@
 //! | 63 | Grant ID -7 | OK |
 //! | 64 | Grant 200 TTL 100; Put l1,l2 lease 200; TimeToLive keys | TTL 99 or 100, grantedTTL 100, keys l1,l2 |
 //! | 65 | TimeToLive 99999 | OK TTL=-1 |
-//! | 66 | Put l2 without lease | l2 detached; `Put l1 ignore_lease` keeps |
+//! | 66 | Put l2 without lease | l2 detached; `Put l1 ignore_lease` keeps the lease of l1 |
 //! | 67 | KeepAlive [200, 99999, 200] | TTL 100, 0, 100; stream alive |
 //! | 68 | Revoke 200 (one key); Revoke again; Revoke 0 | r+1; NotFound; NotFound |
 

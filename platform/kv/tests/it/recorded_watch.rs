@@ -1,18 +1,19 @@
 //! Compares the `Hub`, which delivers watch events, with answers recorded from etcd 3.4.23 and 3.5.1 on one
-//! watch stream, and tests related rules. The store begins at revision 28, compacted at 5. Each assertion
-//! names its row in the table below. In the table, `r` is the revision in the response header.
+//! watch stream, and tests related rules. The state begins at revision 28, compacted at 5. Each assertion
+//! names its row in the table below. In the table, `r` is the revision in the response header, `id` is a
+//! watcher's id, and keys begin with `w/`.
 //!
 //! | row | request | answer |
 //! |---|---|---|
-//! | 70 | create w/ prefix | created id 0 r=28 |
+//! | 70 | create a watcher on the prefix `w/` | created id 0 r=28 |
 //! | 71 | put w/1, put w/1, delete w/1 | three responses r=29,30,31; DELETE kv {key, mod 31} |
 //! | 72 | Txn put w/a, w/b | one response r=32 with 2 events |
 //! | 73 | create start 29 prev_kv | created id 1; then one response r=32 with 5 events, prev_kv on #2,#3 |
 //! | 74 | create id 7; again 7 | id 7; id -1 created+canceled duplicate |
-//! | 75 | create auto | id 2 |
+//! | 75 | create without an id | id 2 |
 //! | 76 | create end<key; end==key | id -1 `mvcc: watcher range is empty` |
-//! | 77 | create key empty end `\0` | OK, id 3 |
-//! | 78 | cancel 99; cancel 0; cancel 0 | silence; canceled id 0 r=32; silence |
+//! | 77 | create with an empty key and the end `\0` | OK, id 3 |
+//! | 78 | cancel 99; cancel 0; cancel 0 | no answer; canceled id 0 r=32; no answer |
 //! | 79 | progress | id -1 r=32 no events |
 //! | 80 | create start 3 (compacted 5) | created; then canceled compact_revision 5, header revision 0 |
 //! | 81 | filters NOPUT; NODELETE; both | only DELETEs; only PUTs; nothing |

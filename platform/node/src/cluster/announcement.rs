@@ -1,10 +1,10 @@
 //! Announces this member: its name and client URLs go into the members table.
 //!
-//! Once the announcement is applied here, so is everything that was committed before it. Until then, a new
-//! member has no data. A restarted member does not know how much of its log is committed, so its state may
-//! be older than what clients have seen. Therefore clients are served only after the announcement, as in
-//! etcd. This means that a member needs a majority to start serving. Meanwhile the clients' connections wait
-//! to be accepted.
+//! The announcement is an entry in the log. Once this member has applied it, the member has also applied
+//! everything that was committed earlier. Until then, a new member has no data. A restarted member does not
+//! know how much of its log is committed, so its state may be older than what clients have seen. Therefore
+//! clients are served only after the announcement, as in etcd. This means that a member needs a majority to
+//! start serving. Meanwhile the clients' connections wait to be accepted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

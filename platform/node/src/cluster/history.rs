@@ -1,8 +1,8 @@
 //! Keeps a few metrics of each member for the last five minutes, so that the console's charts do not begin
 //! empty.
 //!
-//! A member samples itself, keeps the samples in memory only, and sends them when another member asks.
-//! Samples are sent with their ages instead of timestamps, so the members' clocks need not agree.
+//! Each member samples its own metrics, keeps the samples in memory only, and sends them when another member
+//! asks. Samples are sent with their ages instead of timestamps, so the members' clocks need not agree.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Raises the cluster's [level](quorate_protocol::level), once all members support the next level.
 //!
 //! The leader asks all members, learners included. A member that does not answer might run an old release, so
-//! it blocks the raise. So does a downgrade in progress. An operator begins a downgrade with `quorate upgrade
-//! hold`, to keep the option of returning to the previous release.
+//! it blocks the raise. The raise is also blocked while the cluster is marked for a downgrade. An operator
+//! sets that mark with `quorate upgrade hold`, to keep the option of returning to the previous release.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -72,12 +72,12 @@ impl Cluster {
         Ok(plan)
     }
 
-    /// Declares members lost, and orders the rebuild of the groups that have no majority without them.
-    /// Returns the plan that it has followed.
+    /// Declares members lost, and requests a rebuild of each group that has no majority without them. A
+    /// rebuilt group continues from one surviving replica. Returns the plan that it has followed.
     ///
     /// The replicas to rebuild from are chosen only after the lost members have been fenced off. Otherwise a
-    /// lost member could return meanwhile, and commit entries with a replica that was not chosen, and the
-    /// rebuild would lose those entries.
+    /// lost member could return meanwhile, and commit entries together with a replica that was not chosen.
+    /// The rebuild would lose those entries.
     ///
     /// # Errors
     /// Fails if no plan can be made, or if the first group does not commit the plan.

@@ -1,9 +1,9 @@
-//! Checks whether the members that would hold a new group have the resources to start a replica of it.
+//! Checks whether the members chosen for a new group have the resources to start a replica of it.
 //!
-//! The check runs before the group is proposed, so that the client learns the reason for a refusal. The check
-//! reserves nothing. If file descriptors or threads have run out by the time the replica starts, the replica
-//! waits until they are available. A member that does not answer, or whose release is too old to understand
-//! the request, does not block the creation.
+//! The check runs before the group's creation is proposed, so that the client learns the reason for a
+//! refusal. The check reserves nothing. If file descriptors or threads have run out by the time the replica
+//! starts, the replica waits until they are available. A member does not block the creation if it fails to
+//! answer, or if its release is too old to understand the request.
 
 use std::fmt;
 use std::time::Duration;

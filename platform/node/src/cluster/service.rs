@@ -1,13 +1,13 @@
 //! What a service provides, so that a member can run the groups of its kind and serve their clients.
 //!
-//! | method | is called before |
+//! | method | when it is called |
 //! |---|---|
-//! | [`ServiceBuilder::listeners`] | any peer is contacted or any file is written |
-//! | [`ServiceBuilder::replay`] | the member runs, with `--force-new-cluster` only |
-//! | [`ServiceBuilder::build`] | any replica runs |
-//! | [`Service::start_replica`] | each replica runs |
-//! | [`Service::start`] | any replica is started, except that of the first group |
-//! | [`Service::stop`] | the member's threads are joined |
+//! | [`ServiceBuilder::listeners`] | before any peer is contacted or any file is written |
+//! | [`ServiceBuilder::replay`] | before the member runs, and only with `--force-new-cluster` |
+//! | [`ServiceBuilder::build`] | before any replica runs |
+//! | [`Service::start_replica`] | once for each replica, before that replica runs |
+//! | [`Service::start`] | before any replica is started, except that of the first group |
+//! | [`Service::stop`] | before the member's threads are joined |
 
 use std::any::Any;
 use std::sync::Arc;

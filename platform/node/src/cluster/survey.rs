@@ -1,7 +1,7 @@
 //! Collects the members' reports for the [assessment](quorate_group::cluster::assessment) of the cluster.
 //!
-//! Nothing is collected unless somebody asks. A member runs one survey at a time, and callers share its
-//! result, so that health probes and metrics scrapes cannot multiply the traffic between members.
+//! Reports are collected only on request. A member runs one survey at a time, and callers share its result,
+//! so that health probes and metrics scrapes cannot multiply the traffic between members.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! *Flat combining*: the thread that submits an input to a shared value also processes that input.
 //!
-//! The value is a consensus core or a state machine. Waking a thread costs more than most of their
-//! operations, so no single thread owns the value. Inputs go into a queue, and the thread that adds an input
-//! also runs the value. If another thread is running the value already, that other thread processes the new
-//! input (Hendler, Incze, Shavit, Tzafrir, "Flat combining and the synchronization-parallelism tradeoff",
-//! SPAA 2010). Each combiner still has a dedicated thread. It handles timers, and takes over when there is a
-//! lot to do, so that callers can return.
+//! The value is a consensus core or a state machine. Waking a thread costs more than most operations on such
+//! a value, so no single thread owns the value. Inputs go into a queue, and the thread that adds an input
+//! also *runs* the value: it passes the queued inputs to the value. If another thread is running the value
+//! already, that other thread processes the new input (Hendler, Incze, Shavit, Tzafrir, "Flat combining and
+//! the synchronization-parallelism tradeoff", SPAA 2010). Each combiner still has a dedicated thread. It
+//! handles timers, and takes over when there is a lot to do, so that callers can return.
 //!
 //! # Invariants
 //!

@@ -1,5 +1,5 @@
-//! Budgets file descriptors, so that connections can never use up the descriptors that the log and
-//! the state need.
+//! Budgets file descriptors, so that connections can never use up the descriptors that the log and the
+//! checkpoints need.
 //!
 //! A member that cannot open the next segment of its log must stop. So everything that can open many
 //! descriptors is counted against the process's limit. Fixed shares go to the member itself, to threads that

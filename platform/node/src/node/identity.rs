@@ -1,13 +1,13 @@
 //! The ids of members and clusters. They are derived from the flags, so that all members compute the same ids
 //! without exchanging a message.
 //!
-//! The derivation is etcd's (`docs/etcd/reference.md`, Members). A member's id is the first eight bytes,
-//! big-endian, of the SHA-1 of its sorted peer URLs, concatenated, followed by the cluster token. For a
-//! member added to a running cluster, the time of the addition, in decimal unix seconds, replaces the token.
-//! The cluster's id is the same hash over the sorted ids of the initial members, eight bytes each. If a write
-//! quorum is set, which etcd does not support, it is hashed too. Thus members started with different quorums
-//! compute different cluster ids and do not form a cluster. SHA-1 only derives ids here; no security depends
-//! on it.
+//! The derivation is etcd's (`docs/etcd/reference.md`, Members). A member's sorted peer URLs and the cluster
+//! token are concatenated and hashed with SHA-1. The first eight bytes of the hash, read as a big-endian
+//! number, are the member's id. For a member added to a running cluster, the time of the addition, in decimal
+//! unix seconds, replaces the token. The cluster's id is the same hash over the sorted ids of the initial
+//! members, eight bytes each. If the size of the write quorum is configured (etcd has no such setting), that
+//! size is hashed too. Thus members started with different quorums compute different cluster ids and do not
+//! form a cluster. SHA-1 only derives ids here; no security depends on it.
 //!
 //! Invariants: an id is never 0, which means "none" on the wire. Two members with a common peer URL are
 //! refused by [`Config::validate`], so ids within a cluster differ.

@@ -1,8 +1,8 @@
 //! The cluster's [level](quorate_protocol::level), as far as this member knows it.
 //!
 //! The level is stored in the state of the first group. Before this member proposes a command that needs a
-//! new level, its log records that level on disk. If an earlier release is then started on the data
-//! directory, that release refuses to start instead of misreading the data.
+//! new level, it also records that level durably in its log. If an earlier release is then started on the
+//! data directory, that release refuses to start instead of misreading the data.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

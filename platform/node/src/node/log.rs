@@ -6,13 +6,13 @@
 //! an idle member. A message that waits for a write is sent by this thread, without going back through the
 //! consensus core.
 //!
-//! The groups are not scheduled fairly. An fdatasync takes about as long whatever it covers, so limiting how
-//! much a busy group writes per fdatasync does not speed up the other groups. This was measured with a limit
-//! of 256 KiB per group, next to a group that writes values of 100 KB.
+//! The thread makes no attempt to be fair to the groups. An fdatasync takes about the same time however much
+//! data it covers. So limiting how much a busy group writes per fdatasync does not speed up the other groups.
+//! This was measured with a limit of 256 KiB per group, while the busy group wrote values of 100 KB.
 //!
-//! A segment is reused once no group needs it. An idle group would keep every segment since its last write
-//! from being reused. So this thread asks such a group for its entries from time to time, and writes them
-//! again at the end of the log.
+//! A segment is reused once no group needs it. An idle group would prevent the reuse of every segment since
+//! its last write. So from time to time this thread asks such a group for its entries, and writes them again
+//! at the end of the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! A member's metrics, under etcd's names, so that existing dashboards and alerts work.
 //!
-//! The counters are totals over all groups of the member. Values that are read at scrape time are in
-//! [`readings`](crate::readings).
+//! The counters are totals over all groups of the member. Metrics that are not counted but read from the
+//! state at each scrape are in [`readings`](crate::readings).
 
 pub mod family;
 

@@ -1,9 +1,9 @@
 //! Remembers that this member has been removed from its cluster.
 //!
-//! A member that was declared lost does not find its removal in its own log; it learns of it from a peer.
-//! Several such members could still form a majority of the old membership, which their logs show as current.
-//! So a member accepts no writes once it knows of its removal, and a file in its data directory keeps it from
-//! serving after a restart.
+//! If an operator has declared a member lost, that member does not find its removal in its own log; it learns
+//! of it from a peer. Several such members could still form a majority of the old membership, which their
+//! logs show as current. So a member accepts no writes once it knows of its removal, and a file in its data
+//! directory keeps it from serving after a restart.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -55,8 +55,8 @@ impl Removal {
         File::open(&self.data_dir)?.sync_all()
     }
 
-    /// Deletes the record of the removal. Called when a new member reuses an old data directory, or when the
-    /// removed member founds a new cluster.
+    /// Deletes the file that records this member's removal from its cluster. Called when a new member reuses
+    /// an old data directory, or when the removed member founds a new cluster.
     ///
     /// # Errors
     /// Fails if the file exists and cannot be deleted durably.

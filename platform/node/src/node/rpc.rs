@@ -1,8 +1,8 @@
 //! Calls between members, for any [`Interface`], over [tunnels](crate::node::peers::tunnel) of their own.
 //!
-//! For each [prefix](Interface::PREFIX) a member has two tunnels to each other member, opened on first use:
-//! one for bulk data, and one for small requests, which should not wait behind bulk data. Neither shares a
-//! connection with consensus, whose heartbeats must not wait at all.
+//! Each interface has a [prefix](Interface::PREFIX). For each prefix, a member has two tunnels to each other
+//! member, opened on first use: one for bulk data, and one for small requests, which should not wait behind
+//! bulk data. Neither shares a connection with consensus, whose heartbeats must not wait at all.
 //!
 //! A member closes a tunnel on which it receives a request of an unknown type. So a new type of request may
 //! be sent only once the cluster has reached the [level](quorate_protocol::level) that introduced it.
@@ -131,9 +131,9 @@ impl Rpc {
         }
     }
 
-    /// Sends a request to another member, without retries. If a tunnel has to be opened, the tunnel's task
-    /// runs in the caller's runtime. Do not drop the future early: if the other member hangs, only this
-    /// future's timeout closes the tunnel.
+    /// Sends a request to another member, without retries. If a tunnel (a connection) to that member has to
+    /// be opened, the tunnel's task runs in the caller's async runtime. Do not drop the future early: if the
+    /// other member hangs, only this future's timeout closes the tunnel.
     ///
     /// # Errors
     /// Fails if no answer is received. The error says whether the request may have been carried out.

@@ -1,13 +1,13 @@
 //! Scrubs the log: rereads a little of it every second, to find damage while the peers can still replace the
 //! lost entries.
 //!
-//! Disks damage data at rest. A starting member repairs from its peers any damage that it finds, but months
-//! may lie between two starts, and by then two members may have lost the same entries. So the log thread
-//! calls [`Wal::scrub`] when it is idle, or after ten seconds at the latest. One call reads for a few hundred
-//! microseconds, so a write that arrives meanwhile hardly waits.
+//! Disks damage data at rest. When a member starts, it finds any damage and fetches the lost entries from its
+//! peers. But months may pass between two starts, and by then two members may have lost the same entries. So
+//! the log thread calls [`Wal::scrub`] when it is idle, and at least every ten seconds when it is busy. One
+//! call reads for only a few hundred microseconds, so it hardly delays a write.
 //!
-//! Nothing is repaired here. An operator sees `quorate_wal_damaged_places`, finds instructions in the
-//! member's log messages, and restarts this member at a convenient time.
+//! Nothing is repaired here. An operator sees the metric `quorate_wal_damaged_places`, finds instructions in
+//! the member's log messages, and restarts this member at a convenient time.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! Background tasks, each with a name and its last failure.
 //!
-//! Tasks with the same name, such as one for each group, count as one worker.
+//! Tasks with the same name, such as one for each group, are reported together as one *worker*.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

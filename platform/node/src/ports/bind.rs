@@ -92,8 +92,8 @@ pub fn ipv6_ports(config: &Config, listeners: &[Listener]) -> Vec<u16> {
     urls.filter_map(Url::bind_address).filter(SocketAddr::is_ipv6).map(|address| address.port()).collect()
 }
 
-/// Checks that the ports are free, and leaves them closed. Call it before the member binds the ports,
-/// contacts a peer or writes a file.
+/// Checks that the ports are free, by binding them and closing them again. Call this function before the
+/// member binds the ports, contacts a peer or writes a file.
 ///
 /// # Errors
 /// Fails if a port is in use, or if the process lacks the permission to bind it.

@@ -1,6 +1,6 @@
 //! A port that clients connect to.
 //!
-//! A port removes the file of a Unix socket only if it has bound that socket itself.
+//! The port may be a Unix socket. The socket's file is removed only if this port has bound the socket itself.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,11 +1,13 @@
-//! Turns an accepted socket into a connection that can be served, with a TLS handshake if there is one.
+//! Turns an accepted socket into a connection that can be served. If the port uses TLS, this includes the
+//! handshake.
 //!
-//! Handshakes are computed on threads of their own. A thousand clients that dial at once (or a deliberate
-//! flood) take their share of the processor, but no request waits behind a handshake. Each handshake has a
+//! Handshakes run on dedicated threads. If a thousand clients connect at once, or an attacker floods the
+//! port, the handshakes use processor time, but no request is queued behind them. Each handshake has a
 //! deadline, and only a limited number may be in progress. Beyond that limit the oldest one is aborted, since
 //! honest clients finish theirs within a few round trips.
 //!
-//! If a client speaks plaintext to an `https` port, it gets an error message in its own protocol.
+//! If a client speaks plaintext to an `https` port, it gets an error message in the protocol that it has
+//! used.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,9 +1,9 @@
 //! Runs a replica's [`Machine`], and carries out its outputs.
 //!
-//! Small batches are applied by the thread that submits them, large ones by the apply thread (see
-//! [`combiner`](crate::node::combiner)). Either way entries are decoded without a lock, and applied under the
-//! state's write lock in slices short enough not to stall readers. All other inputs take the read lock. The
-//! outputs are carried out without a lock.
+//! A small batch of committed entries is applied by the thread that submits it, and a large one by the apply
+//! thread (see [`combiner`](crate::node::combiner)). Either way, the entries are decoded without a lock. They
+//! are then applied under the state's write lock, a few at a time, so that readers are not stalled. The
+//! machine handles all its other inputs under the read lock. The outputs are carried out without a lock.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};

@@ -1,8 +1,10 @@
-//! The checkpoint thread: writes applied changes to the state's file, and advances compactions.
+//! The checkpoint thread: writes applied changes to the checkpoint file, and removes compacted revisions step
+//! by step.
 //!
 //! A checkpoint is written when enough changes have accumulated, enough time has passed, or a compaction is
-//! complete. The state is not locked while the file is written, but it is locked while a nearly empty file is
-//! shrunk. Once a checkpoint is durable, the log may be compacted.
+//! complete. The state is not locked while the file is written. It is locked while the file is shrunk, which
+//! happens only if the file is nearly empty. Once a checkpoint is durable, the log entries that it covers may
+//! be discarded.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -100,7 +102,7 @@ fn shrink_if_nearly_empty(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
     }
 }
 
-/// Writes everything applied so far to the state's file, durably. Returns the index of the last entry that
+/// Writes everything applied so far to the checkpoint file, durably. Returns the index of the last entry that
 /// the checkpoint covers, or 0 if the replica has ended.
 ///
 /// # Errors

@@ -5,7 +5,7 @@
 //!
 //! A member that has just joined has no members table yet, and a member that was down may have an outdated
 //! table. A member therefore also connects to *unconfirmed peers*. These are members that appear in another
-//! member's list (its *roster*), but not yet in this member's own table.
+//! member's roster, but not yet in this member's own table.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -164,12 +164,12 @@ impl ClusterView {
         known.in_force.leave_joint() == known.target.membership(&known.in_force)
     }
 
-    /// Returns two things: the peers to which this member needs links, and the former members whose
+    /// Returns two things: the peers to which this member must connect, and the former members whose
     /// connections it refuses.
     ///
-    /// The link to a removed member is kept until the membership without that member is committed. The
-    /// members table no longer has that member's address, so the address is taken from `linked`, the current
-    /// links.
+    /// This member stays connected to a removed member until the membership without that member is committed.
+    /// The members table no longer has that member's address, so the address is taken from `linked`, which
+    /// lists the current peers.
     pub fn peers(&self, linked: PeerAddresses) -> (PeerAddresses, Vec<NodeId>) {
         let known = self.known.read();
         let mut wanted = known.unconfirmed_peers.clone();

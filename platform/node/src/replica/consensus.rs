@@ -1,14 +1,15 @@
 //! Runs a replica's [`Orderer`], and carries out its outputs.
 //!
-//! Whichever thread has an input for the orderer also runs it (see [`combiner`](crate::node::combiner)): a
-//! peer's receiver thread for a message, the log thread for a completed write, a client's thread for a
-//! proposal. A run takes everything that has arrived, and merges the proposals into one batch and the reads
-//! into another. It does not wait for a disk or a socket, except to install a snapshot or to rebuild the
-//! replica after a loss of quorum. In both cases the replica has nothing else to do.
+//! Whichever thread has an input for the orderer also runs the orderer (see
+//! [`combiner`](crate::node::combiner)). That is a peer's receiver thread for a message, the log thread for a
+//! completed write, and a client's thread for a proposal. Each run of the orderer takes all inputs that have
+//! arrived, and merges the proposals into one batch and the reads into another. A run does not wait for a
+//! disk or a socket, except to install a snapshot or to rebuild the replica after a loss of quorum. In both
+//! cases the replica has nothing else to do.
 //!
-//! While the core waits for a log write, or for heartbeats that confirm reads, clients only queue their
-//! requests. The run that handles the completion then takes all queued requests together. So requests are
-//! batched all the way from the client's connection.
+//! While the core waits for a log write, or for heartbeats that confirm reads, clients' threads queue their
+//! requests without running the orderer. When the wait ends, one run takes all queued requests together. So
+//! requests are batched all the way from the client's connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

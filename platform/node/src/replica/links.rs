@@ -1,9 +1,10 @@
 //! Updates the parts of a replica that depend on its group's members:
 //!
-//! - the links to peers: to every member in the cluster's members table, and to every peer that the core
-//!   still needs;
-//! - the orderer's [`Target`];
-//! - the shutdown of this member, once it has applied its own removal or a peer reports it.
+//! - the connections to peers: there is one to every member in the cluster's table of members, and one to
+//!   every peer that the consensus core still needs;
+//! - the orderer's [`Target`], which is the membership that the group should have;
+//! - the shutdown of this member, which begins once the member has applied its own removal, or has learned of
+//!   the removal from a peer.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

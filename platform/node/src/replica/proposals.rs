@@ -1,8 +1,9 @@
 //! Proposes commands and waits for their outcomes, for every kind of group.
 //!
 //! A kind's [`KindHost`](super::apply::KindHost) provides the encoding of its entries and a no-op command.
-//! Each entry names its [`Origin`], so that the proposing member can find the waiting client when the entry
-//! is applied. A proposal is never repeated here, because one that timed out may still be committed later.
+//! Each entry carries its [`Origin`] (the proposing member and a request number), so that the proposing
+//! member can find the waiting client when the entry is applied. A proposal is never repeated here, because
+//! one that timed out may still be committed later.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -102,9 +103,9 @@ impl<T> Proposer<T> {
         }
     }
 
-    /// Reserves a ticket for a proposal. For a command that makes the state grow, `growth` is the number of
-    /// bytes that count against the quota. If too many changes are not yet saved in a checkpoint, such a
-    /// command first waits for the checkpoints to catch up.
+    /// Returns a `Ticket`, a reservation for proposing one command. For a command that makes the state grow,
+    /// `growth` is the number of bytes that count against the quota. If too many changes are not yet saved in
+    /// a checkpoint, such a command first waits for the checkpoints to catch up.
     ///
     /// # Errors
     /// Fails if too many proposals are in progress, or if the checkpoints have not caught up by the deadline.
@@ -198,10 +199,10 @@ impl<T> Proposer<T> {
     /// and is still not applied, it is probably lost. Its client gets an error without waiting for the
     /// request timeout.
     ///
-    /// But a leader that has transferred its leadership tells the sender which proposals it has not accepted,
-    /// and the sender proposes those again. So this function waits for a short grace period, and then
-    /// replicates a no-op. The no-op is ordered after all proposals that were repeated by then. Only the
-    /// proposals that are still unanswered after the no-op are failed.
+    /// But after a leadership transfer, the old leader reports which proposals it has not accepted, and this
+    /// member proposes them again. So this function waits for a short grace period, and then replicates a
+    /// no-op. The no-op is ordered after all proposals that were repeated by then. Only the proposals that
+    /// are still unanswered after the no-op are failed.
     pub(super) async fn fail_lost(&self, before: u64, leader: NodeId, noop: impl FnOnce(Origin) -> Bytes) {
         tokio::time::sleep(FORWARDING_GRACE).await;
         let unanswered = || self.waiters.sent_to_others(before, leader.0);

@@ -38,9 +38,9 @@ impl Replica {
         }
     }
 
-    /// Waits until [`has_caught_up`](Self::has_caught_up) is true, by a linearizable read if necessary.
-    /// Groups other than the first call this only on their first client request, so that a member's start
-    /// does not wake thousands of quiescent groups.
+    /// Waits until [`has_caught_up`](Self::has_caught_up) is true, and performs a linearizable read if it is
+    /// not true yet. Except for the first group, a replica calls this only when a client first uses it.
+    /// Otherwise a member's start would wake thousands of quiescent groups.
     ///
     /// # Errors
     /// Fails if, for example, the group has no majority.
@@ -54,8 +54,8 @@ impl Replica {
         Some(Duration::from_millis(now_ms().saturating_sub(current_at)))
     }
 
-    /// Returns the result of a read for its client, given how the wait for the read's confirmation ended.
-    /// `Waited::Done(true)` means that the read was confirmed.
+    /// Converts `waited`, the outcome of waiting for a linearizable read to be confirmed, into the result for
+    /// the client. `Waited::Done(true)` means that the read was confirmed.
     ///
     /// # Errors
     /// Fails if the read was not confirmed.

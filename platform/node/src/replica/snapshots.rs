@@ -1,8 +1,9 @@
 //! Sends a follower a snapshot of the whole state.
 //!
-//! When the log no longer reaches back to the entries that a follower needs, the leader writes a checkpoint,
-//! pins it as a snapshot and sends it over a connection of its own, so that heartbeats are not delayed. The
-//! core's message follows on the same connection: the receiver accepts it only with the complete snapshot.
+//! When the log no longer has the entries that a follower needs, the leader writes a checkpoint and uses it
+//! as the snapshot. The snapshot travels over a separate connection, so that heartbeats are not delayed. The
+//! consensus core's message about the snapshot follows on that connection. The receiver accepts this message
+//! only if the whole snapshot has arrived.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

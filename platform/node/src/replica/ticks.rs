@@ -1,15 +1,15 @@
 //! Decides when a tick of the consensus core is due.
 //!
-//! The core's thread wakes for every tick, but any thread with an input runs the core. So the core can run
-//! while ticks are overdue: the processors may be busy, or the process may have been suspended (SIGSTOP, a
-//! paused virtual machine) and resume with a message that it has already received. With read leases, running
-//! the core before the overdue ticks would be unsafe: a leader that slept past the end of its lease would
-//! answer from an outdated state. So with leases, every run of the core takes its inputs, *then* reads the
-//! clock, and processes the due ticks before the inputs. A read among those inputs was requested before that
-//! clock reading, and is answered after it. So if the lease is valid at that clock reading, the read is
-//! linearizable.
+//! The core's dedicated thread wakes for every tick, but any other thread that has an input for the core may
+//! also run the core. So the core can run while ticks are overdue: the processors may be busy, or the process
+//! may have been suspended (SIGSTOP, a paused virtual machine) and resume with a message that it has already
+//! received. With read leases, running the core before the overdue ticks would be unsafe: a leader that slept
+//! past the end of its lease would answer from an outdated state. So with leases, a thread that runs the core
+//! first takes the queued inputs, and *then* reads the clock. It processes the due ticks before those inputs.
+//! A read among those inputs was requested before that clock reading, and is answered after it. So if the
+//! lease is valid at that clock reading, the read is linearizable.
 //!
-//! Without leases, ticks only pace elections and heartbeats. Then the clock is read when the core's thread
+//! Without leases, ticks only pace elections and heartbeats. Then the clock is read when the dedicated thread
 //! wakes, and all but a few missed ticks are dropped: after a suspension a whole election timeout must not
 //! pass in one step.
 //!

@@ -1,8 +1,9 @@
 //! Clients that wait for an outcome.
 //!
-//! A request that goes through the log is identified by (member, number). The member that proposed it keeps a
-//! waiter under the number until the entry is applied here or the client gives up. Reads wait the same way.
-//! The number of waiters is bounded: a member refuses requests that it could not answer in time.
+//! A request that goes through the log is identified by the member that proposed it and by a number. That
+//! member keeps a waiter under the number until it has applied the request's entry, or the client gives up.
+//! Reads wait the same way. The number of waiters is bounded: a member refuses requests that it could not
+//! answer in time.
 //!
 //! A task can wait for one request through a [`Waiter`], or for many requests through an [`Inbox`], which
 //! collects their outcomes. The inbox wakes its task only once for all outcomes that arrive together.

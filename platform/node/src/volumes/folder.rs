@@ -1,12 +1,13 @@
 //! The folder of a member's blocks. Checks that it belongs to this member and that it can be used.
 //!
 //! The folder has a *label* that names its member, and the data directory has a copy of the label. From these
-//! two, [`judge`] decides whether the folder belongs to the member. Until then the pack files are not even
-//! loaded, so nothing in the folder is removed, hole-punched or overwritten, including its label. The copy of
-//! the label is deleted only if `judge` finds the folder unused.
+//! two, [`judge`] decides whether the folder belongs to the member. Until that is decided, the pack files
+//! (which hold the blocks) are not even loaded. So nothing in the folder, including its label, is removed,
+//! hole-punched or overwritten. The copy of the label is deleted only if `judge` finds that the folder is
+//! unused.
 //!
-//! A folder that cannot be read or written does not stop the member: its keyspaces and the other members keep
-//! working. [`Folder::check`] finds out when such a failure has passed.
+//! If the folder cannot be read or written, the member does not stop: its keyspaces and the other members
+//! keep working. [`Folder::check`] detects when the folder works again.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! Damages the state files of a stopped member by flipping a bit, misplacing a page or removing a file. When
-//! the store is opened, it must either have exactly the data that was written, or report the damage.
+//! Damages the state files of a stopped member by flipping a bit, misplacing a page or removing a file.
+//! Reopening the files must then either yield exactly the data that was written, or report the damage.
 
 use std::fs;
 use std::io::Error;

@@ -1,5 +1,5 @@
 //! Tests of errors that ordinary damage does not cause. In some, a file or image has valid checksums but
-//! invalid content. In others, a stray file or folder occupies a path that the store needs.
+//! invalid content. In others, a stray file or folder occupies a path that `Store` needs.
 
 use std::fs;
 use std::io::ErrorKind;

@@ -1,5 +1,5 @@
-//! Operator commands that run on all members. They wait for as long as the work takes; [`Volumes::reports`]
-//! shows the progress.
+//! Operator commands that run on all members. Each command waits until the work is done, however long that
+//! takes; [`Volumes::reports`] shows the progress.
 
 use alloc::vec::Vec;
 
@@ -26,8 +26,9 @@ impl Volumes {
     /// Returns each voter's id with its `Report` and its `Health`. Below cluster level 6, other members send
     /// no `Health`. If `limit_ms` is given, it limits the wait for each member.
     ///
-    /// A member that has missed blocks of an upload, and has not received the hint yet, reports too few
-    /// missing blocks. [`Health::is_counted`] is set to false for such a member.
+    /// If a member has missed blocks of an upload and has not received a hint about them yet, it reports too
+    /// few missing blocks. Other members know that it has missed blocks, so this method sets its
+    /// [`Health::is_counted`] to false.
     pub async fn survey_members(&self, limit_ms: Option<u64>) -> Vec<(u64, Option<Report>, Option<Health>)> {
         let request =
             if self.host.level() < 6 { Request::Report } else { Request::Heartbeat { missed: Vec::new() } };

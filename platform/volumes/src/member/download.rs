@@ -2,8 +2,8 @@
 //! a replica of their volume.
 //!
 //! If a read from one member fails, the same bytes are requested from the others. Blobs never change, so
-//! every member returns the same bytes. A download that takes long asks the members to keep its blobs, in
-//! case their owner deletes them meanwhile.
+//! every member returns the same bytes. A slow download asks the members to keep the blobs that it reads, in
+//! case the blobs' owner deletes them meanwhile.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;

@@ -6,8 +6,9 @@
 //! replicas have lost.
 //!
 //! There is one exception. An owner without a majority cannot list its blobs, which would hold up the move of
-//! every volume. So after a while a new replica copies all blocks of that owner from the volume's other
-//! members. Any garbage among these blocks is removed when the owner is available again.
+//! every volume. So after a while, a volume's new replica stops waiting for the list, and copies all blocks
+//! of that owner from the volume's other members. Any garbage among these blocks is removed when the owner is
+//! available again.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -31,7 +32,8 @@ const WINDOW: usize = 4;
 const LIST_TIMEOUT_MS: u64 = 20_000;
 
 impl Volumes {
-    /// Fetches the missing blocks of `answering`, the owners that have answered in this round of repair.
+    /// Fetches the blocks that the owners in `answering` list and this member lacks. `answering` holds the
+    /// owners that have answered in this round of repair.
     ///
     /// # Errors
     /// Fails if some blocks are still missing, or if some owners do not answer. The error's text gives the

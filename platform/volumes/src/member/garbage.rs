@@ -2,10 +2,11 @@
 //!
 //! Before a member removes a block, it must know one of two things:
 //! * The owner does not list the block's blob, and never will, because the blob is
-//!   [fenced](crate::BlobId::is_fenced). Both facts are read in one linearizable query. So that running
-//!   downloads can finish, the blob is kept for two more epochs after it was first found unlisted, or after a
-//!   download last asked to keep it.
-//! * The directory has allocated the owner's id, but no longer lists the owner.
+//!   [fenced](crate::BlobId::is_fenced): its upload is too old to commit. Both facts are read in one
+//!   linearizable query. Even then the blob is kept for two more epochs, so that running downloads can
+//!   finish. These epochs count from when the blob was first found unlisted, or from when a download last
+//!   asked to keep it.
+//! * The owner was deleted: the directory has allocated the owner's id, but no longer lists the owner.
 //!
 //! No block is removed while its owner does not answer.
 

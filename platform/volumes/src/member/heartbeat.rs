@@ -5,12 +5,12 @@
 //!
 //! | a member is | if | and then |
 //! |---|---|---|
-//! | slow | it lags a majority by 1 s on a block, or its disk stalls or fails | uploads skip it if they can |
-//! | suspected | a heartbeat has had no answer for a second | it is slow; reads and commands go to it last |
+//! | slow | it has not stored a block one second after a majority has, or its disk stalls or fails | uploads skip it if they can |
+//! | suspected | a heartbeat has had no answer for a second | it also counts as slow; reads and commands go to it last |
 //! | hung | a heartbeat has had no answer for five seconds | moves and operator commands treat it as dead |
 //!
-//! A suspicion can be false. So a client's request never fails because of one, and nothing is removed because
-//! of one.
+//! A suspicion can be false. So a suspicion never makes a client's request fail, and never causes anything to
+//! be removed.
 //!
 //! A heartbeat also carries *hints*, as in Dynamo's hinted handoff. A hint tells the receiver that it has
 //! missed blocks, and names their owner. Unsent hints are lost when the sender's process ends. That does no

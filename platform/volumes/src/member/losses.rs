@@ -1,7 +1,7 @@
 //! Finds the blobs that cannot be read whole, because one of their blocks is on no running member.
 //!
-//! The replicas of a volume are first asked which blocks they lack. They can answer that without reading
-//! their disks. Only if no replica confirms that it has a block is the block read from all members, as in a
+//! The replicas of a volume are first asked which blocks they lack. They can answer without reading their
+//! disks. If no replica confirms that it has a block, all members are then asked for that block, as in a
 //! download.
 
 use alloc::collections::{BTreeMap, BTreeSet};

@@ -1,15 +1,17 @@
 //! Moves of volumes. The directory says which members should hold a volume. When that changes:
 //!
-//! 1. members that leave refuse new blocks, and those that join fetch the blocks that the owners list, in
-//!    their rounds of repair;
-//! 2. each leaving member *hands over*: it sends the replicas what they still lack, such as blocks that are
-//!    not committed yet, and removes a block once all of them have confirmed that they have it. If only one
-//!    replica stays, the leaving member first verifies that replica's copy by reading it;
-//! 3. the first group's leader tells the directory that the move has settled.
+//! 1. Leaving members refuse new blocks. Joining members, in their rounds of repair, fetch the blocks that
+//!    the owners list.
+//! 2. Each leaving member *hands over* its blocks. It sends the replicas the blocks that they still lack,
+//!    such as those of uploads that are not committed yet. It removes a block once all replicas have
+//!    confirmed that they have it. If the volume keeps only one replica, the leaving member first verifies
+//!    that replica's copy by reading it.
+//! 3. The first group's leader tells the directory that the move has settled.
 //!
-//! While a member hands over a volume, it confirms none of that volume's blocks to others. So if two members
-//! each believe that the other is a replica, at most one of them removes a block. No block is lost, however
-//! stale their directories are and however moves overlap. An error or a missing answer is not a confirmation.
+//! While a member hands over a volume, it does not confirm to others that it has any block of that volume. So
+//! if two members each believe that the other is a replica, at most one of them removes a block. No block is
+//! lost, however stale their directories are and however moves overlap. An error or a missing answer is not a
+//! confirmation.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -32,7 +34,8 @@ const PAGE_BLOCKS: usize = 256;
 const WINDOW: usize = 8;
 
 impl Volumes {
-    /// Hands over the blocks of all volumes of which this member is no longer a replica.
+    /// For each volume that this member no longer replicates, hands over the member's blocks to the volume's
+    /// replicas.
     ///
     /// # Errors
     /// Fails if some blocks could not be handed over. If several volumes fail, the error is that of the last

@@ -2,14 +2,15 @@
 //!
 //! The directory does not show whether a removal is safe. An upload needs only a majority of the replicas, so
 //! a replica that was down or full may lack blocks, and the directory does not record that. So the member
-//! itself is asked. It first stops accepting and confirming blocks. Then it sends the remaining replicas the
-//! blocks that they lack, until a majority of them has confirmed each block that the member has. This
-//! includes the blocks of uploads that are not committed yet. Since the member has stopped confirming blocks,
-//! two members that are removed at the same time cannot both rely on each other's copies, just as in a
-//! [hand-over](super::moves). If only one replica stays, its copies are also read, to verify them.
+//! itself is asked. It first stops accepting blocks, and stops confirming to others that it has any. Then it
+//! sends the remaining replicas the blocks that they lack, until a majority of them has confirmed each block
+//! that the member has. This includes the blocks of uploads that are not committed yet. Since the member has
+//! stopped confirming blocks, two members that are removed at the same time cannot both rely on each other's
+//! copies. A [hand-over](super::moves) uses the same rule. If only one replica stays, its copies are also
+//! read, to verify them.
 //!
-//! A dead member cannot do this, but must still be removable. In that case the blocks that no other replica
-//! has are only counted, and the count is reported.
+//! A dead member cannot do this, but must still be removable. In that case this module only counts and
+//! reports the blocks that have no copy on another member.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

@@ -1,12 +1,12 @@
-//! Rounds in which a member makes its disk match what the owners list.
+//! Rounds of repair, in which a member makes the blocks on its disk match the owners' lists of blobs.
 //!
 //! A round asks the owners whether they have changed, and then removes [garbage](super::garbage),
-//! [fetches](super::fetch) what is missing and [hands over](super::moves) what has moved. It compares an
-//! owner's list of blobs with the disk only if they may differ:
+//! [fetches](super::fetch) missing blocks and [hands over](super::moves) the blocks of volumes that have
+//! moved. It compares an owner's list of blobs with the disk only if the two may differ:
 //!
-//! | a round begins | and compares |
+//! | when a round begins | whose lists it compares |
 //! |---|---|
-//! | after a start, a move, or a change of connections, space or disk; on an operator's command | every owner |
+//! | after the member starts, a volume moves, or the connections, the free space or the disk change; on an operator's command | every owner |
 //! | after a [hint](super::heartbeat) about missed blocks, or a failed read | the owner of those blocks |
 //! | at intervals | the owners that have changed |
 //! | after the deletion of an owner | none |

@@ -1,4 +1,5 @@
-//! Reads blocks only to verify them, so that damage is repaired while other replicas are sound.
+//! The *scrub*: reads blocks only to verify them, so that damage is repaired while other replicas are still
+//! intact.
 //!
 //! Wall-clock time is divided into *turns*, and one volume is scrubbed in each turn. A member saves its
 //! position, resumes from there after a restart, and catches up on the turns that it has missed.

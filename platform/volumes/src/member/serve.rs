@@ -93,7 +93,7 @@ impl Volumes {
     /// that this member holds the remaining blocks, and may remove its own copies of them.
     ///
     /// Fails with `NotHere` unless `is_keeping` is true for the volume. So this member confirms no block
-    /// while it is itself handing the volume over.
+    /// while it is itself handing the volume over to another member.
     fn missing_of(&self, mut blocks: Vec<BlockId>) -> Result<Vec<BlockId>, Error> {
         if !blocks.first().is_none_or(|block| self.is_keeping(block.volume)) {
             return Err(Error::NotHere);

@@ -1,9 +1,10 @@
 //! Reads the voters' clocks to determine the [cluster's time](crate::clocks), and warns of clocks that are
 //! far off.
 //!
-//! The clocks are read in the background, so a write waits for a reading only after a start, a pause, or a
-//! jump of this member's clock. Below level 6, members cannot read each other's clocks, and each member takes
-//! the timestamps of writes from its own clock.
+//! The clocks are read in the background, so a write normally gets its timestamp at once. It has to wait for
+//! the clocks to be read only after this member has started or been paused, or after the member's clock has
+//! jumped. Below cluster level 6, members cannot read each other's clocks, and each member takes the
+//! timestamps of writes from its own clock.
 
 use alloc::vec::Vec;
 use core::future::poll_fn;
@@ -65,7 +66,7 @@ impl Volumes {
     }
 
     /// Returns a Unix time that a majority of the voters have already reached by their own clocks. Each call
-    /// queries the voters, and so needs level 6.
+    /// queries the voters, and so needs cluster level 6.
     ///
     /// # Errors
     /// Returns [`Error::Unavailable`] if no majority answers.

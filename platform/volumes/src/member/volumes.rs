@@ -88,8 +88,8 @@ impl Volumes {
         }
     }
 
-    /// Creates a directory entry for each name, and chooses the members for its replicas. All entries are
-    /// added in one change.
+    /// Adds a group or volume to the directory for each name, and chooses the members for its replicas. All
+    /// of them are added in one change of the directory.
     ///
     /// # Errors
     /// Returns [`Error::NameTaken`] if a name is in use. Also fails if the directory cannot be changed.
@@ -100,8 +100,8 @@ impl Volumes {
         self.host.change_directory(DirectoryChange::CreateAll { kind, write_quorum, groups }).await
     }
 
-    /// Adds a directory entry with `count` replicas, or with the cluster's default if `count` is 0. Any other
-    /// `count` needs level 6.
+    /// Adds a group or volume to the directory. It gets `count` replicas, or the cluster's default number if
+    /// `count` is 0. A nonzero `count` requires cluster level 6.
     ///
     /// # Errors
     /// Returns [`Error::NameTaken`] if the name is in use. Also fails if the directory cannot be changed.

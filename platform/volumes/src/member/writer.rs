@@ -1,10 +1,11 @@
 //! Stores the bytes of an upload as a blob.
 //!
-//! Each block goes to all replicas of the blob's volume at once, and counts once a majority has it on disk.
-//! The other replicas get a grace period, so that a slower disk slows the upload down instead of falling ever
-//! further behind. A replica that misses this grace period is left out for the rest of the blob. Other
-//! uploads leave it out too, for as long as it is [slow](super::heartbeat). A replica that was left out gets
-//! a hint after the commit, and fetches the blocks that it lacks.
+//! Each block goes to all replicas of the blob's volume at once, and counts as stored once a majority has it
+//! on disk. The upload still waits a grace period for the other replicas, so that a slower disk slows the
+//! upload down instead of falling ever further behind. A replica that does not finish within the grace period
+//! is left out for the rest of the blob. Other uploads leave it out too, for as long as it is marked as
+//! [slow](super::heartbeat). A replica that was left out gets a hint after the blob is committed to its
+//! owner, and then fetches the blocks that it lacks.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -115,8 +116,8 @@ fn majority(volume: &DirectoryEntry) -> usize {
 }
 
 impl<O: Owner> Writer<O> {
-    /// Appends data. Must be called at least every [`sweep_ms`](crate::Options::sweep_ms) / 3, or the upload
-    /// may expire.
+    /// Appends data. The caller must call this at intervals of at most a third of
+    /// [`sweep_ms`](crate::Options::sweep_ms), or the upload may expire.
     ///
     /// # Errors
     /// Fails if the upload cannot continue, for example because it has expired or too few replicas have
@@ -147,8 +148,8 @@ impl<O: Owner> Writer<O> {
         (self.owner, self.buffer.freeze())
     }
 
-    /// Finishes the upload. The blob must be committed to the returned owner, since its blocks are stored
-    /// under that group's id.
+    /// Finishes the upload. The caller must commit the blob to the owner that this method returns, because
+    /// the blocks are stored under that owner's id.
     ///
     /// # Errors
     /// Fails if too few replicas have stored a block.

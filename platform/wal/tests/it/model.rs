@@ -1,8 +1,8 @@
 //! Compares the log with a simple model, under every kind of crash.
 //!
-//! After a crash, recovery must return everything that was committed. A frame that was in flight must be
-//! recovered completely or not at all. A second crash right after the recovery must lose none of the
-//! recovered operations.
+//! After a crash, recovery must return everything that `Wal::commit` had made durable. A frame that was in
+//! flight must be recovered completely or not at all. A second crash right after the recovery must lose none
+//! of the recovered operations.
 
 use crate::common::*;
 use proptest::prelude::*;

@@ -2,9 +2,9 @@
 //! entries again. In between there are crashes, purges, resets and replaced entries.
 //!
 //! [`World::mine`] models the replica's log. Until the replica has fetched the lost entries, that log is a
-//! prefix of what it was before the damage. At every start, recovery must return the exact promise, and the
-//! exact `held`: the id of the last entry that the replica has had. The recovered entries must be a prefix of
-//! the replica's, and complete if nothing was damaged.
+//! prefix of what it was before the damage. At every start, recovery must return exactly the ballot that the
+//! replica has promised, and the exact `held`: the id of the last entry that the replica has had. The
+//! recovered entries must be a prefix of the replica's log, and must be complete if nothing was damaged.
 //!
 //! A Paxos log, which is written slot by slot, has other rules. It may contain only entries that were really
 //! written, and its `held` must cover the slots that are lost or outdated. Its `held` increases only as a

@@ -1,4 +1,5 @@
-//! Atomic commitment: properties AC1 to AC5, and those of locks, revisions and client outcomes.
+//! Atomic commitment: checks the properties AC1 to AC5, and further properties about locks, revisions and the
+//! outcomes reported to clients.
 //!
 //! Source: Bernstein, Hadzilacos and Goodman, "Concurrency Control and Recovery in Database Systems" (1987),
 //! §7.3, for AC1 to AC5; `docs/learn/commit.md` for the others.
@@ -8,15 +9,15 @@
 //! | AC1: all decisions on a transaction are the same | [`agreement`] | decisions of sites |
 //! | AC2: a decision is not reversed | [`stability`] | decisions of sites |
 //! | AC3: commit only if all voted yes | [`validity`] | participants, votes, decisions |
-//! | AC4: all voted yes, nothing failed: commit | [`non_triviality`] | participants, votes, failures, decisions |
+//! | AC4: if all voted yes and nothing failed, the decision is commit | [`non_triviality`] | participants, votes, failures, decisions |
 //! | AC5: once all failures are repaired, all sites decide | [`termination`] | participants, decisions, failures, repairs |
 //! | NoOrphanLock | [`orphan_lock`] | locks and unresolved records of a site |
 //! | OneRevision | [`one_revision`] | applied transactions |
 //! | ToldIsDurable | [`told_is_durable`] | durable decisions, outcomes reported to clients |
 //!
 //! A site votes and decides as a unit. It is a process with a disk, or a group of replicas; the restart of a
-//! single replica is not an event of the site. Sites are identified by numbers, transactions by [`Txn`].
-//! Callers report when a transaction can be forgotten, to bound memory in long runs.
+//! single replica does not count as a failure of the site. Sites are identified by numbers, transactions by
+//! [`Txn`]. Callers report when a transaction can be forgotten, to bound memory in long runs.
 
 pub mod agreement;
 pub mod non_triviality;

@@ -1,7 +1,7 @@
 //! Property **AC4**: if there are no failures and all participants voted yes, the decision is commit.
 //!
 //! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC4. A failure is anything that excuses an abort: a
-//! process that went down, a message that was lost or exceeded the timeout. After a failure, every
+//! process that went down, or a message that was lost or arrived after the timeout. After a failure, every
 //! transaction that was open at that time is allowed to abort.
 
 use super::{Decision, Poll, Polls, Txn, Vote};

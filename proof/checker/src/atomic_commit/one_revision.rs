@@ -1,5 +1,5 @@
-//! Property **OneRevision**: a transaction has exactly one revision at each participant, and each revision
-//! belongs to one transaction.
+//! Property **OneRevision**: a transaction has exactly one revision at each participant, and each of a
+//! participant's revisions belongs to one transaction.
 //!
 //! Source: etcd gives each transaction one revision (`docs/etcd/reference.md`, Revisions), and the same must
 //! hold for a transaction over several sites. All replicas of a site must report the same revision; a replica

@@ -1,8 +1,8 @@
 //! Property **AC5**: once all failures are repaired, and no new ones occur for long enough, every site
 //! reaches a decision.
 //!
-//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC5, with a limit for "long enough" in the host's
-//! unit of time.
+//! Source: Bernstein, Hadzilacos and Goodman 1987, §7.3, AC5. Here "long enough" is a given time limit, in
+//! the host's unit of time.
 
 use super::Txn;
 use crate::Violation;

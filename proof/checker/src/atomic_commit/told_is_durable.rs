@@ -2,7 +2,7 @@
 //!
 //! A client that was told "committed" relies on it, so the decision to commit must be durable. "Aborted" may
 //! be reported without a durable decision, since under presumed abort a transaction without a decision counts
-//! as aborted. But it must never be reported if a decision to commit is or becomes durable.
+//! as aborted. But "aborted" must never be reported if a decision to commit is or becomes durable.
 
 use super::{Decision, Txn};
 use crate::Violation;

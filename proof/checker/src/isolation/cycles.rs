@@ -1,5 +1,6 @@
-//! Finds the cycles of the precedence graph, and classifies them as anomalies, with Adya's names. An edge is
-//! a write-write (ww), write-read (wr) or read-write (rw) dependency between two transactions.
+//! Finds the cycles in the graph of dependencies between transactions, and classifies them as anomalies, with
+//! the names from Adya's thesis (1999). An edge is a write-write (ww), write-read (wr) or read-write (rw)
+//! dependency between two transactions.
 //!
 //! All cycles of a graph are within its strongly connected components (Tarjan 1972); in a correct history,
 //! each component has only one node. Each component is searched for the most severe kind of cycle first:
@@ -10,8 +11,9 @@
 //! * A cycle with several rw edges that are never adjacent is a long fork.
 //! * Any other cycle is G2-item.
 //!
-//! The edges of process order and of real time are left out at first, so a reported cycle has these edges
-//! only if it needs them. For each kind, a breadth-first search finds a short cycle to report.
+//! Further edges represent the order of each client's transactions, and real-time order. They are left out at
+//! first, so a reported cycle has these edges only if it needs them. For each kind, a breadth-first search
+//! finds a short cycle to report.
 //!
 //! Every component with a cycle is reported, but the work of classifying it is limited. If the limit is
 //! reached, a component whose cycles all have rw edges is reported as G2-item, the weakest claim.

@@ -1,12 +1,14 @@
-//! Property **NoFracturedRead**: a reader that sees one write of a transaction sees, for each other key the
-//! transaction wrote, that write or a later one.
+//! Property **NoFracturedRead**: if a reader sees one write of a transaction, it must not miss the others.
+//! For every other key that the transaction wrote, the reader sees that write or a later one.
 //!
 //! Source: Bailis, Fekete, Hellerstein, Ghodsi and Stoica, "Scalable Atomic Visibility with RAMP
 //! Transactions" (SIGMOD 2014), §3.1, fractured reads. This check covers the two cases that do not depend on
-//! the order of versions. In both, a transaction wrote two keys, and a reader sees its write to the first
-//! key. In one case, the reader sees the initial version of the second key. In the other, it sees the second
-//! key as written by another transaction that also wrote *both* keys. Whichever writer came later, the reader
-//! has missed half of its writes.
+//! the order of versions. In both, a transaction T wrote two keys, and a reader sees T's write to the first
+//! key.
+//!
+//! * The reader sees the initial version of the second key.
+//! * The reader sees the second key as written by another transaction U, which also wrote *both* keys.
+//!   Whichever of T and U came later, the reader has missed one of its two writes.
 
 use super::history::{Name, Op, Status, Transaction};
 use crate::Violation;

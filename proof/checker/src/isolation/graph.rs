@@ -1,10 +1,10 @@
-//! The precedence graph, and its strongly connected components.
+//! The graph of which transactions must precede which others, and its strongly connected components.
 //!
 //! The nodes are the transactions that happened, plus *helper* nodes that keep the number of edges linear.
 //! The completion of each transaction has two helpers: one in a chain that represents real-time order, and
-//! one in a chain that represents the order within its process. Each key also has a helper. It connects the
-//! readers of the key's last known version to the later writers whose position in the order of versions is
-//! unknown.
+//! one in a chain that represents the order of its client's transactions. Each key also has a helper. Only
+//! the first part of a key's order of versions may be known. The key's helper connects the readers of the
+//! last version in that part to the writers of the remaining versions.
 
 use alloc::vec;
 use alloc::vec::Vec;

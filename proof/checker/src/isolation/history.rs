@@ -1,17 +1,17 @@
 //! The operations and results of transactions, from which isolation is checked.
 //!
-//! A [`Transaction`] is one attempt of one client. Its keys are either *lists*, which it appends to and reads
-//! completely, or *registers*, which it overwrites and reads. Every value is written at most once to a key in
-//! a whole history, so a read identifies its writer. A list reveals more than a register, since a read shows
-//! the order of all earlier writes; prefer lists in a workload.
+//! A [`Transaction`] records one client's single attempt at a transaction. Each of its keys is a list or a
+//! register. A *list* is appended to, and is read as a whole. A *register* is overwritten and read. Every
+//! value is written at most once to a key in a whole history, so a read identifies its writer. A list reveals
+//! more than a register, since a read shows the order of all earlier writes; prefer lists in a workload.
 //!
 //! A transaction that is not known to have committed has one of two outcomes. [`Status::Aborted`]: it
 //! certainly did not happen. [`Status::Unknown`]: it may have happened, at any time after its start, or may
-//! yet happen, or never. If unsure, record `Unknown`: the checks remain sound, only weaker. Leave out
-//! operations whose reads are unknown.
+//! yet happen, or never. If unsure, record `Unknown`: the checks remain sound, only weaker. Leave out a read
+//! if its result is unknown.
 //!
-//! Times have any monotonic unit. A transaction precedes another if it was completed *before* the other was
-//! invoked; equal times count as concurrent.
+//! Times may be in any unit, but must come from a monotonic clock. A transaction precedes another if it was
+//! completed *before* the other was invoked; equal times count as concurrent.
 
 use alloc::vec::Vec;
 use bytes::Bytes;

@@ -1,15 +1,17 @@
-//! The writers and readers of all versions, and the known order of each key's versions.
+//! An index of the history: the transactions that wrote and read each version of a key, and the known order
+//! of each key's versions.
 //!
 //! A version of a list is identified by its last element, and a version of a register by its value. `None` is
 //! the initial version of both. For each key, the index keeps:
 //!
-//! - the **chain**: the versions whose order is known. For a list, its longest read, of which all others must
-//!   be prefixes; for a register, the versions whose positions the store reported.
-//! - the **touches**: for each transaction that happened, the version it read before writing the key, and the
-//!   first and last value it wrote.
+//! - the **chain**: the versions whose order is known. For a list, the longest read of the list gives the
+//!   chain; all other reads must be prefixes of that read. For a register, the chain has the versions whose
+//!   positions in the order the store has reported.
+//! - the **touches**: for each transaction that committed, the version it read before writing the key, and
+//!   the first and last value it wrote.
 //!
-//! A transaction of unknown outcome counts as having happened if a transaction that happened has read one of
-//! its values. It then has an invocation time but no completion time.
+//! A transaction of unknown outcome counts as committed if a committed transaction has read one of its
+//! values. Such a transaction has an invocation time but no completion time.
 
 use alloc::collections::BTreeMap;
 use alloc::format;

@@ -9,26 +9,26 @@
 //! why a search for the order itself is infeasible.
 //!
 //! Client observations determine which transaction must come before which (`edges`): writes to the same key
-//! (ww), reads of another's write (wr), and reads of a value that another then overwrote (rw). A cycle among
-//! these proves that no serial order explains the history, and is reported as such. Histories are
-//! [`Transaction`]s on lists and registers.
+//! (ww), reads of another's write (wr), and reads of a value that another then overwrote (rw). A cycle of
+//! these dependencies proves that no serial order explains the history, so the cycle is reported as an
+//! anomaly. A history consists of [`Transaction`]s whose keys hold lists or registers.
 //!
 //! | file | content |
 //! |---|---|
 //! | `history` | recorded transactions |
 //! | `anomaly` | kinds of anomalies |
 //! | `index` | writers and readers of all versions; the known order of versions; anomalies that need no order |
-//! | `edges`, `graph` | the graph, linear in the history; its strongly connected components |
+//! | `edges`, `graph` | the graph of dependencies, whose size is linear in the history's length; its strongly connected components |
 //! | `cycles`, `story` | cycles, their kinds, and their description |
 //! | [`bank`], [`fractured`], [`long_fork`] | special cases that need no graph |
 //!
 //! Every reported anomaly is real: no order explains it (tested against all possible orders in
 //! `tests/it/isolation_twin.rs`). Conversely, every anomaly is found in histories that are *fully observed*:
-//! a last transaction reads each list completely, or each version of a register has a position. Otherwise an
-//! anomaly may remain undetected.
+//! a final transaction reads each list completely, or the store reports the order of each register's
+//! versions. Otherwise an anomaly may remain undetected.
 //!
-//! Not checked: reads of transactions that did not happen, and ranges (phantoms); a workload that reads
-//! ranges should read a list of their content.
+//! Two things are not checked: the reads of transactions that did not commit, and range reads (phantoms). A
+//! workload that needs range reads should keep a range's content in a list, and read that list.
 
 mod anomaly;
 pub mod bank;

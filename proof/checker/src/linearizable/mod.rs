@@ -7,22 +7,24 @@
 //!
 //! # The search
 //!
-//! etcd's responses contain more than those of a plain register: every header has the store's revision at the
-//! operation's instant. This has two consequences for the search.
+//! etcd's responses contain more than those of a plain register: every header has the revision that the store
+//! had at the instant when the operation took effect. This has two consequences for the search.
 //!
-//! - *The order of answered operations is fixed* ([`order`]): by revision, and at one revision the write
-//!   before the reads, which commute. It only remains to compare that order with real time.
-//! - *Only ambiguous writes remain to be placed* ([`search`]). Each may go into any gap between answered
-//!   operations that ends after its invocation, or nowhere. If real time allows a write in one gap, it also
-//!   allows it in all later ones, so ambiguous operations with equal effect are interchangeable and only
-//!   their number matters. Values that were never read are equivalent.
+//! - *The order of answered operations is fixed* ([`order`]): they are sorted by revision. Within one
+//!   revision the write comes before the reads, and the order of the reads does not matter. It only remains
+//!   to compare that order with real time.
+//! - *Only ambiguous writes remain to be placed* ([`search`]). A write is *ambiguous* if its client never
+//!   learned the outcome. Each may go into any gap between answered operations that ends after its
+//!   invocation, or nowhere. If real time allows a write in one gap, it also allows it in all later ones, so
+//!   ambiguous operations with equal effect are interchangeable and only their number matters. Values that
+//!   were never read are equivalent.
 //!
 //! The revision of an ambiguous write is unknown, so the register ([`model`]) is symbolic: its revisions are
 //! intervals that each response narrows, and a read makes them exact.
 //!
-//! The search inserts a write only if a response has no other explanation. It remembers each state from which
-//! it found no explanation, with the ambiguous writes that it had used to get there. It explores such a state
-//! again only if one of those writes is now unused.
+//! The search inserts a write only if a response has no other explanation. When the search reaches a dead
+//! end, it remembers that state, together with the ambiguous writes that it has used to get there. It
+//! explores such a state again only if it arrives there without having used all of those writes.
 //!
 //! # Caveats
 //!

@@ -3,8 +3,8 @@
 //! Invariants of [`State`]:
 //! - The store's revision is at least `floor`. Right after an answered operation, it equals the revision in
 //!   the response's header.
-//! - `modified.hi` is [`OPEN`] only while the newest write is unanswered, and no later response has put an
-//!   upper bound on its revision.
+//! - `modified.hi` is [`OPEN`] (no upper bound) only while the newest write is unanswered, and no later
+//!   response has put an upper bound on its revision.
 //! - `create + version - 1 <= modified` holds in every concrete state that the bounds allow.
 
 /// The value of `Span::hi` if no upper bound of the revision is known.

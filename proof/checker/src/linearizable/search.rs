@@ -1,17 +1,17 @@
 //! Places *ambiguous* writes, whose outcome the client never learned, between the answered operations.
 //!
-//! The search is depth-first. At each gap, it first takes the next answered operation as it is, and then
-//! tries to insert one more ambiguous write before that operation. Three kinds of pruning keep the search
-//! short without losing a solution:
+//! The search is depth-first. At each gap between answered operations, it first tries to go on with the next
+//! answered operation. If that fails, it tries to insert one more ambiguous write before that operation.
+//! Three kinds of pruning keep the search short without losing a solution:
 //!
-//! - *Look-ahead.* The register must reach the creation revision, modification revision and version that are
-//!   next returned for the key. A state that cannot reach them is dropped ([`doomed`]).
+//! - *Look-ahead.* The next response that returns the key shows its creation revision, modification revision
+//!   and version. A state of the key is dropped if it cannot reach these values ([`doomed`]).
 //! - *No useless insertions* ([`Search::useful`]). A put is inserted only to raise the version towards the
 //!   next returned version, to create a key that the next answer needs, or to write the next returned value.
 //!   A delete is never inserted directly after an inserted put.
-//! - *Reserved values.* A read may return a value with a modification revision that no answered write has
-//!   made. Each such revision needs an ambiguous write of that value. If these revisions need all ambiguous
-//!   writes of the value, those writes are not tried anywhere else.
+//! - *Reserved values.* A read may return a value whose modification revision belongs to no answered write.
+//!   Each such revision needs an ambiguous write of that value. If these revisions need all ambiguous writes
+//!   of the value, those writes are not tried anywhere else.
 //!
 //! The search runs twice. The first search goes section by section, where a section ends with a response that
 //! returns the key's record. Such a response fixes the register's state exactly, so each section must have an

@@ -1,4 +1,5 @@
-//! Property **WatchBookmarkable**: after a progress response at revision `R` no event at or below `R` comes.
+//! Property **WatchBookmarkable**: after a progress response at revision `R`, the watcher receives no event
+//! at or below `R`.
 //!
 //! Also, the revisions of successive progress responses never decrease. [`super::reliable`] checks that every
 //! event up to `R` arrived before the progress response.

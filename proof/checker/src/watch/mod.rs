@@ -1,15 +1,15 @@
 //! The guarantees of a watch, checked on the events that a watcher received.
 //!
-//! Source: etcd's API guarantees, section "Watch APIs". Each promise has its own file:
+//! Source: etcd's API guarantees, section "Watch APIs". Each guarantee has its own file:
 //!
 //! | property | guarantee | file |
 //! |---|---|---|
-//! | WatchOrdered | events come in the order of their revisions, and inside one as they were executed | [`ordered`] |
+//! | WatchOrdered | events come in the order of their revisions, and within a revision in the order of their execution | [`ordered`] |
 //! | WatchUnique | no event comes twice | [`unique`] |
 //! | WatchAtomic | a revision's events come whole, in one response or one series of fragments | [`atomic`] |
-//! | WatchReliable | no matching event between the start and the last seen is missing, none is invented | [`reliable`] |
+//! | WatchReliable | no matching event is missing between the watch's start and the last event received, and no event is invented | [`reliable`] |
 //! | WatchResumable | after a reconnect from a revision, all events from there come, none from before | [`resumable`] |
-//! | WatchBookmarkable | after progress at `R`, no event at or below `R` comes | [`bookmarkable`] |
+//! | WatchBookmarkable | after a progress response at revision `R`, no event at or below `R` comes | [`bookmarkable`] |
 //!
 //! A [`Stream`] is one *logical* watcher: it keeps its range and filters across reconnects. A large response
 //! may be split into a series of fragments. A client that loses its connection within such a series must

@@ -1,9 +1,10 @@
 //! Property **WatchReliable**: no event is missing between a watch's start and its last response.
 //!
-//! Each connection is checked against the history. It must have received exactly the matching events from the
-//! requested revision up to the newest revision of its events and progress responses. The last connection
-//! must also reach [`Stream::complete_through`]. Conversely, each received event must be in the store's
-//! history, with all its fields, and must match the watch.
+//! A watch may span several connections, and each connection is checked against the store's history. The
+//! connection must have received exactly the matching events of a range of revisions. That range begins at
+//! the requested revision, and ends at the newest revision in any event or progress response on the
+//! connection. The last connection must also reach [`Stream::complete_through`]. Conversely, each received
+//! event must be in the store's history, with all its fields, and must match the watch.
 
 use super::{Delivery, Stream};
 use crate::Violation;

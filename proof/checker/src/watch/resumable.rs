@@ -1,10 +1,11 @@
-//! Property **WatchResumable**: after a watch breaks, a new watch that starts at the revision after the last
-//! one received continues it without a gap.
+//! Property **WatchResumable**: a broken watch can be continued without a gap. To do so, the client starts a
+//! new watch at the revision after the last one that it has received.
 //!
-//! After a reconnect from revision `s`, the first event is the first matching one at or after `s`: earlier
-//! ones do not arrive, and none is skipped. The server may refuse because of a compaction only if the next
-//! revision needed is below the compaction revision. The client's choice of `s` is checked too: no matching
-//! event may lie between the last revision received (or compacted) and `s`, since it would never arrive.
+//! After a reconnect from revision `s`, the watcher first receives the first matching event at or after `s`.
+//! No earlier event arrives, and no event is skipped. The server may refuse because of a compaction only if
+//! the next revision needed is below the compaction revision. The client's choice of `s` is checked too: no
+//! matching event may lie between the last revision that was received (or reported as compacted) and `s`,
+//! since such an event would never arrive.
 
 use super::{Delivery, Stream};
 use crate::Violation;

@@ -1,5 +1,5 @@
-//! Each property of atomic commitment accepts a correct history and fails on a planted bad one; forgotten
-//! transactions take no memory.
+//! Tests the checkers of atomic commit. Each checker must accept a correct history and reject a history with
+//! a planted violation. After a call to `forget`, a checker must keep nothing about that transaction.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,6 @@
-//! Tests the isolation checker. Each kind of anomaly must be found and classified in a history that is
-//! written for it. Correct histories must pass, and checking a large history must take only seconds.
+//! Tests the isolation checker. Each kind of anomaly must be found and classified in a history that was
+//! written to contain that anomaly. Correct histories must pass, and checking a large history must take only
+//! seconds.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Compares the search for cycles with a brute-force check. That check takes every set of transactions that
-//! may have happened, and executes it on a concrete store in every order.
+//! Compares the isolation checker, which searches for dependency cycles, with a brute-force check. The
+//! brute-force check takes every set of transactions that may have happened, and executes the set in every
+//! order on a simple key-value store.
 //!
 //! Histories come from a small faulty store: it serves some reads from old states and keeps some aborted
 //! writes.

@@ -1,5 +1,5 @@
-//! Tests four checks: revision order, event history, acknowledged writes and replay. Each must accept a
-//! correct history, and reject histories with a planted fault.
+//! Tests four checkers: those for the order of revisions, the history of events, acknowledged writes, and the
+//! replay of operations. Each must accept a correct history, and reject histories with a planted fault.
 
 use crate::common::*;
 use quorate_checker::events::Event;

@@ -1,6 +1,6 @@
 //! Compares the linearizability check with a brute-force search. The search runs the operations on a model
-//! store in every order. It also tries every subset of the ambiguous operations (those without an answer), at
-//! every revision that they could have got.
+//! store in every order. An operation without an answer may or may not have taken effect. So the search also
+//! tries every subset of these operations, with every revision that each could have got.
 
 use crate::common::b;
 use proptest::prelude::*;

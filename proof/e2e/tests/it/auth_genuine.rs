@@ -4,8 +4,8 @@
 //! The test looks for a genuine etcd in `$ETCD_BIN` and on PATH. If there is none, it prints a note and
 //! passes. Each sequence of requests is determined by its seed.
 //!
-//! The requests avoid the cases in which Quorate follows later releases of etcd: permissions that cover no
-//! key, what the role `root` permits, and what a caller without a token may ask.
+//! The requests avoid three cases in which etcd's releases differ and Quorate follows the later ones:
+//! permissions that cover no key, the rights of the role `root`, and the requests allowed without a token.
 
 use std::path::Path;
 

@@ -1,6 +1,6 @@
-//! Kills members under load, and checks that no acknowledged write is lost, no write is applied twice, and a
-//! watch misses no event. See `quorate_harness::chaos`. `quorate-lab faults records` runs the same test at
-//! full size.
+//! Kills members while the cluster is under load, and checks that no acknowledged write is lost, no write is
+//! applied twice, and a watch misses no event. See `quorate_harness::chaos`. `quorate-lab faults records`
+//! runs the same test at full size.
 
 use std::path::Path;
 

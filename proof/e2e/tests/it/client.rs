@@ -1,5 +1,5 @@
-//! Compares the client's commands with etcdctl's: on equal servers, the same requests must give the same
-//! output.
+//! Compares Quorate's client commands with etcdctl's. Against servers in the same state, the same requests
+//! must give the same output.
 //!
 //! The tests look for etcdctl in `$ETCDCTL_BIN` (paths separated by colons), for etcd in `$ETCD_BIN`, and for
 //! both on PATH. If a program is missing, they print a note and skip the comparisons that need it. Ids, ports

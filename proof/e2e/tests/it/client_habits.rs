@@ -1,5 +1,6 @@
-//! Scripts and runbooks call the client as they call etcdctl. They write addresses in the forms that etcdctl
-//! accepts, pass empty variables and flags, and search the output for text that etcdctl prints.
+//! Tests that scripts and runbooks can call Quorate's client as they call etcdctl. Such scripts write
+//! addresses in the forms that etcdctl accepts, pass empty variables and flags, and search the output for
+//! text that etcdctl prints.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

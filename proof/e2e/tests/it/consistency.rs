@@ -1,5 +1,5 @@
-//! Tests which consistency levels a member serves while it can reach a majority, and which it still serves
-//! when it cannot (the trade-off of the CAP theorem).
+//! Tests the consistency that a client can request for a read. It checks which reads a member serves while it
+//! can reach a majority, and which it still serves when it cannot (the trade-off of the CAP theorem).
 
 use std::time::{Duration, Instant};
 

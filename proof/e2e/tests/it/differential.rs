@@ -9,9 +9,9 @@
 //!
 //! - The cluster id, member id and term in a header differ from server to server, so they are not compared.
 //! - A lease's remaining seconds depend on the moment of the request, so only their sign is compared.
-//! - etcd returns records that tie in the sort order in an unspecified order. So the test compares only the
-//!   sequence of the sort field's values, and the records as a set.
-//! - Quorate and newer releases of etcd refuse unknown sort orders and targets, but 3.4 and 3.5 do not.
+//! - If records are equal in the sort field, etcd returns them in an unspecified order. So the test compares
+//!   only the sequence of the sort field's values, and the records as a set.
+//! - Quorate and newer releases of etcd refuse unknown sort orders and sort fields, but 3.4 and 3.5 do not.
 //! - Quorate keeps a tombstone that is exactly at the compacted revision. etcd does so only from 3.4.34 and
 //!   3.5.16 on. So histories are compared from the revision after the compacted one.
 

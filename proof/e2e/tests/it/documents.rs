@@ -1,7 +1,7 @@
 //! Runs the commands and programs of the user documentation exactly as they are written there.
 //!
-//! The commands of each page run in a network namespace of their own, so that they can use the very ports and
-//! addresses that the page names. The script [`TERMINAL`] stands in for the other terminals that a reader
+//! The commands of each page run in a network namespace of their own, so that they can use exactly the ports
+//! and addresses given on the page. The script [`TERMINAL`] stands in for the other terminals that a reader
 //! would open. If a page has prerequisites, its test sets them up with a few extra commands.
 
 use std::fs;

@@ -1,5 +1,5 @@
-//! Starts members with exactly the command lines and environment variables with which tools and packages
-//! start etcd.
+//! Tests Quorate as a drop-in replacement for etcd. Members are started with exactly the command lines and
+//! environment variables that existing tools and packages use for etcd.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,5 +1,5 @@
-//! Makes the calls of etcd's API through the `etcd-client` crate, at the leader and at both followers of a
-//! cluster of processes.
+//! Tests etcd's API through the `etcd-client` crate. The calls go to the leader and to both followers of a
+//! cluster of real processes.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,8 @@
 //! Tests the object store's guarantees with real processes, through the S3 port.
 //!
-//! The tests are small, and print what they measure. With `QUORATE_TEST_FULL_SIZE=1` they take minutes: 1,000
-//! contested keys, a kill every 10 s, a folder of 10,000 objects, 1,000 damaged blocks.
+//! The tests are small, and print what they measure. With `QUORATE_TEST_FULL_SIZE=1` they take minutes:
+//! writers compete for 1,000 keys, a member is killed every 10 s, a folder has 10,000 objects, and 1,000
+//! blocks are damaged.
 
 mod backups;
 mod buckets;

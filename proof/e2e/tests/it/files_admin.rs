@@ -1,5 +1,5 @@
-//! The object store as its operator sees it: `quorate files`, its JSON paths and metrics, and S3 in
-//! `quorate dev`.
+//! Tests the object store as its operator sees it: the command `quorate files`, the JSON endpoints under
+//! `/v3/files`, the metrics, and S3 in `quorate dev`.
 
 use std::net::TcpListener;
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! Tests sloppy and hostile HTTP/2 clients. A client that misbehaves may harm only its own streams.
 //!
-//! The connection must survive every scenario. If there is a genuine etcd (see [`etcd::find`]), the scenarios
-//! are also run against it, and its results are printed for comparison.
+//! The connection must survive every scenario. If a genuine etcd is installed (see [`etcd::find`]), the
+//! scenarios are also run against it, and its results are printed for comparison.
 
 mod connection;
 
@@ -177,8 +177,8 @@ fn damage(endpoint: &str, scenario: Scenario) -> Option<String> {
 }
 
 /// Measures how much `act` delays other clients of `endpoint`. While `act` is repeated, one thread makes
-/// calls to `endpoint`, and another makes the same calls to the member `idle`, which has no other load.
-/// Returns how many calls `idle` answered during the slowest call to `endpoint`.
+/// calls to `endpoint`, and another makes the same calls to `idle`, the endpoint of a member that has no
+/// other load. Returns how many calls `idle` answered during the slowest call to `endpoint`.
 ///
 /// Unlike a duration, that number does not grow when the whole machine is slow or pauses.
 fn slowest_beside(endpoint: &str, idle: &str, mut act: impl FnMut() + Send) -> usize {

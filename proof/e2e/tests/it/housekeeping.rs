@@ -1,5 +1,6 @@
-//! Tests automatic maintenance: history is compacted once it exceeds the retention, and writes are refused at
-//! the quota until there is room again. Also tests alarms and downgrades that an operator requests.
+//! Tests automatic maintenance. History is compacted once it exceeds the configured retention. When the quota
+//! is reached, writes are refused until there is room again. Also tests the alarms and downgrades that an
+//! operator requests.
 
 use std::time::{Duration, Instant};
 

@@ -2,8 +2,8 @@
 //! a caller that goes away must be removed from the queue.
 //!
 //! The test looks for a real etcd in `$ETCD_BIN` and on PATH. If there is none, the answers are only compared
-//! with those recorded from etcd 3.5.1. Each answer is compared as text, which includes the revision from the
-//! answer's header.
+//! with those recorded from etcd 3.5.1. Each answer is compared as text. That text includes the revision from
+//! the answer's header.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Compares the Cluster API with a genuine etcd's: the same requests must give the same answers, and refusals
-//! with the same code and text.
+//! Compares the Cluster API with a genuine etcd's: the same requests must give the same answers, and errors
+//! must have the same code and text.
 //!
 //! The test looks for a genuine etcd in `$ETCD_BIN` and on PATH. If there is none, it prints a note and
 //! passes. Member ids are derived from URLs and the time, so they differ between the two servers. They are

@@ -1,6 +1,6 @@
-//! Tests `quorate follow` with real processes. It moves the data from one cluster to another while clients
-//! write, watch and keep leases alive. Some tests use a genuine etcd as the source or the target. They look
-//! for it in `$ETCD_BIN` and on PATH. If there is none, they print a note and pass.
+//! Tests `quorate follow` with real processes. The command moves the data from one cluster to another while
+//! clients write, watch and keep leases alive. Some tests use a genuine etcd as the source or the target.
+//! They look for it in `$ETCD_BIN` and on PATH. If there is none, they print a note and pass.
 
 mod limits;
 

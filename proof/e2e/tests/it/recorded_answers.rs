@@ -1,7 +1,7 @@
 //! Compares Quorate's answers over gRPC with answers that were recorded from etcd. The recorded cases are the
-//! numbered rows in `platform/kv/tests/it/recorded.rs` and `recorded_watch.rs`. Some rows need requests or
-//! answer fields that the `etcd-client` crate does not expose. This file covers those rows, and sends their
-//! requests to a follower. The message of each assertion is the number of its row.
+//! numbered rows in `platform/kv/tests/it/recorded.rs` and `recorded_watch.rs`. Some rows need requests, or
+//! fields of responses, that the `etcd-client` crate does not expose. This file covers those rows, and sends
+//! their requests to a follower. The message of each assertion is the number of its row.
 
 use std::time::Duration;
 

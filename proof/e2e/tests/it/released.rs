@@ -1,9 +1,9 @@
-//! Tests that the data of earlier releases is fully readable, and that their members can be upgraded one by
-//! one.
+//! Tests that the data of earlier releases is fully readable, and that members running those releases can be
+//! upgraded one by one.
 //!
-//! `QUORATE_RELEASED` names a directory with one subdirectory per release. Each subdirectory has the program
-//! (`quorate.xz`). For each protocol it also has the data directories of three members (such as
-//! `raft.tar.zst`), the hash of their history, and the content of one of their keyspaces.
+//! The environment variable `QUORATE_RELEASED` names a directory with one subdirectory per release. Each
+//! subdirectory has the program (`quorate.xz`). For each protocol it also has the data directories of three
+//! members (such as `raft.tar.zst`), the hash of their history, and the content of one of their keyspaces.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

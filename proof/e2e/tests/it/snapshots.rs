@@ -1,8 +1,7 @@
-//! Tests snapshots in etcd's format. They carry data from one Quorate cluster to a new one, to a genuine
-//! etcd, and back. The first tests cover keys and leases, the later ones users and alarms.
+//! Tests snapshots in etcd's format. They carry data from one Quorate cluster to a new one, to a real etcd,
+//! and back. The first tests cover keys and leases, the later ones users and alarms.
 //!
-//! The tests look for a genuine etcd in `$ETCD_BIN` and on PATH. If there is none, they print a note and
-//! pass.
+//! The tests look for a real etcd in `$ETCD_BIN` and on PATH. If there is none, they print a note and pass.
 
 use std::path::Path;
 

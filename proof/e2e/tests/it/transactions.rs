@@ -1,6 +1,6 @@
-//! Transactions across keyspaces: transfers between five of them while members are killed, with each commit
-//! protocol. No money may appear or vanish, and some serial order that preserves real time must explain what
-//! all clients have seen.
+//! Tests transactions across keyspaces, with each commit protocol. Clients transfer money between accounts in
+//! five keyspaces while members are killed. No money may appear or vanish, and some serial order that
+//! preserves real time must explain what all clients have seen.
 //!
 //! `QUORATE_TEST_TRANSFER_SECONDS` says how long the transfers and kills go on; the default is short.
 

@@ -1,5 +1,5 @@
-//! The gateway's streams as WebSockets, tested with a minimal client that controls every byte. Answers are
-//! compared with those of a genuine etcd, if one is available.
+//! Tests the JSON gateway's streams over WebSockets, with a minimal client that lets a test choose every byte
+//! that it sends. Answers are compared with those of a genuine etcd, if one is available.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! The experiments of the Chord paper (SIGCOMM 2001, §6) with the core in a minimal host.
+//! The experiments of the Chord paper (SIGCOMM 2001, §6), run with Quorate's Chord core in a minimal host.
 //!
 //! | experiment | function | source |
 //! |---|---|---|

@@ -1,8 +1,8 @@
 //! The cost of an operation without faults.
 //!
 //! A client proposes an entry, waits until its node knows that the entry is committed, and proposes the next
-//! one. Entries that are proposed at once share messages. The unit of time is the one-way delay of a message,
-//! so a round trip takes two units.
+//! one. If the client proposes a batch of entries at once, they travel in the same messages. The unit of time
+//! is the one-way delay of a message, so a round trip takes two units.
 
 use quorate_protocol::{Consensus, Event, NodeId};
 

@@ -2,10 +2,12 @@
 //!
 //! The leader crashes at a random time between two heartbeats. The downtime lasts until an entry is committed
 //! again, and is given in multiples of the minimum election timeout (each timeout is drawn between one and
-//! two times that minimum). Either the other nodes notice broken connections, as when a process ends, or they
-//! have to wait for an election timeout, as when a machine loses power. In a third setting a message takes up
-//! to a fifth of the minimum election timeout, so candidates often compete: votes are split, and proposers
-//! duel.
+//! two times that minimum). There are three settings:
+//!
+//! * The other nodes notice broken connections, as when a process ends.
+//! * They have to wait for an election timeout, as when a machine loses power.
+//! * A message takes up to a fifth of the minimum election timeout, so candidates often compete: votes are
+//!   split, and Paxos proposers keep preempting each other.
 
 use quorate_protocol::{Consensus, Random};
 

@@ -4,13 +4,13 @@
 //! * *Quorum loss*: five nodes, one of which, the hub, is connected with all others; no other link works. The
 //!   leader is not the hub, and has lost its quorum. Only the hub can become leader.
 //! * *Constrained election*: the same, but the old leader is connected with no node, and the hub lacks
-//!   entries that other nodes have. Only the hub can be elected.
+//!   entries that other nodes have. Only the hub can reach a quorum, so no other node can be elected.
 //! * *Chained*: three nodes in a row with the leader at one end. The leader has a quorum; the node at the
 //!   other end receives no heartbeats.
 //!
 //! Clients propose at every node. The experiment measures the time until an entry is committed again, up to
-//! fifty election timeouts, and the number of leaders elected in these fifty timeouts. That number matters
-//! because a protocol whose leaders keep deposing each other has not recovered.
+//! fifty election timeouts, and counts the leaders that are elected during these fifty timeouts. That number
+//! matters because a protocol whose leaders keep deposing each other has not recovered.
 
 use quorate_protocol::{Consensus, NodeId};
 

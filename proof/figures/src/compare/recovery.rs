@@ -1,9 +1,10 @@
 //! Recovery: the work of a new leader for entries that may or may not be committed.
 //!
 //! A leader has replicated many entries, and crashes before it learns that any of them is committed. The next
-//! leader must commit them. Raft does so with the first entry of its own term, and sends nothing again. Zab
-//! first synchronizes the histories of the followers, which are already equal. Paxos proposes every entry
-//! again under its own ballot: Lamport's phase 1 covers all slots at once, phase 2 does not.
+//! leader must commit them. Raft does so by committing the first entry of its own term, and resends nothing.
+//! Zab first synchronizes the histories of the followers, which are already equal. Paxos proposes every entry
+//! again under its own ballot, because Lamport's phase 1 covers all slots at once, but phase 2 must run for
+//! each slot.
 //!
 //! A second experiment measures how a follower that missed entries catches up.
 

@@ -1,5 +1,5 @@
-//! Shared setup for the comparison of consensus protocols: creates groups, with or without an elected leader,
-//! and a command to propose.
+//! Shared setup for the comparison of consensus protocols: creates groups, with or without an elected leader.
+//! Also provides a command that the experiments can propose.
 
 use bytes::Bytes;
 use quorate_protocol::{Config, Consensus, Event, NodeId, Random, Recovered};

@@ -1,5 +1,5 @@
-//! Runs an operator's commands in tests. Each command uses the same `quorate` binary as the member that it is
-//! sent to.
+//! Runs an operator's commands in tests. Each command is run with the same `quorate` binary as the member
+//! that receives it.
 
 use std::path::Path;
 use std::process::{Output, Stdio};

@@ -1,9 +1,9 @@
 //! Clients that read and write over gRPC. Each client sends one request at a time.
 //!
 //! A client talks to one member, and switches to the next if it gets no answer. It never repeats a request.
-//! So each value is written by one attempt only, and the value that a read returns identifies that attempt. A
-//! request without an answer may have been applied. All requests are valid, so an error that reports an
-//! invalid request is a violation.
+//! So each value is written by only one request, and a value returned by a read identifies that request. A
+//! request without an answer may have been applied. All requests are valid, so it is a violation if a member
+//! rejects one as invalid.
 //!
 //! Every few seconds the clients switch to a new set of keys, a *generation*. That keeps each key's history
 //! short enough for the linearizability check.

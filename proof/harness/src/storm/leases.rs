@@ -1,7 +1,8 @@
-//! Lease holders.
+//! Test clients that hold leases.
 //!
-//! A holder grants a lease, attaches a key to it, keeps it alive for a while, and then lets it expire or
-//! revokes it. It reads the key throughout. After an acknowledged revocation the key must be gone.
+//! A holder requests a lease, attaches a key to it, keeps the lease alive for a while, and then lets it
+//! expire or revokes it. The holder keeps reading the key throughout. After an acknowledged revocation the
+//! key must be gone.
 //!
 //! The key must not vanish early (property LeaseNotEarly). The holder measures the time from *sending* the
 //! last successful renewal to *receiving* an answer without the key. The renewal and the read both took

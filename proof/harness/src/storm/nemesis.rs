@@ -1,6 +1,7 @@
 //! The nemesis: injects the faults of a [schedule](super::schedule).
 //!
-//! The target is determined when the fault begins, so "the leader" is the current one.
+//! A fault's target is determined when the fault begins, so "the leader" means the member that leads at that
+//! moment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

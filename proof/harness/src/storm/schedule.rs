@@ -1,4 +1,4 @@
-//! The faults of a storm (the test that inflicts faults on real processes), and their durations. They depend
+//! The faults of a storm (the test that inflicts faults on real processes), and their durations. Both depend
 //! only on the seed: on a busy machine the storm takes longer, but no fault is left out.
 //!
 //! Fault classes come in rounds: every class once, in a new random order each round. A fault lasts up to a

@@ -1,8 +1,10 @@
-//! The protocols as real processes: three members each, on this machine, loaded by `quorate bench`.
+//! Compares the consensus protocols with real processes. Each protocol runs as three members on this machine,
+//! under load from `quorate bench`.
 //!
-//! Machines are noisy, so the protocols take turns: each round starts every protocol on empty directories,
-//! loads it and stops it. The table shows each protocol's median over the rounds, and its ratio to the first
-//! protocol's median. Only one cluster runs at a time, so it shares the machine only with the load tool.
+//! Machines are noisy, so the protocols take turns: in each round of the comparison, every protocol's cluster
+//! is started on empty directories, put under load, and stopped. The table shows each protocol's median over
+//! the rounds, and its ratio to the first protocol's median. Only one cluster runs at a time, so it shares
+//! the machine only with the load tool.
 
 use std::fs::File;
 use std::net::TcpListener;

@@ -7,52 +7,56 @@ use std::time::Duration;
 use clap::Args;
 use quorate_sim::{Effort, Options, Plan, PlanError, Plant, Protocol, Sites};
 
-/// Run seeded worlds in which networks, disks, clocks and processes fail, and check what the cluster promises
+/// Simulate clusters in which networks, disks, clocks and processes fail, and check the cluster's guarantees
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SimArgs {
-    /// How many worlds to run, one for each seed from --start on
+    /// How many simulations to run. Each has its own random seed, counting up from --start
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     /// The first seed
     #[arg(long, default_value_t = 0)]
     start: u64,
-    /// Run only the world of this seed
+    /// Run only the simulation with this seed
     #[arg(long, conflicts_with_all = ["seeds", "start", "jobs"])]
     pub(super) seed: Option<u64>,
-    /// How many worlds run in parallel [default: one for each core]
+    /// How many simulations run in parallel [default: one per processor]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// The protocol to simulate: raft, paxos, zab, two-phase, three-phase, chord, or files (the object
-    /// store). "consensus" runs the first three in turn, and "all" runs all of them [default: raft]
+    /// store). "consensus" runs raft, paxos and zab in turn; "all" runs every protocol [default: raft]
     #[arg(long, value_name = "NAME")]
     pub(super) protocol: Option<String>,
-    /// The consensus protocol (raft, paxos or zab) that replicates the sites of two-phase and three-phase, or
-    /// the buckets of files. With "none", each site is a single process [default: drawn from the seed]
+    /// The consensus protocol (raft, paxos or zab) that replicates each site (transaction participant or
+    /// coordinator) with --protocol two-phase or three-phase, or each bucket with --protocol files. With
+    /// "none", each site is a single process [default: drawn from the seed]
     #[arg(long, value_name = "NAME")]
     pub(super) groups: Option<String>,
-    /// The number of nodes or, for two-phase and three-phase, of sites [default: drawn from the seed]
+    /// The number of nodes; with two-phase and three-phase, the number of sites (see --groups) [default:
+    /// drawn from the seed]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50))]
     pub(super) nodes: Option<u8>,
-    /// Allow only these faults; the seed still decides which of them occur. Takes fault classes, groups of
-    /// classes, all or none; "list" names them
+    /// Allow only these faults; the seed still decides which of them occur. Takes names of faults or fault
+    /// groups, separated by commas, or "all" or "none"; "list" prints the names
     #[arg(long, value_name = "LIST")]
     pub(super) faults: Option<String>,
-    /// Plant this bug, to see that it is caught; "list" names the bugs
+    /// Inject this known bug, to check that the simulation finds it; "list" prints the bugs
     #[arg(long, value_name = "BUG")]
     pub(super) plant: Option<String>,
-    /// Override settings that the seed would draw: name=number, separated by commas; "list" names them
+    /// Override settings that are otherwise drawn from the seed, as name=number pairs separated by commas;
+    /// "list" prints the settings
     #[arg(long, value_name = "LIST")]
     pub(super) set: Option<String>,
-    /// Run only these actions of the nemesis (the fault injector), such as a1-7,s3, or none
+    /// Run only these actions of the fault injector, such as a1-7,s3, or "none". aN is a periodic action, and
+    /// sN is an action triggered by an event
     #[arg(long, value_name = "LIST", requires = "seed")]
     pub(super) actions: Option<String>,
-    /// Seconds to spend on finding a smaller run that reproduces the first failure; 0 for none
+    /// Seconds to spend on finding a smaller run that reproduces the first failure; 0 skips this search
     #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     shrink: u64,
-    /// Write all that happens to this file, as JSON lines (docs/develop/trace.md)
+    /// Write every event to this file, as JSON lines (docs/develop/trace.md)
     #[arg(long, value_name = "FILE", requires = "seed")]
     pub(super) trace: Option<String>,
-    /// Print each seed and the digest of its run, and nothing else
+    /// Print only each seed and a hash of its run's events
     #[arg(long, conflicts_with_all = ["verbose", "trace"])]
     pub(super) hashes: bool,
     /// Print everything that happens, line by line
@@ -73,7 +77,7 @@ pub(super) enum Mistake {
     Nodes(Protocol),
     /// No such bug.
     Plant(String),
-    /// A bug that this protocol cannot have.
+    /// The planted bug does not apply to this protocol.
     Foreign(Plant, Protocol),
     /// An error in the faults, settings or actions.
     Plan(PlanError),

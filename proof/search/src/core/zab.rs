@@ -1,12 +1,13 @@
-//! Zab and its planted bugs.
+//! Adapts Zab to the exhaustive search, and defines its planted bugs.
 //!
-//! The search misses two bugs; simulation and the random tests of the core find both.
+//! The search misses two bugs. The simulator and the core's random tests find both.
 //!
-//! * `skip-joint` is not found within 6,000,000 states of the scenario `change-crashes`. These states cover
-//!   paths of up to 22 steps. Even with Raft, which sends fewer messages, the violation takes 24 steps.
-//! * Electing a leader without the latest history does no harm in the scenario `elections`. That scenario
-//!   drops messages of old epochs. The messages of a lagging candidate still carry its old epoch, so the
-//!   nodes that are ahead never receive them.
+//! * The planted bug `skip-joint` is not found within 6,000,000 states of the scenario `change-crashes`.
+//!   These states cover paths of up to 22 steps. Even with Raft, which sends fewer messages, the violation
+//!   takes 24 steps.
+//! * The other bug elects a leader that lacks the latest history. It does no harm in the scenario
+//!   `elections`, which drops messages of old epochs. The messages of a lagging candidate still carry its old
+//!   epoch, so the nodes that are ahead never receive them.
 
 use quorate_protocol::{Membership, Random};
 use quorate_zab::{Body, Message, Paper, Rules, Zab};

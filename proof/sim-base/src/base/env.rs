@@ -1,8 +1,8 @@
-//! The environment that all parts of a world share: virtual time, the event queue, randomness and the
-//! observers.
+//! The environment that all parts of a world share: virtual time, the event queue, randomness, and the
+//! checkers that observe the run.
 //!
 //! There is one queue, ordered by time and, at equal times, by the order in which events were scheduled.
-//! Nothing happens except through an event of this queue, so a run repeats exactly.
+//! Nothing happens except through an event of this queue, so a run can be repeated exactly.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};

@@ -1,12 +1,12 @@
 //! The nemesis: chooses faults and injects them.
 //!
 //! Its periodic actions happen at random times and are chosen by weight. Its triggered actions follow an
-//! event: it attacks new leaders soon after their election, and crashes nodes just after they have made a
-//! promise durable, while they recover, or while they install a snapshot. Consensus protocols are most
-//! vulnerable at these moments, which random times would rarely hit.
+//! event: it attacks new leaders soon after their election, and crashes nodes just after they have written a
+//! promise (such as a vote) to disk, while they recover, or while they install a snapshot. Consensus
+//! protocols are most vulnerable at these moments, which random times would rarely hit.
 //!
-//! Some periodic actions are targeted as well. One separates the new voters of a membership change from the
-//! old ones. Another isolates a leader while it transfers its leadership. A third tries to cause a stale
+//! Some periodic actions also aim at a weak spot. One separates the new voters of a membership change from
+//! the old ones. Another isolates a leader while it transfers its leadership. A third tries to cause a stale
 //! lease read: it isolates the leader, and restarts a voter that has promised not to vote during the leader's
 //! lease.
 //!

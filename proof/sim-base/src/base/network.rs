@@ -1,10 +1,10 @@
 //! The links between nodes, which lose, delay, duplicate, corrupt and reorder packets.
 //!
 //! A packet holds the bytes of one send: the frame of a message, or a chunk of a snapshot (the last chunk is
-//! followed by the core's message). Each direction of a link can be cut; this is checked when a packet is
-//! sent and when it arrives. If links keep their order, a packet is never overtaken by a later one on the
-//! same link, as with TCP. Chunks of a snapshot have a connection of their own, which always keeps the order
-//! and never duplicates.
+//! followed by the consensus core's message that announces the snapshot). Each direction of a link can be
+//! cut; this is checked when a packet is sent and when it arrives. If the run's settings ask for ordered
+//! links, a packet is never overtaken by a later one on the same link, as with TCP. Chunks of a snapshot have
+//! a connection of their own, which always keeps the order and never duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
 

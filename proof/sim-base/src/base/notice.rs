@@ -1,5 +1,5 @@
-//! Notices that the nodes and the nemesis (the fault injector) send to the object store. The object store's
-//! tasks receive them before the next event is processed.
+//! Notices that the simulated nodes and the nemesis (the fault injector) send to the simulated object store.
+//! The object store's tasks receive them before the simulator processes its next event.
 
 use std::sync::Arc;
 

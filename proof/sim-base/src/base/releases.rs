@@ -1,8 +1,9 @@
 //! The releases that nodes run while a cluster is upgraded.
 //!
-//! With the fault class `mixed`, a node may restart with a different release: the current release, or the
-//! oldest one that is compatible with it. A leader raises the cluster's level, step by step, once every node
-//! runs the current release. From then on no node is downgraded.
+//! With the fault class `mixed`, a node may run a different release after a restart. It runs either the
+//! current release, or the oldest release that is compatible with the current one. A leader raises the
+//! cluster's level, step by step, once every node runs the current release. From then on no node is
+//! downgraded.
 
 use std::collections::BTreeMap;
 

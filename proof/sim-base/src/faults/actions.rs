@@ -7,8 +7,8 @@
 //! # Invariant
 //!
 //! Each action has its own source of randomness, which depends only on the seed and on the action's number.
-//! That holds for the action's choices and, if it is periodic, for its time. So leaving out an action affects
-//! other actions only through the changed behaviour of the nodes.
+//! The action's random choices come from this source, and so does the time of a periodic action. So leaving
+//! out an action affects other actions only through the changed behaviour of the nodes.
 
 use std::collections::BTreeSet;
 use std::fmt;

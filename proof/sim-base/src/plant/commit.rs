@@ -1,7 +1,7 @@
 //! Atomic commit with one broken rule.
 //!
-//! Without a planted bug, `Broken` follows the published rules. So worlds of atomic commit use `Broken`
-//! whether or not a bug is planted.
+//! Without a planted bug, `Broken` follows the correct rules from the literature. So simulations of atomic
+//! commit use `Broken` whether or not a bug is planted.
 
 use quorate_commit::{Paper, Rules};
 

@@ -1,7 +1,7 @@
 //! `--faults`: the fault classes that a run may have.
 //!
-//! The seed still decides how intense an allowed class is, so the class may still be off. A class that is not
-//! allowed is always off.
+//! The seed still decides how intense the faults of an allowed class are, and may turn the class off. A class
+//! that is not allowed is always off.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -3,7 +3,8 @@
 //! A run has either a few sites that are replicated groups, or up to fifty sites that are single processes.
 //! When a single process crashes, no replica takes over, so these runs show how the other sites fare while it
 //! is down. Its disk never loses an acknowledged write. Like any group, such a site needs up to an election
-//! timeout after a restart to elect its *driver*: the leader, which runs the commit protocol.
+//! timeout after a restart to elect its leader. The leader runs the commit protocol, and is called the site's
+//! *driver*.
 
 use quorate_protocol::Random;
 
@@ -62,8 +63,8 @@ impl Swarm {
     /// Returns how long a site may stay in doubt after the faults have ended: two election timeouts.
     ///
     /// With `three_phases`, adds the longest time until a participant starts the termination protocol. The
-    /// participants take turns at starting it. Each waits for the longest time that the coordinator may need,
-    /// plus one retry interval for every participant whose turn comes earlier.
+    /// participants take turns at starting it. Each waits as long as the coordinator may need to decide, plus
+    /// one retry interval for every participant whose turn comes earlier.
     pub fn doubt_us(&self, three_phases: bool) -> u64 {
         let Commit { vote_ticks, retry_ticks, doubt_ticks, .. } = self.commit;
         let termination_ticks = vote_ticks + doubt_ticks + self.groups as u64 * retry_ticks;

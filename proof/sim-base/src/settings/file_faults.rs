@@ -1,5 +1,5 @@
-//! Parses `--faults` for `--protocol files`, the simulation of the object store. There, the fault names of
-//! release 0.3 keep their meaning.
+//! Parses `--faults` for `--protocol files`, the simulation of the object store. In that simulation some
+//! fault names select other faults than usual, so that they keep the meaning that they had in release 0.3.
 
 use super::allowed::Allowed;
 use super::files::EXCLUDED;

@@ -1,8 +1,8 @@
-//! Runs of the object store: `--protocol files`.
+//! The settings of simulator runs of the object store (`--protocol files`).
 //!
-//! Objects have only a few dozen bytes and sweeps run about once a second, so that even a short run has many
-//! objects and many sweeps. Ticks are longer than in other runs, since the object store needs many seconds to
-//! recover.
+//! Objects have only a few dozen bytes and sweeps happen about once a second, so that even a short run has
+//! many objects and many sweeps. The object store needs many seconds to recover from a fault, so a tick
+//! stands for more time than in other runs.
 
 use quorate_protocol::Random;
 
@@ -14,9 +14,9 @@ use crate::faults::{FaultClass, Faults, Group};
 pub const LATE_MS: u64 = 4_000;
 
 /// The fault classes that are excluded from runs of the object store:
-/// * Damage to the log or state, and `Change`, could lead to the removal of a member whose blocks are still
-///   needed. So only the object store's own simulated operator changes the members.
-/// * `Mixed` runs older releases, but buckets need the newest cluster level.
+/// * Damage to the log or state, and `Change` (of the members), could lead to the removal of a member whose
+///   blocks are still needed. So only the object store's own simulated operator changes the members.
+/// * `Mixed` makes some nodes run an older release, but buckets need the newest cluster level.
 /// * `Depose` attacks lease reads, which these runs do not use.
 pub(super) const EXCLUDED: [FaultClass; 7] = [
     FaultClass::LostWrite,

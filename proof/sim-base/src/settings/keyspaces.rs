@@ -1,6 +1,6 @@
 //! The settings of simulator runs with keyspaces, such as `--set keyspaces=3` or `--set operations=30`.
 //!
-//! These runs can have every fault that a run with one group can have. They last only a few dozen election
+//! These runs allow all the same faults as runs with a single group. They last only a few dozen election
 //! timeouts, and have enough nodes for replicas to move.
 
 use quorate_protocol::Random;

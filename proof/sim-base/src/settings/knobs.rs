@@ -1,8 +1,10 @@
-//! `--set`: every number that a seed draws, by name. Such a named number is called a *knob*.
+//! `--set`: gives a name to every numeric setting that is drawn from a run's seed. Such a named setting is
+//! called a *knob*.
 //!
 //! `--set load.clients=1,timing.disk_max_us=300` changes knobs, and the header of a trace file lists them.
-//! Shrinking a failed run lowers them. The list of knobs is complete: [`name_all_fields`] does not compile
-//! while a field is missing, and the knobs of fault classes are generated from the table of those classes.
+//! Shrinking a failed run lowers them. The list of knobs is complete: [`name_all_fields`] does not compile if
+//! it omits a field of the settings, and the knobs of fault classes are generated from the table of those
+//! classes.
 
 use super::files::Store;
 use super::swarm::{Commit, Load, QueueLimits, Ring, Swarm, Timing};

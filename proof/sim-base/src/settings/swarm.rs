@@ -6,14 +6,14 @@
 //! the absence of the others.
 //!
 //! Most runs are *storms*: a few seconds of dense faults. Some last a virtual hour or a day, with longer
-//! ticks and with load and faults spread over the whole time. In those runs clocks drift, segments are
+//! ticks and with load and faults spread over the whole time. In those runs clocks drift, log segments are
 //! recycled again and again, leases and leaderships live long, and faults are far apart. Idle time costs only
 //! ticks, so simulating a day takes about a second.
 //!
-//! Lease reads rely on clocks. In runs with lease reads, clock rates differ by as much as the configured
-//! bound and no more. Clocks then neither jump nor freeze, and a node that was paused processes the ticks
-//! that it missed before anything else. In runs where clocks jump, leases of keys may expire early, and this
-//! is not checked.
+//! Lease reads rely on clocks. In runs with lease reads, clock rates may differ up to the configured bound,
+//! but no further. Clocks then neither jump nor freeze, and a node that was paused processes the ticks that
+//! it missed before anything else. In runs where clocks jump, leases of keys may expire early, and this is
+//! not checked.
 //!
 //! Times are microseconds of virtual time.
 

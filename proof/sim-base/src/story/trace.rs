@@ -1,9 +1,9 @@
-//! The trace of a run: a hash of everything, and a record of every event if the run is recorded.
+//! The trace of a run: a hash of everything that happens and, if recording is on, a list of all events.
 //!
-//! The hash covers every event that the world processes, with its time, its node and its bytes. Two runs with
-//! equal hashes were equal. The hash depends only on the seed and the other options of the run: not on memory
-//! addresses, the order of a hash map, floating point, differences between debug and release builds, or
-//! whether events are recorded.
+//! The hash covers every event that the world processes, with its time, its node and its bytes. If two runs
+//! have equal hashes, the same events happened in both. The hash depends only on the seed and the other
+//! options of the run: not on memory addresses, the order of a hash map, floating point, differences between
+//! debug and release builds, or whether events are recorded.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -8,11 +8,12 @@
 //!
 //! | property | |
 //! |---|---|
-//! | TransferBeforeRemoval | if another voter responds, a leader tries a transfer before removing itself |
+//! | TransferBeforeRemoval | if another voter responds, a leader tries to transfer its leadership before removing itself |
 //! | ReplicaKept | no node removes a replica that votes in its group |
 //!
-//! Where the ballot of an entry can be replaced in place (`Caps::sparse_log`), entries are compared without
-//! their ballots, and a leader is elected for a whole ballot instead of a round.
+//! In Paxos (`Caps::sparse_log`), a slot's value can be accepted again under a later ballot. So there,
+//! entries are compared without their ballots. Also, there must be at most one leader per ballot (a round
+//! number plus a node), instead of one per round number.
 
 use std::collections::BTreeMap;
 

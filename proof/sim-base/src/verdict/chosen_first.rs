@@ -1,11 +1,10 @@
 //! Property **ChosenFirst**: an entry is committed only after it was chosen.
 //!
-//! For every slot, the check runs an instance of single-decree Paxos whose learner
-//! ([`quorate_synod::Learner`]) sees only what nodes have accepted *durably*. When the first node commits an
-//! entry, this learner must have learned the same value: a quorum of voters holds it, all under one ballot.
-//! Source: Lamport 2001, §2.3, and Raft §5.3: "a log entry is committed once … replicated on a majority"; the
-//! same is true for the histories of Zab. The leader need not be among these voters, since its own disk may
-//! be the slowest.
+//! For every slot, the check runs a learner of single-decree Paxos ([`quorate_synod::Learner`]), which sees
+//! only what nodes have accepted *durably*. When an entry is first committed by any node, this learner must
+//! already have learned its value. That is, a quorum of voters must hold the value, all under one ballot. The
+//! leader need not be among these voters, since its own disk may be the slowest. Source: Lamport 2001, §2.3,
+//! and Raft §5.3: "a log entry is committed once … replicated on a majority". The same is true for Zab.
 //!
 //! The learner is fed only the acceptances of the committed value, because another value can be on the disks
 //! of a quorum without having been chosen. That happens in two ways:
@@ -14,11 +13,11 @@
 //! * In a dense log (Raft, Zab), a later leader replicated an old entry, which kept its original ballot
 //!   (Raft, figure 8).
 //!
-//! In a dense log, an acceptance must also have the ballot of the committed entry. ChosenStays checks that a
-//! chosen value is never replaced.
+//! In a dense log, an acceptance counts only if it also has the ballot of the committed entry. A separate
+//! property, ChosenStays, says that a chosen value is never replaced.
 //!
-//! The quorum is that of the membership in force at the node that commits. An acceptance still counts if the
-//! node's disk fails later.
+//! Quorums are defined by the current membership of the committing node. An acceptance still counts if the
+//! accepting node's disk fails later.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,13 +1,14 @@
-//! The properties of atomic commit, checked as records are applied, and how long sites are in doubt.
+//! Checks the properties of atomic commit as records are applied. Also measures how long sites are in doubt
+//! (have voted Yes but do not know the decision).
 //!
-//! A vote or a decision counts from the moment at which the first replica of its site applies the record,
-//! because by then the record is durable in the log of the site. These checks see the same record several
-//! times: every replica reports it, and does so again after a restart.
+//! A vote or a decision counts as soon as any replica of its site has applied the record, because by then the
+//! record is durable in the log of the site. These checks see the same record several times: every replica
+//! reports it, and does so again after a restart.
 //!
 //! The termination property (AC5 in Bernstein, Hadzilacos and Goodman) requires a decision once all failures
 //! are repaired. Here they count as repaired once the faults have ended and each site has a driver: a leader
-//! that runs the commit protocol. The time that a group takes to elect a leader is not a property of atomic
-//! commit; only the deadline of the whole recovery limits it.
+//! that runs the commit protocol. So the time that a group takes to elect a leader does not count against
+//! atomic commit. That time is limited only by the simulator's deadline for recovering from all faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 

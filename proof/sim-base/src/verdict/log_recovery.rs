@@ -1,12 +1,13 @@
 //! Property **LogRecovery**: a node that restarts recovers everything that was durable, or its log reports
 //! that it has lost entries to damage.
 //!
-//! * The recovered promise is the last one known to be durable, or a later one: the last write may have
-//!   reached the disk before its completion was reported. The same holds for what Zab calls currentEpoch.
-//! * A dense log ends at or after the last durable entry, in the order of (round, index), or it reports that
-//!   it has lost the entries up to that one.
+//! * The recovered promise (the ballot that the node has promised) is the last one known to be durable, or a
+//!   later one. It may be later because a write can reach the disk before its completion is reported. The
+//!   same holds for what Zab calls currentEpoch.
+//! * A dense log ends at or after the last durable entry, compared by (round, index). Otherwise the log must
+//!   report that it has lost the entries up to the last durable entry.
 //! * A sparse log (Paxos) still has every durable slot, under the same ballot or a later one, unless the slot
-//!   was purged or is covered by the loss that the log reports.
+//!   was purged or the log reports it as lost.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,8 +1,8 @@
 //! Property **Rights**: a user's request is carried out if and only if the user has the permissions for it at
-//! that point of the log.
+//! the request's position in the log.
 //!
-//! The model is as simple as possible. It has one restricted user, and tracks which keys that user's role may
-//! read and write.
+//! The checker's model of permissions is as simple as possible. It has one restricted user, and tracks which
+//! keys that user's role may read and write.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
-//! The observers of keyspaces. They compare what clients saw with the changes that each entry made at the
-//! first replica that applied it. StateHash and CommittedStable ensure that all other replicas made the same
-//! changes.
+//! The simulator's checks of keyspaces. When a log entry is first applied at any replica, its changes are
+//! recorded. The checks compare what clients saw with these changes. The properties StateHash and
+//! CommittedStable ensure that all other replicas made the same changes.
 //!
 //! Besides the properties of `quorate-checker`, this module checks the following:
 //!

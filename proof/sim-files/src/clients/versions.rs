@@ -1,8 +1,9 @@
-//! Requests that change the inputs of lifecycle decisions: versioning, the rules, tags, and the position of a
-//! version among the versions of its key.
+//! Simulated requests that affect which objects expire under lifecycle rules. They change versioning, the
+//! rules, tags, and the position of a version among the versions of its key.
 //!
-//! Such a request can change which objects are current. The client does not add that change to the history.
-//! Instead, the checks find and add it by comparing the bucket's records before and after the command.
+//! Such a request can change which objects are current. The client does not add that change to the history
+//! that is checked for linearizability. Instead, the checks find and add the change by comparing the bucket's
+//! records before and after the command.
 
 use quorate_files::{Bucket, Command, Condition, Delete, Error, List, Rule, Summary, Versioning};
 use quorate_protocol::Random;

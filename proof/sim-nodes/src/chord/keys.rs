@@ -1,8 +1,9 @@
-//! The keys of a node and their transfer to other nodes.
+//! The keys of a Chord node, and their transfer to other nodes.
 //!
 //! A node offers keys to another node and keeps them until they are acknowledged. It repeats an
-//! unacknowledged offer a few times and then abandons it. The node's periodic sweep later finds those keys
-//! outside its range and offers them to the node that is responsible by then.
+//! unacknowledged offer a few times and then abandons it. The node also scans its keys periodically. A later
+//! scan finds that the abandoned keys are outside the node's range, and offers them to whichever node is then
+//! responsible for them.
 //!
 //! If a node receives a key that it is still offering, it removes the key from the offer. Otherwise a late
 //! acknowledgement of that offer would make it delete the key that it has just received.

@@ -1,5 +1,6 @@
-//! The recovery phase. Within a bounded time all nodes must be members with correct pointers, every key must
-//! be at the responsible node and nowhere else, and lookups from all nodes must find the right owner.
+//! The last phase of a Chord simulation, in which the ring must recover from its faults. Within a bounded
+//! time all nodes must be members of the ring and know their correct neighbours, every key must be at the
+//! responsible node and nowhere else, and lookups from all nodes must find the right owner.
 
 use quorate_checker::chord_ring;
 use quorate_chord::{Id, Manner, Peer, Phase, Rules};

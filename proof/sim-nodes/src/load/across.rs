@@ -1,7 +1,7 @@
-//! Transactions across keyspaces, on the keys that all clients use.
+//! Simulated transactions across keyspaces. They use the same keys as the clients' other operations.
 //!
-//! Each transaction is a compare-and-swap in its client's keyspace and a put in each of some other keyspaces.
-//! The history of each keyspace records only the operation in that keyspace.
+//! Each transaction consists of a compare-and-swap in its client's keyspace, and a put in each of up to two
+//! other keyspaces. The history of each keyspace records only that keyspace's part of the transaction.
 
 use bytes::Bytes;
 use quorate_checker::history::{Call, Completion, Return};

@@ -1,4 +1,5 @@
-//! Clients that read and write the store and record their history. Each sends one request at a time.
+//! Simulated clients that read and write the key-value store, and record the history of their operations.
+//! Each sends one request at a time.
 //!
 //! A request ends in one of three ways that the checks must distinguish: it is answered; it is refused, so it
 //! certainly was not and will not be executed; or its outcome is unknown, because the reply does not arrive

@@ -1,10 +1,11 @@
-//! Clients that run transactions over several sites and record their history. Each runs one at a time.
+//! Clients that run transactions over several sites and record their history. Each client runs one
+//! transaction at a time.
 //!
-//! A client draws a transaction ([`super::workload`]) and sends it to a node of the coordinating site.
-//! Without a reply it retries under the same transaction id, there or at another node, until it knows the
-//! outcome or the id has expired. An aborted transaction is tried again under a new id. The new attempt keeps
-//! the transaction's age, which is its priority in lock conflicts (wait-die), but writes new values: every
-//! value is written only once, so that a read identifies the write it saw.
+//! A client generates a random transaction ([`super::workload`]) and sends it to a node of the coordinating
+//! site. Without a reply it retries under the same transaction id, there or at another node, until it knows
+//! the outcome or the id has expired. An aborted transaction is tried again under a new id. The new attempt
+//! keeps the transaction's age, which is its priority in lock conflicts (wait-die), but writes new values:
+//! every value is written only once, so that a read identifies the write it saw.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
 //! Clients that watch the store, over connections that can be lost, and record everything they receive.
 //!
-//! A watcher knows the next revision that it needs. When its connection is lost, because the node crashed or
-//! because the watcher closed it, it connects to any node and continues from this revision. The messages from
-//! all its connections form one `Stream`, which is compared with the history of the store at the end of the
-//! run.
+//! A watcher knows the next revision that it needs. Its connection ends if the node crashes, or if the
+//! watcher itself closes the connection. The watcher then connects to any node, and continues from that
+//! revision. The messages from all its connections form one `Stream`, which is compared with the history of
+//! the store at the end of the run.
 
 use bytes::Bytes;
 use quorate_checker::watch::{Received, Stream};

@@ -1,5 +1,6 @@
-//! A node with keyspaces: carries out the actions that [`Replicas`] and the [`Balancer`] derive from the
-//! directory.
+//! Starts, suspends and removes the replicas of a simulated node, and moves replicas between nodes.
+//! [`Replicas`] and the [`Balancer`] derive these actions from the directory, and this module carries them
+//! out.
 
 use std::collections::{BTreeMap, VecDeque};
 

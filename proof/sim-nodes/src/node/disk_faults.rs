@@ -1,19 +1,20 @@
 //! Injects faults into the disk that holds a log, and records which faults have happened.
 //!
-//! Every disk operation of a node's log asks its [`DiskFaults`] whether to fail. One fault at a time can be
-//! armed: the n-th operation of a kind fails, or it is acknowledged although the write was lost or
-//! misdirected (a *silent* fault). In addition a disk can be full for a while.
+//! Each disk operation of a node's log asks the node's [`DiskFaults`] whether to fail. One fault at a time
+//! can be armed, and it hits the n-th operation of a given type. That operation either fails, or reports
+//! success although the write was lost or misdirected (a *silent* fault). In addition a disk can be full for
+//! a while.
 //!
 //! Faults are limited to those that a log can detect. The log detects a lost write, a misdirected write or a
 //! flipped bit only with the help of a later frame. If the very last frame is damaged and the power then
-//! fails, no log can tell the damage from a torn write. So bits are flipped only before the last frame. And
+//! fails, no log can tell the damage from a torn write. So bits are never flipped in the last frame. And
 //! after a silent fault, the node neither crashes nor gets another disk fault until the next frame is durable
 //! (see `unconfirmed_frames` in [`Process`](super::process::Process)).
 //!
 //! Only a minority of the voters is damaged at a time. With flexible quorums, the undamaged voters must still
 //! be able to elect a leader and accept its proposals, and must still hold every accepted value. A node
-//! counts as repaired once it has been replaced, or has restarted and has all entries that it is known to
-//! have held.
+//! counts as repaired once it has been replaced, or has restarted and regained all entries that it is known
+//! to have held.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -1,7 +1,8 @@
-//! The process on a node: its replicas, and the routing of events and packets to them.
+//! The process on a simulated node: its replicas, and the routing of events and packets to them.
 //!
 //! The simulator uses the product's own code for all decisions (`quorate-group`, `quorate-keyspace`), for the
-//! log, and for the frames between peers. This folder stands in for the server's threads, files and sockets.
+//! log, and for the frames between peers. The modules in this folder stand in for the server's threads, files
+//! and sockets.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
 //! Snapshots of a state (*images* in the code), in transit to another node.
 //!
-//! A snapshot is sent in chunks, at a limited rate, over a connection of its own. The consensus core's
-//! message that announces the snapshot follows the last chunk on the same connection. When a chunk is lost,
-//! so is the connection. The sender notices the loss at once or not at all. The receiver notices the missing
-//! chunk, discards the snapshot and never sees the message.
+//! A snapshot is sent in chunks, at a limited rate, over a connection of its own. After the last chunk, the
+//! same connection carries the consensus core's message, which announces the snapshot. When a chunk is lost,
+//! the connection breaks. The sender either notices the loss at once, or never does. The receiver notices the
+//! missing chunk, discards the snapshot and never sees the message.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! A replica of a site in the worlds of atomic commit. It serves clients, and reports votes and decisions to
-//! the checks.
+//! A replica of a site in the simulations of atomic commit. It serves clients, and reports votes and
+//! decisions to the simulator's checkers.
 //!
 //! A message to another site goes to all replicas of that site. Only the site's leader, called its *driver*,
 //! acts on the message.

@@ -1,9 +1,9 @@
-//! Fuzzing of the log's recovery: damages copies of a log far beyond what a run could tolerate.
+//! Fuzzing of the log's recovery: damages copies of a log far more than a simulated cluster could tolerate.
 //!
-//! In a run, a disk may be damaged only as far as the cluster can compensate, so most of the recovery code
-//! would hardly ever be executed. But the log of a node that is about to start is realistic test data: it has
-//! torn ends, recycled segments and earlier damage. A copy of it can be damaged at will. The copy never
-//! affects the run, except that violations of these rules are reported:
+//! In a simulation run, a disk may be damaged only as far as the cluster can compensate, so most of the
+//! recovery code would hardly ever be executed. But the log of a node that is about to start is realistic
+//! test data: it has torn ends, recycled segments and earlier damage. A copy of that log can be damaged at
+//! will. The copy never affects the run, except that violations of these rules are reported:
 //!
 //! * Whatever the damage, a log that opens must either have everything that was durable before its last
 //!   frame, or report the loss (**LogRecovery**). A log that is refused (fails to open) must stay unchanged.
@@ -17,10 +17,10 @@
 //!
 //! * Data that only another version of the program can have written: another format, frames of an unknown
 //!   kind, or a segment without a start frame.
-//! * A commit of more than 1 GiB.
+//! * A single write to the log of more than 1 GiB.
 //! * Two logs that diverge exactly at a change of segment, or after a damaged frame with an intact header.
-//! * A device that fails on more than 256 sectors of one segment, or that returns a different error while the
-//!   log reads around a bad sector.
+//! * A device that fails on more than 256 sectors of one segment, or that returns a different error while
+//!   recovery is skipping a bad sector.
 //! * A truncation of all entries after a group's base (its last purged entry).
 
 use std::collections::BTreeMap;

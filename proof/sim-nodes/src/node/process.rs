@@ -2,7 +2,7 @@
 //! and synced one frame at a time.
 //!
 //! After the log returns an error, the process must not do or send anything more: [`Process::failed`] is set,
-//! and the node ends the process.
+//! and the simulated node then ends its process.
 
 use std::collections::{BTreeMap, VecDeque};
 

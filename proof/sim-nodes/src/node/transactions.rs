@@ -1,5 +1,5 @@
-//! Delivers the messages of transactions across keyspaces, and resends the unanswered transactions of this
-//! node's clients.
+//! Delivers the messages of transactions across keyspaces, and resends each transaction that this node's
+//! clients have requested until it is answered.
 
 use std::collections::BTreeMap;
 

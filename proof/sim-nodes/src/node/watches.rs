@@ -1,5 +1,5 @@
-//! The connections of a replica's watchers. They are served by the real server's `Hub`, which sends events to
-//! watchers.
+//! The connections of a replica's watchers. The simulator serves them with the real server's `Hub`, the type
+//! that sends events to watchers.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
-//! Groups of replicas, each with its simulated operator. "Group" has two meanings here. A group numbered by a
-//! `usize` is a set of nodes, also called a site. Only worlds that test atomic commit have several sites. A
-//! group with a `GroupId` is one replicated log on the nodes of a site.
+//! Sets of simulated nodes, each with its simulated operator. In this module's code, "group" has two
+//! meanings. A group that is numbered by a `usize` is such a set of nodes, also called a *site*. Only worlds
+//! that test atomic commit have several sites. A group that has a `GroupId` is a replicated state machine,
+//! whose replicas are on the nodes of one site.
 
 use quorate_group::GroupId;
 use quorate_protocol::{Consensus, Membership, NodeId, Random};

@@ -1,8 +1,9 @@
 //! The world of atomic commit: sites that coordinate transactions and take part in them.
 //!
 //! A site is a group of replicas with one log, or a single process, which is a group with one member. So
-//! sites run on the same nodes as keyspaces do, and share their log, recovery, snapshots and operator. The
-//! records of a site go through the log like any command, and its state is part of checkpoints and snapshots.
+//! sites run on the same kind of simulated node as keyspaces do, and use the same code for the log, recovery,
+//! snapshots and the simulated operator. The records of a site go through the log like any command, and its
+//! state is part of checkpoints and snapshots.
 
 use quorate_protocol::Consensus;
 

@@ -1,5 +1,4 @@
-//! The methods by which the simulated object store (the world of files) creates a cluster and changes its
-//! members.
+//! Methods of `Cluster` for simulations of the object store. They create the cluster and change its members.
 
 use std::ops::Range;
 

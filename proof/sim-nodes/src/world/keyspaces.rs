@@ -1,9 +1,9 @@
-//! The operator of keyspaces: creates, deletes and moves them, drains nodes, sets quotas, and changes the
-//! permissions of users.
+//! The simulated operator who manages keyspaces: creates, deletes and moves them, drains nodes, sets quotas,
+//! and changes the permissions of users.
 //!
 //! The operator may act at any moment, even in the middle of a move. But it preserves redundancy, as the
-//! manual asks: it moves nothing while a disk is damaged or the cluster is below level 5 (which gives moves
-//! their generations), and it removes a member only if the member's keyspaces keep their quorums.
+//! manual asks: it moves nothing while a disk is damaged or the cluster is below level 5 (the first level at
+//! which moves have generations). It removes a member only if the member's keyspaces keep their quorums.
 
 use std::sync::Arc;
 

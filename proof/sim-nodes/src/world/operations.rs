@@ -1,6 +1,6 @@
-//! The world of operations: members stop and lose their disks, and an operator gives random commands, none of
-//! them with `--force`. Only the product's guards (its checks that a command is safe) and its recovery plan
-//! keep the operator from doing harm.
+//! The simulated world that tests an operator's commands. Members stop and lose their disks, and an operator
+//! gives random commands, none of them with `--force`. Only the product's guards (its checks that a command
+//! is safe) and its recovery plan keep the operator from doing harm.
 //!
 //! After most steps the world waits, and then runs a *probe*: it records which groups *serve*, that is,
 //! accept writes. A group that has lost its majority for good is *rebuilt* from one surviving replica.
@@ -9,8 +9,8 @@
 //! |---|---|
 //! | StaysAvailable | a group that served at the last probe still serves, unless a member has failed since |
 //! | StatusTrue | every group that the status reports as serving does serve |
-//! | PlanComplete | after the final recovery, every group serves, unless a plan has declared it lost |
-//! | NothingLost | every acknowledged write is there, unless a rebuild found it on no survivor. Only a group that has lost a disk needs a rebuild |
+//! | PlanComplete | after the final recovery, every group serves, unless a recovery plan has declared it lost |
+//! | NothingLost | every acknowledged write is kept, unless its group was rebuilt and no surviving replica had the write. Only a group that has lost a disk needs a rebuild |
 
 mod commands;
 mod writer;

@@ -3,11 +3,12 @@
 //! When the faults end, links are repaired, nodes are started, pauses end, and disks and links become fast.
 //! The cluster then has a bounded time to reach these goals: a leader that all members follow; the membership
 //! that the operator wants; a successful request through every member; the same applied index and the same
-//! state on all members; watchers that have received everything; no leases. A protocol that is safe because
-//! it never does anything fails here.
+//! state on all members; watchers that have received all events; no leases left. A protocol that is safe
+//! because it never does anything fails here.
 //!
-//! Keyspaces must reach the same goals, with their replicas where the directory places them. Then they must
-//! become quiescent, and when a leader dies they must replace it without being woken by a request.
+//! The further keyspaces must reach the same goals, with their replicas where the directory places them. Then
+//! they must become quiescent, that is, stop sending heartbeats. When the leader of such a keyspace dies, the
+//! keyspace must elect another one, even if no request wakes it.
 
 use quorate_group::{FIRST_GROUP, GroupId};
 use quorate_protocol::{Consensus, NodeId, Role};

@@ -1,9 +1,9 @@
 //! The state of a node, as it is shown to the viewer of a live simulation.
 //!
-//! | node | fields of its event `state` |
+//! | node | fields of the trace event `state` that describes it |
 //! |---|---|
 //! | a replica | `role`, `round`, `promised`, `leader`; the indexes `base`, `last`, `durable`, `commit` and `applied`; `log`, the entries that are new since the last event |
-//! | a replica of a site of atomic commit | besides, `site`, `balance`, `in_doubt`, `waiting` |
+//! | a replica of a site of atomic commit | the fields of a replica, and also `site`, `balance`, `in_doubt`, `waiting` |
 //! | a node of a Chord ring | `id`, `phase`, `predecessor`, `successors`, `fingers`, `keys`; `found`, the last look-up that ended |
 
 use std::hash::{DefaultHasher, Hash, Hasher};

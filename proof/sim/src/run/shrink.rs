@@ -1,25 +1,26 @@
 //! Shrinking: given a failed run, searches for a smaller one that fails in the same way.
 //!
-//! A run has no list of inputs from which parts could be removed: everything is drawn as the run goes on, and
-//! removing one client changes the whole run. So delta debugging (Zeller and Hildebrandt, IEEE TSE 2002) is
-//! not enough. Instead, simpler settings are tried, both with the original random choices and with different
-//! ones. The settings are kept if one of these runs violates the same property. Of several such runs the one
-//! with the fewest events is kept. The steps are:
+//! A run has no list of inputs from which parts could be removed: everything is drawn at random as the run
+//! goes on, and removing one client changes the whole run. So delta debugging (Zeller and Hildebrandt, IEEE
+//! TSE 2002) is not enough. Instead, simpler settings are tried, both with the original random choices and
+//! with different ones. The settings are kept if one of these runs violates the same property. Of several
+//! such runs the one with the fewest events is kept. The steps are:
 //!
 //! 1. a shorter fault phase, if the violation occurs only after the faults have ended;
 //! 2. other random choices, for a shorter run;
-//! 3. fewer nodes; fault classes switched off, all at once, by groups, one by one; fewer watchers, clients
-//!    and keys, no leases, no compaction;
+//! 3. fewer nodes; then classes of faults switched off (first all at once, then several at a time, then one
+//!    by one); then fewer watchers, clients and keys, no leases, and no compaction;
 //! 4. steps 2 and 3 again: the shorter the runs, the more random choices can be tried;
-//! 5. actions of the nemesis left out: all, halves, quarters, single ones. This is proper delta debugging,
-//!    since each action has a source of randomness of its own.
+//! 5. actions of the nemesis (the fault injector) left out: first all of them, then halves, quarters, and
+//!    single actions. This is proper delta debugging, since each action has a source of randomness of its
+//!    own.
 //!
 //! # Invariants
 //!
 //! 1. The result violates the same property and is no longer than the original run.
-//! 2. The result is determined by [`Options`] alone, so one command repeats it.
-//! 3. The effort is limited by the events of all runs together and, on request, by time. If it is limited by
-//!    events only, the result is deterministic, whatever the number of jobs.
+//! 2. The result is determined by [`Options`] alone, so a single command line reproduces it.
+//! 3. The effort is limited by the total number of events in all runs and, on request, by time. If it is
+//!    limited by events only, the result is deterministic, whatever the number of parallel jobs.
 
 use std::collections::BTreeSet;
 use std::fmt;

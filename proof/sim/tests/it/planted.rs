@@ -1,8 +1,8 @@
 //! Every planted bug of a consensus protocol is found within a bounded number of seeds.
 //!
 //! Searching for a rare bug from seed 0 on takes minutes. So each test first tries a few seeds, starting at
-//! the one that most recently found the bug. It searches all seeds only if these no longer find the bug.
-//! `quorate-lab sim --plant NAME --seeds 1000` prints the first seed that finds it.
+//! the seed that is known to have found the bug last time. The test searches all seeds only if those few no
+//! longer find the bug. `quorate-lab sim --plant NAME --seeds 1000` prints the first seed that finds it.
 
 use quorate_sim::{Failure, Options, Plan, Plant, Protocol, explore, run};
 

@@ -1,7 +1,7 @@
-//! Every planted bug of atomic commit is found within a bounded number of seeds.
+//! Tests that the simulator finds every planted bug of atomic commit within a bounded number of seeds.
 //!
-//! As in `planted.rs`, each test first tries a few seeds, starting at the one that most recently found the
-//! bug. All tests use small worlds.
+//! As in `planted.rs`, each test first tries a few seeds, starting at the seed that is last known to have
+//! found the bug. All tests use small worlds.
 
 use quorate_sim::{Failure, Options, Plan, Plant, Protocol, Sites, explore, run};
 

@@ -1,5 +1,5 @@
-//! Tests of transactions over several sites: no property is violated, whatever the kind of sites, and the
-//! same seed gives the same run.
+//! Tests of transactions over several sites. No property may be violated, whether the sites are single
+//! processes or replicated groups. The same seed must give the same run.
 
 use quorate_sim::{Fault, Options, Plan, Protocol, Sites, Stats, explore, run};
 

@@ -1,14 +1,14 @@
-//! Exhaustive search of small rings: every order of exchanges, messages, joins, failures and departures
-//! within Zave's assumptions.
+//! Exhaustive search of small rings: every order of exchanges between nodes, messages, joins, failures and
+//! departures that the assumptions of Zave's proof of Chord allow.
 //!
-//! There are two assumptions. First, a live node answers before it is considered dead. Second, a node fails
-//! or leaves only if every member keeps a live successor and at least r + 1 principals remain. A principal is
-//! a member that no successor list skips, and r is the length of a successor list. Zave's invariant must hold
-//! in every state.
+//! There are two assumptions. First, a live node always answers in time, so it is never considered dead.
+//! Second, a node fails or leaves only if every member keeps a live successor and at least r + 1 principals
+//! remain. A principal is a member that no successor list skips, and r is the length of a successor list.
+//! Zave's invariant must hold in every state.
 //!
-//! A state consists of the nodes' views and the messages in flight, each interned as a small number. The
-//! tokens of requests are left out of both views and messages. Tokens are not needed here: a node has one
-//! query at a time, and no answer to an earlier query can still arrive.
+//! A state consists of the nodes' views of their neighbours and the messages in flight, each interned as a
+//! small number. The tokens that match answers to requests are left out of both views and messages. Tokens
+//! are not needed here: a node has one query at a time, and no answer to an earlier query can still arrive.
 
 use std::collections::HashMap;
 use std::fmt::Debug;

@@ -1,10 +1,11 @@
-//! Random fault runs (storms). Members join, leave and fail while messages are delayed, and Zave's invariant
-//! is checked after every step. Other runs also lose and duplicate messages; the ring must recover
+//! Runs with random faults (*storms*). Members join, leave and fail while messages are delayed, and Zave's
+//! invariant is checked after every step. Other runs also lose and duplicate messages; the ring must recover
 //! afterwards.
 //!
 //! The invariant must always hold under Zave's two assumptions. First, no live node is considered dead.
-//! Second, a node leaves only if every member keeps a live successor and enough principals remain (members
-//! that no successor list skips). If the assumptions are violated, the ring must recover once the faults end.
+//! Second, a node leaves only if every member keeps a live successor and enough *principals* remain. A
+//! principal is a member that no successor list skips. If the assumptions are violated, the ring must recover
+//! once the faults end.
 
 use std::collections::{BTreeMap, BTreeSet};
 

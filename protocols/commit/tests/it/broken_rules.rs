@@ -1,9 +1,9 @@
 //! Tests that the checks find bugs. Each test breaks one rule of `rules.rs`. The bug must then be detected
 //! within a thousand *storms* (runs with random faults), or by a script written for it.
 //!
-//! In these storms the observer (`Ghost`) checks neither the core's own invariants nor durability. So a bug
-//! counts as detected only if it causes wrong decisions, reads or data. The same storms pass with the correct
-//! rules (`storms.rs`).
+//! In these storms the checker (`Ghost`) tests neither the core's own invariants nor durability. So a bug
+//! counts as detected only if it causes a wrong decision, a wrong read or wrong data. The same storms pass
+//! with the correct rules (`storms.rs`).
 
 use std::path::Path;
 

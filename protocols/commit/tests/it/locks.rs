@@ -1,5 +1,5 @@
-//! Compares the lock table with a simple model, which stores all locks and checks every pair. Also checks
-//! wait-die against its definition.
+//! Compares the lock table with a simple model, which stores all locks and checks every pair of them for a
+//! conflict. Also checks the wait-die rule for avoiding deadlocks against its definition.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,15 +4,15 @@
 //! replicas.
 //!
 //! `COMMIT_SEEDS=n` runs n storms of each kind. The storms have found the following bugs. All were in
-//! three-phase commit, and none caused a wrong decision. A site's *floor* is the oldest epoch whose
-//! transactions it accepts.
+//! three-phase commit, and none caused a wrong decision. A transaction's *epoch* is the period of time in
+//! which it started. A site's *floor* is the oldest epoch whose transactions the site accepts.
 //!
 //! * Each repeated PreCommit postponed the participant's own attempt to terminate the transaction, even when
 //!   the coordinator did not receive the answers, or the participant had joined a later attempt.
 //! * A majority depended on a participant that had not voted. That participant could not answer, because the
 //!   transaction was below its floor. The coordinator could have answered, but was not asked.
-//! * Participants that had committed without the coordinator forgot the transaction when their floor rose,
-//!   before the coordinator knew of the commit.
+//! * Participants committed a transaction without the coordinator. When their floor rose, they forgot the
+//!   transaction, although the coordinator did not yet know of the commit.
 //! * If a transaction had a `Ready` record and was below the floor, a decision to abort it was remembered for
 //!   ever.
 

@@ -1,6 +1,7 @@
-//! Tests that the checks catch bugs. One bug is planted at a time: a broken rule of `rules.rs`, or one of two
-//! bugs in the host. Each bug must be caught by a scripted scenario, or by random runs within a thousand
-//! seeds. The same scenarios and seeds pass with the correct rules (`scripts.rs`, `random.rs`).
+//! Tests that the checks of safety properties catch bugs. One bug is planted at a time: a broken rule of
+//! `rules.rs`, or one of two bugs in the host. Each bug must be caught by a scripted scenario, or by random
+//! runs within a thousand seeds. The same scenarios and seeds pass with the correct rules (`scripts.rs`,
+//! `random.rs`).
 
 use crate::common::Adapter;
 use quorate_golden::broken::assert_chaos_fails;

@@ -1,7 +1,8 @@
 //! A leader must not react to an answer that changes nothing. A restarted follower has forgotten what it had
-//! acknowledged. It accepts every proposal that it is sent, but each of its replies has a `matched` of 0.
-//! Leader and follower must not keep answering each other: their messages must stop even if no heartbeat is
-//! sent (found by the simulator: `sim --protocol paxos --seed 589`).
+//! acknowledged. It accepts every proposal that it is sent, but each of its replies has a `matched` (the
+//! index up to which its log agrees with the leader's) of 0. Leader and follower must not keep answering each
+//! other: their messages must stop even if no heartbeat is sent (found by the simulator: `sim --protocol
+//! paxos --seed 589`).
 
 use bytes::Bytes;
 use quorate_paxos::{Body, Message, Paxos};

@@ -1,5 +1,5 @@
-//! Flexible quorums: the sizes of the write quorum and the election quorum are part of the membership (Howard
-//! and others, "Flexible Paxos", 2016).
+//! Tests flexible quorums (Howard and others, "Flexible Paxos", 2016). The sizes of the write quorum and the
+//! election quorum are part of a group's membership configuration.
 
 use crate::common::Adapter;
 use quorate_golden::{Cluster, Detail, ReadState, Settings};

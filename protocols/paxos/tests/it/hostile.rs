@@ -1,5 +1,5 @@
-//! Tests that no message that can be decoded makes a replica panic. The replica is sent random messages of
-//! every kind, with small, huge and intermediate numbers in their fields.
+//! Tests that a replica never panics on a message that decodes successfully. The replica is sent random
+//! messages of every kind, with small, huge and intermediate numbers in their fields.
 
 use bytes::Bytes;
 use quorate_paxos::{Body, Message, Paper, Paxos};

@@ -1,9 +1,10 @@
 //! Tests that the checks catch bugs. One bug is planted at a time: a broken rule of `rules.rs`, or one of two
 //! bugs in the host. Random runs must catch the bug within a thousand seeds. If a script covers the scenario
-//! in which the bug shows, that script must catch the bug too. The same scripts and seeds pass under the
-//! paper's rules (`scripts.rs`, `random.rs`). One rule is tested in `directed.rs` instead: that a follower
-//! commits only up to its match index. Breaking it has no effect in these runs, because leaders never send a
-//! commit index beyond the match index.
+//! in which the bug shows, that script must catch the bug too. The same scripts and seeds pass with the
+//! correct rules, those of the Raft paper (`scripts.rs`, `random.rs`).
+//!
+//! One rule is tested in `directed.rs` instead: a follower commits only up to its match index. Breaking that
+//! rule has no effect in these runs, because leaders never send a commit index beyond the match index.
 
 use crate::common::Adapter;
 use quorate_golden::broken::{assert_chaos_fails, assert_script_fails, read_script};

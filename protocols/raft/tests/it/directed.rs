@@ -1,5 +1,5 @@
-//! Tests that feed a single node messages which a correct leader would never send, or would send in another
-//! order.
+//! Each of these tests gives a single node messages that a correct leader would never send, or would send in
+//! another order.
 
 use bytes::Bytes;
 use quorate_protocol::{

@@ -5,8 +5,8 @@
 //!
 //! Bugs found this way so far:
 //!
-//! * A leader whose log began at an entry that the follower holds in an older term repeated its probe
-//!   endlessly, without a pause (`scripts/conflict_at_base.txt`).
+//! * A leader's log began at an index at which a follower held an entry of an older term. The leader then
+//!   probed that follower endlessly, without a pause (`scripts/conflict_at_base.txt`).
 //! * After a lost probe the leader began again at the first entry, or with a snapshot, instead of repeating
 //!   the probe (`scripts/lost_probe.txt`).
 

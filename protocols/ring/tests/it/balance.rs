@@ -1,13 +1,14 @@
 //! Tests how evenly a million keys are distributed over a hundred nodes. The results are compared with
 //! reference figures that were measured outside this crate.
 //!
-//! The reference is a single measurement of each hashing method. A *draw* is the same measurement of this
-//! crate's implementation, with its own set of node ids. The reference must be within four standard
-//! deviations of the mean of our draws, plus 0.002 because the reference is rounded.
+//! For each hashing method, the reference figure comes from a single measurement. The tests repeat that
+//! measurement on this crate's implementation, each time with a new set of node ids; each repetition is a
+//! *draw*. The reference must be within four standard deviations of the mean of the draws. A further 0.002 is
+//! allowed because the reference is rounded.
 //!
-//! Our mean must also agree with theory. For n nodes and m keys, theory predicts a relative deviation of
-//! √(1/V + n/m) on a ring with V virtual nodes, and √(n/m) for a method whose only imbalance is sampling
-//! error.
+//! The mean must also agree with theory. For n nodes and m keys, theory predicts the relative standard
+//! deviation of the nodes' loads. It is √(1/V + n/m) on a ring with V virtual nodes per node, and √(n/m) for
+//! a method whose only imbalance is sampling error.
 
 use crate::common::{keys, loads, moments, nodes, spread};
 use quorate_protocol::NodeId;

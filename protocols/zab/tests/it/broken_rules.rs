@@ -1,7 +1,7 @@
 //! Tests that the checks catch bugs. One bug is planted at a time: a broken rule of `rules.rs`, or one of two
 //! bugs in the host. Random runs must catch the bug within a thousand seeds. If they hardly ever produce the
-//! scenario in which the bug shows, a script must catch the bug instead. The same scripts and seeds pass
-//! under the paper's rules (`scripts.rs`, `random.rs`).
+//! scenario in which the bug shows, a script must catch the bug instead. The same scripts and seeds pass with
+//! the correct rules, those of the Zab paper (`scripts.rs`, `random.rs`).
 
 use crate::common::Adapter;
 use quorate_golden::broken::assert_chaos_fails;

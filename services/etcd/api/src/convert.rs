@@ -5,7 +5,7 @@
 //! revision: see [`Answering`]. [`watch`] and [`lease`] hold the rules for requests to the Watch and Lease
 //! services.
 //!
-//! Only values that commands cannot represent are checked here: unknown enum numbers. The state machine
+//! This module rejects only unknown enum numbers, because commands cannot represent them. The state machine
 //! checks everything else (empty keys, duplicate keys, missing leases).
 //!
 //! Caveat: if a transaction has an unknown sort option and other errors too, the sort option is reported.

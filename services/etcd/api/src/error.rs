@@ -1,17 +1,18 @@
 //! All errors that a client can get, with their codes and texts.
 //!
 //! etcd has many more errors than gRPC's seventeen codes, so its clients tell errors apart by their *text*.
-//! The Go client and Patroni compare whole strings, others search for a part. So the texts below are part of
-//! the protocol, exactly as in etcd (`docs/etcd/reference.md`, Errors).
+//! The Go client and Patroni compare whole strings; other clients search for a substring. So the texts below
+//! are part of the protocol, exactly as in etcd (`docs/etcd/reference.md`, Errors).
 //!
 //! Two codes look like mistakes: `too many requests` and `not enough started members` arrive as `Unknown`.
 //! They are kept, because that is what etcd sends. etcd's table of errors lists other codes for these two,
 //! but its server does not use those codes.
 //!
-//! **Did the state change, and may the caller retry?** None of these errors changes the state, except
-//! timeouts: a write that timed out, or whose caller gave up, may still be committed later; see
-//! [`ApiError::is_ambiguous`]. Clients retry reads on `Unavailable` automatically. So a write may fail with
-//! that code only if nothing was done, or if the error's text is that of a timeout.
+//! **Did the state change, and may the caller retry?** A call that fails with any error of this module has
+//! not changed the state. Timeouts are the exception: a write that timed out, or whose caller gave up, may
+//! still be committed later; see [`ApiError::is_ambiguous`]. Clients retry reads on `Unavailable`
+//! automatically. So a write may fail with that code only if nothing was done, or if the error's text is that
+//! of a timeout.
 //!
 //! Source: etcd's `rpctypes` as of 3.7.
 

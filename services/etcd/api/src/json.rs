@@ -1,8 +1,8 @@
 //! Messages as JSON, as etcd's gateway writes and reads them (`docs/etcd/reference.md`, JSON over HTTP).
 //!
 //! Both directions convert between JSON and protobuf's wire format, guided by the [schema](crate::schema):
-//! there is no code for individual message types. [`to_protobuf`] reads the different forms of JSON that the
-//! gateway's clients send, whereas [`from_protobuf`] always writes the same form:
+//! there is no code for individual message types. [`to_protobuf`] accepts all forms of JSON that clients send
+//! to the gateway, whereas [`from_protobuf`] always writes the same form:
 //!
 //! | type | read | written |
 //! |---|---|---|
@@ -10,7 +10,7 @@
 //! | `bytes` | base64, standard or URL-safe, padded or not | standard, padded |
 //! | enums | names and numbers | names |
 //! | field names | `snake_case` and `lowerCamelCase` | as in the proto file |
-//! | zero, empty, `false`, `null` | as absent | left out |
+//! | zero, empty, `false`, `null` | treated as an absent field | left out |
 //! | unknown fields | ignored | |
 //!
 //! Nothing here panics or recurses deeper than the parser's limit, whatever the input.

@@ -1,7 +1,7 @@
 //! etcd's v3 API: its messages, their conversion to commands, and its errors.
 //!
-//! This crate contains everything that is specific to etcd's wire format and texts, so `quorate-kv` does not
-//! depend on protobuf and `quorate-etcd-host` has no etcd texts.
+//! This crate contains everything that is specific to etcd's wire format and error messages, so `quorate-kv`
+//! does not depend on protobuf and `quorate-etcd-host` contains none of etcd's error messages.
 //!
 //! | module | content |
 //! |---|---|
@@ -25,7 +25,8 @@
 //!    a key keeps that whole buffer in memory, so code that stores a *small* key for a long time should copy
 //!    it.
 //! 2. Decoding never panics: unknown enum numbers, missing content and negative numbers are all handled.
-//! 3. Each text that clients compare is defined once, and tested against a second, independent list.
+//! 3. Each error message that clients match on is defined once, and tested against a second, independent
+//!    list.
 #![forbid(unsafe_code)]
 
 pub mod convert;

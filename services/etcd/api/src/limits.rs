@@ -1,9 +1,10 @@
-//! Message size limits, and the transport's errors with etcd's texts.
+//! Message size limits, and the gRPC transport's errors, reworded to match etcd's.
 //!
 //! Two limits apply to a large write. `--max-request-bytes` (1.5 MiB) limits entries of the replicated log;
 //! larger ones are refused with [`ApiError::RequestTooLarge`]. The transport accepts 512 KiB more, and
-//! refuses larger messages before decoding them. The latter error comes from the gRPC library, like those for
-//! unknown methods and services. Clients expect the codes and texts of Go's library, on which etcd is built:
+//! refuses larger messages before decoding them. That refusal comes from the gRPC library (tonic), as do the
+//! errors for unknown methods and services. Clients expect the codes and texts of Go's library, on which etcd
+//! is built:
 //!
 //! | refusal | what clients expect |
 //! |---|---|

@@ -1,10 +1,11 @@
-//! gRPC methods: which one a request belongs to, and how a server's [`Call`] reaches its handler.
+//! Finds the gRPC method of a request, and dispatches the server's [`Call`] to that method's handler.
 //!
-//! `cargo xtask codegen` writes a module for each service, such as
+//! `cargo xtask codegen` writes a module for each gRPC service, such as
 //! [`kv_server`](crate::proto::etcdserverpb::kv_server), with a short definition of each method. tonic's own
 //! generator is not used: it writes a client and a server for each method, so tonic's generic code is
 //! compiled once per method. Here all unary methods share one instantiation of that code, with the codec
-//! [`Untyped`]. Streamed responses keep their message types, so that sending an event needs no allocation.
+//! [`Untyped`]. Streamed responses keep their concrete message types, so that sending an event needs no
+//! allocation.
 
 use std::pin::Pin;
 

@@ -1,13 +1,15 @@
 //! The versions reported to clients of etcd.
 //!
-//! These are not Quorate's own version, which is the Cargo package's and is reported beside them. They name
-//! the etcd release whose behaviour is implemented, and clients choose features by them.
+//! These versions name the etcd release whose behaviour Quorate implements, and clients use them to decide
+//! which features are available. Quorate's own version, that of the Cargo package, is reported separately.
 //!
-//! - Each version consists of exactly three plain integers. Patroni splits `/version`'s `etcdserver` and
-//!   `etcdcluster` at the dots and parses each part as a number: a suffix after a number would crash Patroni.
-//! - Kubernetes and Cilium parse `Status.version` to decide whether progress requests on watches are reliable
-//!   (from 3.4.31 and 3.5.13 on); etcd3gw chooses its URL prefix by `/version`.
-//! - The rules implemented are those of 3.7: unknown sort options are refused, a member that is not ready
+//! - Each version consists of exactly three plain integers. Patroni reads the fields `etcdserver` and
+//!   `etcdcluster` from `/version`, splits them at the dots and parses each part as a number. A suffix after
+//!   a number would crash Patroni.
+//! - Kubernetes and Cilium parse `Status.version` to decide whether they can rely on a watch's progress
+//!   requests, which work from etcd 3.4.31 and 3.5.13 on. The client etcd3gw reads `/version` to choose its
+//!   URL prefix.
+//! - Quorate follows the rules of etcd 3.7: unknown sort options are refused, a member that is not ready
 //!   answers `FailedPrecondition`, and `KV.RangeStream` exists.
 
 use crate::ApiError;

@@ -1,5 +1,6 @@
-//! Serves client connections: HTTP/2 and plain HTTP, on one port unless the flags say otherwise. The diagram
-//! shows the modules through which a request passes; the lower branch, from `worker` on, is HTTP/2.
+//! Serves client connections: HTTP/2 and HTTP/1, on one port unless the flags say otherwise. The diagram
+//! shows the modules through which a request passes; the lower branch, from `worker` on, is HTTP/2. The most
+//! frequent calls are executed in batches. `http` routes the others to a gRPC service or an HTTP handler.
 //!
 //! ```text
 //!  frontend ──┬─▶ HTTP/1 (hyper) ──────────────────────────────┐

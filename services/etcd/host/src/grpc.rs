@@ -1,9 +1,9 @@
 //! etcd's gRPC services.
 //!
-//! The services are thin: `quorate-api` defines what a message means, `quorate-kv` what it does. Every call
-//! passes [`admission`] first, which checks in etcd's order: whether this member is a learner, whether it has
-//! a leader, the request's size, and the caller's rights. Then the request is validated, and either proposed
-//! to the log or executed as a read.
+//! The services are thin: `quorate-api` converts messages to commands, and `quorate-kv` executes the
+//! commands. Every call begins with [`admission`]. It makes the same checks as etcd, in the same order:
+//! whether this member is a learner, whether it has a leader, the request's size, and the caller's rights.
+//! Then the request is validated, and either proposed to the log or executed as a read.
 
 mod access;
 pub mod admission;

@@ -1,9 +1,9 @@
 //! Signed tokens: JSON Web Tokens (RFC 7519), as `header.claims.signature`.
 //!
-//! The claims are etcd's: `username`, `revision` (the auth revision at which the token was issued) and `exp`.
-//! Tokens may come from another issuer that has the key. A token for a keyspace also has the claim
-//! `keyspace`, the id of its group. A token that is signed by another method than the configured one is
-//! refused, `none` included.
+//! The claims are the same as in etcd: `username`, `revision` and `exp`. `revision` is the auth revision (the
+//! version of the users and roles) at which the token was issued. Tokens may come from another issuer that
+//! has the key. A token for a keyspace also has the claim `keyspace`, the id of the keyspace's group. A token
+//! is refused unless it is signed with the configured algorithm, so the algorithm `none` is refused too.
 //!
 //! The crate `jsonwebtoken` is not used, because it would pull in a second cryptographic library beside
 //! `ring`.

@@ -1,6 +1,6 @@
 //! Keyspaces on a member: their replicas, and etcd's API over gRPC and HTTP.
 //!
-//! `quorate-keyspace` makes all decisions, and `quorate-api` says what a message means. The default keyspace
+//! `quorate-keyspace` makes all decisions, and `quorate-api` translates etcd's messages. The default keyspace
 //! is the cluster's first group. A folder may import only from the folders below it in this table, which
 //! `cargo xtask verify` enforces:
 //!
@@ -14,8 +14,8 @@
 //!
 //! | thread | owns | module |
 //! |---|---|---|
-//! | edge | HTTP/2 connections, and the batch of their frequent calls | [`edge::worker`], [`edge::batch`] |
-//! | watch, one for each keyspace | the hub of watchers | [`keyspace::watches`] |
+//! | edge | HTTP/2 connections, and the batches in which their most frequent calls run | [`edge::worker`], [`edge::batch`] |
+//! | watch, one for each keyspace | the watch hub, which sends events to watchers | [`keyspace::watches`] |
 #![forbid(unsafe_code)]
 
 pub mod edge;

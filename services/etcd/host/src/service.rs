@@ -1,7 +1,7 @@
 //! etcd's API as a [`Service`] of a member.
 //!
-//! A member has replicas of some keyspaces. For all others it knows the members that have one, and relays
-//! calls to them.
+//! A member has replicas of some keyspaces. For each other keyspace, it knows which members have a replica,
+//! and relays calls to those members.
 
 mod ports;
 mod readiness;

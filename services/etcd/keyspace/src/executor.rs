@@ -1,5 +1,5 @@
-//! Executes the commands of a keyspace, and does the leader's own work: expiring leases and driving
-//! transactions.
+//! Executes the commands of a keyspace, and does the leader's own work: expiring leases and advancing the
+//! commit protocol of transactions across keyspaces.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -5,7 +5,7 @@
 //! leader never makes a lease expire early. As in etcd, a lease may expire late. An expired lease can no
 //! longer be renewed, and is revoked by a command through the log.
 //!
-//! Times are milliseconds on a clock of the host's choosing that never goes back.
+//! Times are in milliseconds. The host may use any clock that never goes back.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

@@ -1,9 +1,9 @@
-//! The keyspace, a [kind of group](quorate_group::Kind): etcd's store with its leases, its quota, and its
-//! part in transactions across keyspaces.
+//! The keyspace, a [kind of group](quorate_group::Kind): etcd's key-value store with its leases, its quota,
+//! and its part in transactions across keyspaces.
 //!
 //! | replicated | volatile |
 //! |---|---|
-//! | [`Keyspace`]: the store, prepared transactions, and the commands that wait for their locks | [`Executor`]: deadlines of leases, the driver of commits and its clients |
+//! | [`Keyspace`]: the store, prepared transactions, and the commands that wait for their locks | [`Executor`]: deadlines of leases, the driver of atomic commit (which sends its messages), and the clients that wait for transactions |
 //! | alarms | [`Quota`]: whether a write may be proposed |
 
 #![no_std]

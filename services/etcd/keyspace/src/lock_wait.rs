@@ -3,9 +3,9 @@
 //! A transaction that has locked a key here may have been acknowledged already, so a linearizable read must
 //! wait until this keyspace has applied that transaction's decision.
 //!
-//! A read of one key waits only for the transaction that held the key at the first check. A transaction that
-//! locks the key later was still undecided when the read began, and the key cannot change while it is locked.
-//! So the read can be ordered just before that later transaction.
+//! A read of one key waits only for the transaction that held the key's lock when the read first checked it.
+//! A transaction that locks the key later was still undecided when the read began, and the key cannot change
+//! while it is locked. So the read can be ordered just before that later transaction.
 //!
 //! A read of several keys waits until none of them is locked. Otherwise the read could miss a transaction's
 //! write to one key, and yet see a later write to another key, even though that write began after the

@@ -1,12 +1,12 @@
-//! Decides whether a write may be proposed, given the store's quota and the alarms (`docs/etcd/reference.md`,
-//! Maintenance).
+//! Decides whether a write may be proposed, given the keyspace's quota and the alarms
+//! (`docs/etcd/reference.md`, Maintenance).
 //!
-//! The quota covers the size of the store after the last applied entry, plus the writes that this member has
-//! proposed since. Other members' proposals count once they are applied.
+//! The quota covers the size of the keyspace's data after the last applied entry, plus the writes that this
+//! member has proposed since. Other members' proposals count once they are applied.
 //!
 //! A member whose quota is reached raises the alarm `NOSPACE`, and clears it once there is room again. The
 //! alarm is replicated: the whole group stops growing, and operators see why. If the member that raised an
-//! alarm no longer has a replica, the other members clear it.
+//! alarm no longer has a replica, the other members clear the alarm.
 
 use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Load, Meta, Op, Record, Txn};
 use quorate_protocol::NodeId;
@@ -47,8 +47,8 @@ impl Quota {
         (self.is_full, self.is_corrupt) = (is_full, has_alarm(meta, AlarmKind::Corrupt));
     }
 
-    /// Checks that a command may be proposed. Returns the number of bytes that it counts against the quota.
-    /// `proposed` is the sum of that number over the commands that are proposed but not yet applied.
+    /// Checks that a command may be proposed. Returns the number of bytes that the command takes from the
+    /// quota. `proposed` is the total of these bytes for all commands that are proposed but not yet applied.
     ///
     /// # Errors
     /// Fails if the quota or an alarm forbids the command.

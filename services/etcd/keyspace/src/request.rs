@@ -1,6 +1,6 @@
 //! The encoding of commands.
 //!
-//! A request consists of a version byte, the proposing member (`origin`), that member's number for the
+//! A request consists of a version byte, the proposing member (`origin`), a number that this member gives the
 //! request (`request`), and the command. The command's layout is in `platform/kv/src/layout.rs`. The log
 //! contains these bytes. The proposing member finds its waiting client by `(origin, request)`, which
 //! [`peek_origin`] reads without decoding the rest.

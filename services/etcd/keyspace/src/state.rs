@@ -1,15 +1,15 @@
 //! The replicated state of a keyspace.
 //!
-//! A prepared transaction holds locks on the keys that it reads and writes until the decision. Commands that
-//! touch those keys wait, in log order, and are executed when the entry with the decision is applied,
-//! identically on every replica. They wait instead of failing because etcd's API has no error for a locked
-//! key. Reads do not pass through the log, so the host must delay them itself
-//! ([`LockWait`](crate::LockWait)). In a keyspace without prepared transactions, all this costs one
+//! A prepared transaction locks the keys that it reads or writes, until it is committed or aborted. Commands
+//! that touch those keys wait, in log order. They are executed when the log entry with the transaction's
+//! decision is applied, identically on every replica. They wait instead of failing because etcd's API has no
+//! error for a locked key. Reads do not pass through the log, so the host must delay them itself
+//! ([`LockWait`](crate::LockWait)). In a keyspace without prepared transactions, the locking costs only one
 //! comparison per command.
 //!
 //! # Invariants
 //!
-//! 1. The same entries give the same state, to the byte, also on a replica that started from a snapshot.
+//! 1. The same entries give the same state, to the byte, even on a replica that started from a snapshot.
 //! 2. No command changes a key that a prepared transaction has locked, or overtakes a waiting command that
 //!    touches the same keys.
 //! 3. Each command is carried out once.

@@ -6,9 +6,10 @@
 //!                 ◀──────── Outcome ─────────┘   its log: records    └─ their logs: records
 //! ```
 //!
-//! The leader of each group drives that group's part of a transaction, once it has applied an entry of its
-//! own term. Messages between leaders may be lost: the protocol resends them, and the member that received
-//! the client's request repeats that request, under the same id, to the current leader.
+//! The leader of each group runs that group's part of a transaction. A new leader begins to do so once it has
+//! applied an entry of its own term. Messages may be lost. The commit protocol resends those between leaders.
+//! The member that received the client's request sends that request again, under the same id, to the current
+//! leader of the coordinating keyspace.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

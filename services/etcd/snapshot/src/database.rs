@@ -149,8 +149,9 @@ impl Database {
         }
     }
 
-    /// Visits all keys of the named bucket, in ascending order. A missing bucket counts as empty. If an entry
-    /// is malformed, `what` is used as the error's description.
+    /// Visits all keys of the named bucket, in ascending order. A missing bucket counts as empty. `visit`
+    /// returns `None` for a malformed entry. The file then counts as damaged, and `what` is the description
+    /// in the error.
     ///
     /// # Errors
     /// Fails if the file cannot be read, or is damaged.

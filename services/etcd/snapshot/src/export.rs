@@ -9,7 +9,7 @@
 //! | `alarm` | `etcdserverpb.AlarmMember` → nothing |
 //! | others | empty: a restored cluster has new members |
 //!
-//! The buckets are those of etcd 3.5; later releases of etcd add what else they need when they start.
+//! The buckets are those of etcd 3.5; later releases of etcd add any missing buckets when they start.
 
 use std::io::{self, Write};
 

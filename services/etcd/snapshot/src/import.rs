@@ -1,7 +1,8 @@
 //! Reads a keyspace's state from the bbolt buckets (named trees) of an etcd database.
 //!
-//! Keys with their whole history, leases, users and roles, alarms and the revisions of compactions are
-//! imported, as etcd does. The old cluster's members and its position in the log are not.
+//! As in etcd's own restore, the following are imported: keys with their whole history, leases, users and
+//! roles, alarms, and the revisions of compactions. The old cluster's members and its position in the log are
+//! not imported.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -32,8 +33,8 @@ pub struct Revisions {
     pub mark_compacted: bool,
 }
 
-/// Fills an empty store from a snapshot. Returns the store's metadata, which lists no members yet. The caller
-/// must set the metadata with [`Storage::set_meta`], and then write a checkpoint.
+/// Fills an empty `Store` from a snapshot file. Returns the state's metadata, which lists no members yet. The
+/// caller must set the metadata with [`Storage::set_meta`], and then write a checkpoint.
 ///
 /// # Errors
 /// Fails if the snapshot is damaged, or if the store cannot be written.

@@ -1,9 +1,10 @@
-//! etcd's snapshot files: what `etcdctl snapshot save` stores, and `etcdutl snapshot status` and `restore`
-//! read.
+//! Reads and writes etcd's snapshot files. `etcdctl snapshot save` stores such files, and `etcdutl snapshot
+//! status` and `restore` read them.
 //!
-//! A file is a database of bbolt, the library that keeps etcd's data, followed by its SHA-256. [`write()`]
-//! creates such a file from a state on disk, and [`read()`] creates a state from a file, so a cluster can
-//! move from etcd and back.
+//! A file consists of a bbolt database and the SHA-256 of that database. bbolt is etcd's storage library; it
+//! calls its tables *buckets*, which have nothing to do with S3's. [`write()`] creates such a file from a
+//! keyspace's state on disk, and [`read()`] creates a state from a file, so a cluster can migrate from etcd
+//! to Quorate and back.
 //!
 //! | module | content |
 //! |---|---|
@@ -14,16 +15,16 @@
 //! | [`load`] | converts etcd's buckets to commands, for a running store |
 //! | [`access`] | the buckets of users and roles |
 //!
-//! Writing needs memory for a few pages only, and no file: pages are streamed in the order of their numbers.
-//! The meta pages come first but refer to the root page, which comes last, so the state is read twice: first
-//! only to count the pages. The existing crates for bbolt's format update a file in place through a memory
-//! map, which suits neither a stream nor a crate without `unsafe`.
+//! Writing needs no temporary file, and memory for only a few pages: pages are streamed in the order of their
+//! numbers. The meta pages come first but refer to the root page, which comes last, so the state is read
+//! twice: first only to count the pages. The existing crates for bbolt's format update a file in place
+//! through a memory map, which suits neither a stream nor a crate without `unsafe`.
 //!
 //! Source: bbolt's `page.go`, `node.go` and `db.go`; etcd's `server/mvcc/buckets`, `server/mvcc/kvstore.go`
 //! and `etcdutl/snapshot/v3_snapshot.go`.
 //!
-//! Invariants: nothing that a file contains can cause a panic or an endless loop. A file that was written
-//! here and read again gives the same records, leases, users, roles, alarms and revisions.
+//! Invariants: no file content can cause a panic or an endless loop. A file that was written here and read
+//! again gives the same records, leases, users, roles, alarms and revisions.
 #![forbid(unsafe_code)]
 
 pub mod access;

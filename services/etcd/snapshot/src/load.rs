@@ -38,7 +38,7 @@ fn bytes(record: &Record) -> usize {
 }
 
 /// Passes the content of a snapshot to `send`, in commands of about a quarter of a megabyte. Alarms are left
-/// out: they name members of another cluster. Errors refer to the file as `name`.
+/// out: they name members of another cluster. `name` is the file's name in error messages.
 ///
 /// # Errors
 /// Fails if the snapshot is damaged, or if `send` fails.

@@ -8,9 +8,10 @@
 //! branch    header · elements: offset (4), key length (4), child page (8) · first keys of the children
 //! ```
 //!
-//! An element's offset is the distance from the element to its key. The root page belongs to a tree of
-//! *buckets*. A bucket's value is the root page (8) and the sequence (8) of another tree. If that root page
-//! is 0, the tree's only page follows inline.
+//! An element's offset is the distance from the element to its key. The meta page names a root page, which is
+//! the root of the tree that lists all *buckets* (bbolt's tables). Each bucket is a tree of its own. Its
+//! value in the list consists of its root page (8) and its sequence number (8). If that root page is 0, the
+//! bucket has only one page, which follows inline.
 
 /// The page size of the files that this crate writes. It can also read files with other page sizes.
 pub const PAGE_BYTES: usize = 4096;

@@ -1,7 +1,7 @@
 //! Writes B+trees of ascending keys as a stream of pages.
 //!
-//! A page is written once it is full, and its first key then goes to the page above. So memory is needed for
-//! one page at each level, and the root comes last.
+//! A page is written once it is full, and its first key is then added to its parent page. So only one page
+//! for each level of the tree is in memory, and the root is written last.
 
 use std::io::{self, Write};
 

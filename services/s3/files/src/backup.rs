@@ -1,5 +1,5 @@
-//! The items that a backup saves of a bucket, and the steps that restore the bucket. These types are encoded
-//! in backup files.
+//! The items that make up the backup of a bucket, and the steps that restore the bucket. These types are
+//! encoded in backup files.
 
 use alloc::string::String;
 use alloc::vec::Vec;

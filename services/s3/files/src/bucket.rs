@@ -1,12 +1,12 @@
-//! A bucket as a [`Kind`] of group: its commands change records in the multi-version store, and queries read
-//! them.
+//! A bucket as a [`Kind`] of group: its commands change records in the multi-version store, and its queries
+//! read those records.
 //!
 //! A command creates one revision of the store, or none if it fails. So a condition and its write are atomic,
 //! and a listing that is read at a revision shows each command whole or not at all.
 //!
-//! A record is removed or replaced only by a command whose conditions hold when it is applied. History is
-//! compacted only when it is two sweeps old (a sweep is the periodic command that begins the next epoch), and
-//! no backup is still reading it.
+//! A record is removed or replaced only by a command whose conditions hold when it is applied. Old revisions
+//! are compacted only after two further sweeps, and only if no backup is still reading them. Here a *sweep*
+//! is the periodic command that begins the bucket's next epoch.
 
 mod change;
 mod expiry;

@@ -2,15 +2,15 @@
 //!
 //! | term | meaning |
 //! |---|---|
-//! | bucket | a consensus group whose state has the records of objects. Conditions are decided when a command is applied |
-//! | record | the metadata of one object version, with its bytes if it is small, else with its blobs' ids |
-//! | blob | the bytes of one upload or one part, in the [volumes](quorate_volumes). Its bucket owns it, and lists it while any record names it |
+//! | bucket | a consensus group whose state has the records of objects. The conditions of writes are decided when a command is applied |
+//! | record | the metadata of one object version, with the object's bytes if the object is small, and otherwise with the ids of its blobs |
+//! | blob | the bytes of one upload or one part, in the [volumes](quorate_volumes). Its bucket owns it, and lists it as in use while any record refers to it |
 //! | sweep | a command that raises a bucket's epoch, and compacts its history |
 //!
-//! [`bucket`] is the replicated state machine. [`ObjectStore`] is everything that a member does around it.
+//! [`bucket`] is the replicated state machine. [`ObjectStore`] does all of a member's other work for buckets.
 //! This work is written as futures, which reach replicas and the network only through a [`BucketHost`] and
 //! the host of the volumes. The server polls the futures on threads; the simulator polls them in an order
-//! that its seed decides. A [`Host`] is both hosts in one.
+//! that its seed decides. A [`Host`] combines both of these hosts.
 //!
 //! The invariants of blobs and blocks are those of [`quorate_volumes`].
 #![no_std]

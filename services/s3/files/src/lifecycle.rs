@@ -1,7 +1,8 @@
-//! When versions and uploads expire: S3's lifecycle rules, without transitions. A day is 24 hours.
+//! Decides when versions and uploads expire. These are S3's lifecycle rules, without transitions between
+//! storage classes. A day is 24 hours.
 //!
-//! Replicas evaluate these rules when they apply a command and must all agree, so the logic may change only
-//! with a new cluster level.
+//! Replicas evaluate these rules when they apply a command, and all replicas must reach the same result. So
+//! the logic may change only with a new cluster level.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -7,10 +7,10 @@
 //! | `catalog` | lists buckets |
 //! | `content` | uploads and downloads the bytes of objects |
 //! | `backup` | saves and restores buckets |
-//! | `losses` | names the objects whose bytes no running member has |
-//! | `owner` | tells the volumes which blobs a bucket has |
+//! | `losses` | lists the objects whose bytes are not available from any running member |
+//! | `owner` | tells the volumes which of a bucket's blobs are in use |
 //! | `expiry` | applies lifecycle rules |
-//! | `indexing` | makes buckets build their index of null versions |
+//! | `indexing` | makes buckets index their versions that have the id `null` |
 //! | `background` | runs `expiry` and `indexing`, and sweeps the buckets that this member leads |
 //! | `admin` | operator commands that concern all members, such as a sweep or a repair |
 

@@ -1,11 +1,12 @@
-//! Authorization. Operations reach the store only through the [`Gate`], so none can leave out its check.
+//! Authorization. S3 operations reach the object store only through the [`Gate`], so no operation can skip
+//! the permission check.
 //!
 //! The first rule that applies decides:
 //! 1. The root key may do everything.
-//! 2. Only keys with the grant `admin` may read, write and delete the policy, whatever it says. So a policy
-//!    that locks everybody out can still be replaced.
-//! 3. An action that the bucket's policy denies is denied.
-//! 4. An action that the key's grant for the bucket or the policy allows is allowed.
+//! 2. Only keys with the grant `admin` may read, write and delete a bucket's policy, regardless of what the
+//!    policy says. So a policy that locks everybody out can still be replaced.
+//! 3. If the bucket's policy denies the action, it is denied.
+//! 4. The action is allowed if the policy allows it, or if the key's grant for the bucket does.
 //!
 //! The same effect can often be requested under several action names, and a grant allows all of them. So a
 //! denial must cover the other names, too:

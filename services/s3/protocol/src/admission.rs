@@ -1,15 +1,15 @@
 //! Admission control: bounds the memory that a request may hold.
 //!
-//! A request is admitted once `s3s` has verified its signature, and before its body is read. It takes leases
-//! (reservations in a memory budget) for the most memory that it will hold, and keeps them until its answer
-//! is written to the connection. Small requests need no lease: the limit on the number of connections already
-//! bounds their memory.
+//! A request is admitted once the library `s3s` has verified its signature, and before its body is read. The
+//! request then reserves the most memory that it will hold, and keeps these reservations (*leases*) until its
+//! answer is written to the connection. There are two budgets of memory: one for bodies, and one for blocks.
+//! Small requests need no lease: the limit on the number of connections already bounds their memory.
 //!
 //! | request | budget | size of the lease |
 //! |---|---|---|
 //! | with XML or JSON | bodies | several times the body's length: for parsing, the command and the answer |
 //! | a form (a browser's POST upload) | bodies, blocks | the body's length, plus the lease of an upload |
-//! | a listing | bodies | an estimate, and then the length of its answer |
+//! | a listing | bodies | an estimate at first, and the answer's length once that is known |
 //! | an upload, a copy | blocks | the blocks in flight |
 //! | a download | blocks | the blocks that it reads ahead, or one small piece if memory is short |
 

@@ -1,11 +1,11 @@
-//! Caches what every request needs, such as its access key, so that a small request costs one read or one
-//! write of the store.
+//! Caches data that every request needs, such as its access key. So a small request costs only its own read
+//! or write, and no further lookups.
 //!
 //! Invariants:
-//! 1. A value is served only if its read began less than [`LIFETIME`] ago. So every member sees a change
-//!    after that time at the latest.
-//! 2. A read that began before a call of [`Cache::forget`] is not cached. So a change is seen at once by the
-//!    member that made it.
+//! 1. A value is served only if the read that fetched it began less than [`LIFETIME`] ago. So every member
+//!    sees a change after that time at the latest.
+//! 2. The result of a read is not cached if [`Cache::forget`] was called after the read began. So a member
+//!    sees its own changes at once.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! ETags, `Content-MD5`, and S3's five checksums.
 //!
-//! A checksum is stored as S3 writes it: in base64, and with `-N` after it if it is composed of the checksums
-//! of N parts.
+//! A checksum is stored in S3's own notation, which is base64. If it is composed of the checksums of N parts,
+//! it has the suffix `-N`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

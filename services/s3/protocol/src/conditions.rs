@@ -1,5 +1,5 @@
-//! Conditional requests and ranges, following RFC 9110, sections 13 and 14. An ETag may come without its
-//! quotes.
+//! Conditional requests and ranges, following RFC 9110, sections 13 and 14. An ETag is also accepted without
+//! its quotes.
 
 use std::ops::Range;
 

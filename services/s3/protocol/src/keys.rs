@@ -1,8 +1,8 @@
 //! Access keys and their rights.
 //!
-//! Each key is a small JSON object in the bucket `.keys`, under its id. No S3 request reaches that bucket,
-//! since an S3 bucket name cannot begin with a dot. Secrets are stored in plain text: a signature cannot be
-//! verified without them.
+//! Each access key is stored as a small JSON object in the bucket `.keys`, and the object is named after the
+//! key's id. No S3 request reaches that bucket, since an S3 bucket name cannot begin with a dot. Secrets are
+//! stored in plain text: a signature cannot be verified without them.
 
 use std::sync::Arc;
 use std::time::SystemTime;

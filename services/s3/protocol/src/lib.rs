@@ -7,13 +7,14 @@
 //! |---|---|
 //! | `service` | receives every request; answers CORS preflights and adds CORS headers, using `cors` |
 //! | `request` | before the signature is verified: refuses unsupported requests, and bounds the body |
-//! | `admission` | once the signature is verified: bounds what the request holds in memory |
+//! | `admission` | once the signature is verified: limits the memory that the request may use |
 //! | `access` | decides with `keys` and `policy` what the caller may do |
 //! | `xml` | parses an XML body, and refuses it rather than ignore any part of it |
 //! | `operations` | turns each request into a single command or query of a bucket, where possible |
 //!
 //! Invariants:
-//! 1. An operation gets a bucket only from `access`, by naming an action that the caller may perform.
+//! 1. An operation gets a bucket only from `access`, and must name the S3 action that it needs. `access`
+//!    checks that the caller may perform that action.
 //! 2. Nothing is committed before the whole body has arrived and all its checksums have been compared.
 //! 3. Every option that a client requests is honoured or refused, never ignored.
 #![forbid(unsafe_code)]

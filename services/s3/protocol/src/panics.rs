@@ -1,9 +1,9 @@
-//! Catches a panic in the S3 library `s3s` while it reads a request, so that only that request fails.
+//! Catches a panic that occurs while the S3 library `s3s` reads a request, so that only that request fails.
 //!
-//! Any other panic ends a member. A panic in `s3s` must not do so, because anybody can send a request.
-//! Continuing is safe, because the library has no state that could be left half changed. Quorate's operations
-//! run inside the library's future and do change state, so they are wrapped in [`unguarded`], which keeps
-//! their panics fatal.
+//! Any other panic ends the member's process. A panic in `s3s` must not do so, because anybody can send a
+//! request that might trigger it. Continuing is safe, because the library has no state that could be left
+//! half changed. Quorate's operations run inside the library's future and do change state, so they are
+//! wrapped in [`unguarded`], which keeps their panics fatal.
 
 use std::cell::Cell;
 use std::future::poll_fn;

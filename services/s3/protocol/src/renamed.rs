@@ -5,11 +5,12 @@ use bytes::Bytes;
 use crate::access::POLICY;
 use crate::policy::Policy;
 
-/// Adapts the configuration document `name` when the bucket `old` is renamed to `new`. Only the bucket policy
-/// changes: it contains the bucket's name, so an unchanged policy would no longer allow or deny anything.
+/// Adapts one of a bucket's configuration documents when the bucket is renamed from `old` to `new`. `name`
+/// says which document `text` is. Only the bucket policy changes: it contains the bucket's name, so an
+/// unchanged policy would no longer allow or deny anything.
 ///
 /// # Errors
-/// Fails if the policy does not apply to `new`, for example because it refers to `old` by a pattern.
+/// Fails if the adapted policy would not apply to `new`, for example because it refers to `old` by a pattern.
 pub fn document_for(name: &str, text: Bytes, old: &str, new: &str) -> Result<Bytes, String> {
     if name != POLICY {
         return Ok(text);

@@ -1,10 +1,10 @@
-//! Inspects and limits a request before `s3s` sees it, and so before its signature is verified.
+//! Inspects and limits a request before the S3 library `s3s` sees it and verifies its signature.
 //!
 //! | module | does |
 //! |---|---|
-//! | `target` | finds bucket and key, and the operations that are served without the routing of `s3s` |
+//! | `target` | finds the bucket and the key, and recognizes the operations that bypass the router of `s3s` |
 //! | `validate` | refuses parameters and headers that `s3s` would ignore or misinterpret |
-//! | `body` | bounds a body in time and size, and keeps the reason why it failed |
+//! | `body` | limits a body's size and transfer time, and records why reading it failed |
 //! | `chunks` | bounds the chunks of an `aws-chunked` body |
 //! | `form` | reads the fields of a POST form that `s3s` does not pass on |
 

@@ -95,7 +95,8 @@ impl Service {
         self.0.requests.load(Ordering::Relaxed)
     }
 
-    /// Creates an access key. `given` is the id and secret of a key to import; otherwise both are random.
+    /// Creates an access key. `given` is the id and secret of a key to import; if it is `None`, a random id
+    /// and secret are generated.
     ///
     /// # Errors
     /// Returns [`KeyError::Exists`] if the id is taken, and [`KeyError::Invalid`] if an argument is not
@@ -117,7 +118,7 @@ impl Service {
         self.0.gate.keys.list().await
     }
 
-    /// Deletes an access key. Other members accept it for at most one more second.
+    /// Deletes an access key. Other members may go on accepting the key for up to one second.
     ///
     /// # Errors
     /// Returns [`KeyError::NotFound`] if there is no such key. Also fails if the keys cannot be read or

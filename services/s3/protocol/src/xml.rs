@@ -1,24 +1,25 @@
 //! Parses the XML of requests. No content is silently ignored: a document is read completely, or refused.
 //!
-//! The reader of `s3s` silently drops parts of a document. That is dangerous: a lifecycle rule that has lost
-//! its prefix empties a bucket. So `s3s` never sees the XML as the client has sent it. The document is
-//! checked against its [`schema`] and rewritten, with nothing but known elements, text, `&amp;` and `&lt;`.
+//! The XML parser of the S3 library `s3s` silently drops parts of a document. That is dangerous: a lifecycle
+//! rule that has lost its prefix empties a bucket. So `s3s` never sees the XML as the client has sent it. The
+//! document is checked against its [`schema`] and rewritten, with nothing but known elements, text, `&amp;`
+//! and `&lt;`.
 //!
 //! | in a request | `s3s` would | here |
 //! |---|---|---|
-//! | CDATA | skip it | it is text |
+//! | CDATA | skip it | read as text |
 //! | text beside elements, or outside the root | skip it | refused, unless it is white space |
 //! | an unknown element in a root or a list | skip it | refused, as is a name with a namespace prefix |
 //! | a number with something after it | read its first digits | refused |
 //! | attributes | skip them | refused, except namespace and schema declarations, and a grantee's type |
 //! | a document type, a processing instruction | skip it | refused: a document type can define content, and a processing instruction suggests an unexpanded template |
 //! | an encoding other than UTF-8 | read it as UTF-8 | refused, unless the whole document is ASCII |
-//! | a reference to a control character or an emoji | refuse it | it is that character |
+//! | a character reference (`&#…;`) to a control character or an emoji | refuse it | read as that character |
 //! | a comment | skip it | skipped, too |
 //!
 //! Text is not trimmed. Unlike in XML 1.0, control characters are allowed, and a carriage return is
-//! not turned into a line feed. Keys may contain these characters, and changing one could make a
-//! delete hit another key.
+//! not turned into a line feed. Object keys may contain these characters. If one of them were changed, a
+//! request could delete the wrong object.
 
 pub mod schema;
 #[cfg(test)]

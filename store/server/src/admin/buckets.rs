@@ -1,6 +1,6 @@
 //! Sets the number of replicas of a single bucket, and deletes buckets that have no replica left. The number
-//! applies only to the bucket's group, which has its records. The blocks are in the volumes, which all
-//! buckets share.
+//! applies only to the bucket's group, which holds the records of the objects. The blocks are in the volumes,
+//! which all buckets share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,8 +47,8 @@ async fn change(caller: &Caller<'_>, name: &str, replicas: u32, is_forced: bool)
 /// Deletes a bucket that has no replica left, and so can never confirm that it is empty. Returns false, and
 /// changes nothing, if the bucket still has a replica.
 ///
-/// A member that was joining the bucket may have a replica on its disk that it does not run. So while the
-/// directory lists such a member, the deletion must be forced.
+/// A member that was joining the bucket's group may still have a replica on its disk, without running that
+/// replica. So while the directory lists such a member, the deletion must be forced.
 pub(super) async fn delete_if_lost(caller: &Caller<'_>, name: &str, is_forced: bool) -> Result<bool, Status> {
     caller.check_cluster()?;
     caller.confirm_read().await?;

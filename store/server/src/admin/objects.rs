@@ -1,8 +1,8 @@
 //! Lists, reads, writes and deletes objects for the console, with the rights of the cluster's `root`.
 //!
 //! Objects are sent only inside API messages: no URL on the client port serves an object directly. So a
-//! browser can never run an object as a page of the console's origin. A call holds a few blocks at most, and
-//! reserves their memory from the same budget as S3's requests.
+//! browser can never load an object as a web page, whose scripts would run with the console's origin. A call
+//! holds a few blocks at most, and reserves their memory from the same budget as S3's requests.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! Reports the members' storage status, once or as the progress of a long operation.
+//! Reports the members' storage status, either once or as a stream that shows the progress of a long
+//! operation.
 //!
 //! The first message of a progress stream shows the status before the work, and the message with `done` shows
-//! the status after the work. The stream buffers only one message if the client does not read. It ends when
-//! the client has gone or the member stops.
+//! the status after the work. If the client does not read, at most one message is buffered. The stream ends
+//! when the client has gone or the member stops.
 
 use std::sync::Arc;
 use std::time::Duration;

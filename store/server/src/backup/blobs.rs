@@ -1,5 +1,5 @@
-//! Streams a bucket's blobs to a backup, and back from it in a restore. Each transfer is a task in the object
-//! store's runtime, and holds a few blocks at a time.
+//! Streams a bucket's blobs out during a backup, and back in during a restore. Each transfer is a task in the
+//! object store's async runtime, and holds a few blocks in memory at a time.
 
 use std::sync::Arc;
 use std::time::Duration;

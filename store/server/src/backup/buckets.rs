@@ -1,6 +1,6 @@
-//! Handlers for the backup of a bucket's records. They take and release *holds*, which keep sweeps from
-//! removing the blobs of a revision. They also read pages of records, run the steps of a restore, and list
-//! the objects whose blocks are lost.
+//! Handlers for the backup of a bucket's records. Some take and release *holds*. A hold keeps sweeps from
+//! removing the blobs that the bucket used at a given revision. Other handlers read pages of records, run the
+//! steps of a restore, and list the objects whose blocks are lost.
 
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 //! tokens.
 //!
 //! The member has no leader. So it answers the requests that need no leader, and lets the others wait until
-//! the client has gone. No input can change the state and affect the next input.
+//! the client has gone. Thus no input can change the state, so no input affects the next one.
 
 use std::io;
 use std::sync::{Arc, LazyLock};

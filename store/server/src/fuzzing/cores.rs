@@ -1,7 +1,8 @@
-//! Fuzzes the message decoders and the cores of the consensus protocols, with messages that a process posing
-//! as a member could send.
+//! Fuzzes the message decoders and the cores of the consensus protocols, with any messages that an impostor
+//! among the members could send.
 //!
-//! The first byte selects the protocol. Then come events, each a tag byte and its arguments.
+//! The input's first byte selects the protocol. The rest is a sequence of events, each consisting of a tag
+//! byte and its arguments.
 
 use bytes::Bytes;
 use quorate_paxos::Paxos;

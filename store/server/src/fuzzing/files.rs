@@ -1,5 +1,5 @@
-//! Fuzzes the object store's requests between members. The input is a list of requests, which are applied to
-//! one bucket in order.
+//! Fuzzes the requests that members send each other for the object store. The input is a list of requests,
+//! which are applied in order to a single bucket.
 
 use bytes::Bytes;
 use quorate_files::{

@@ -1,8 +1,8 @@
-//! Fuzzes the decoder of snapshots from peers. This fuzz target adds each block's checksum and sequence
-//! number to the input.
+//! Fuzzes the decoder of snapshots from peers.
 //!
-//! An input is a sequence of blocks. Each block consists of its kind, its length in two bytes, and its
-//! payload.
+//! A snapshot is encoded as a sequence of checksummed blocks (unrelated to the blocks of blobs). For each
+//! block, the fuzzer's input gives the kind, the length in two bytes, and the payload. This fuzz target adds
+//! the block's sequence number and a valid checksum.
 
 use bytes::Bytes;
 use quorate_kv::{KeyValue, MemoryStorage, Meta, Record, Revision, Storage};

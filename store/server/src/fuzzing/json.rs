@@ -1,7 +1,7 @@
 //! Fuzzes the JSON gateway: the parsing of request bodies, and the conversion of protobuf messages to JSON.
 //!
-//! The first byte selects a message type. The rest is protobuf if that byte's high bit is set, and
-//! JSON otherwise.
+//! The first byte of an input selects a message type. The rest is protobuf if that byte's high bit is set,
+//! and JSON otherwise.
 
 use quorate_api::json::{from_protobuf, to_protobuf};
 use quorate_api::schema::{Schema, TypeId};

@@ -1,8 +1,8 @@
 //! Fuzzes the requests of the frequent calls: each is decoded, converted to a command, and encoded for the
 //! log.
 //!
-//! The first byte selects the message, the rest is protobuf. If the first byte is [`COMMAND`], the rest is
-//! instead a command in the log's own encoding, as peers send it.
+//! The first byte of the input selects the type of message, and the rest is protobuf. If the first byte is
+//! [`COMMAND`], the rest is instead a command in the log's own encoding, as peers send it.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,8 +1,8 @@
-//! Fuzzes the reader of the snapshot files that `snapshot restore` takes.
+//! Fuzzes the code that reads snapshot files for `snapshot restore`.
 //!
-//! Such a file consists of pages that are mostly empty. So a fuzzer input holds, for each page, a length in
-//! two bytes and then the page without its trailing zeros. This fuzz target fills in the checksums of the two
-//! meta (header) pages, and the file's hash is not checked.
+//! Such a file consists of database pages that are mostly empty. So a fuzzer input holds, for each page, a
+//! length in two bytes and then the page without its trailing zeros. This fuzz target fills in the checksums
+//! of the two meta (header) pages, and the file's hash is not checked.
 
 use std::fs;
 use std::io;

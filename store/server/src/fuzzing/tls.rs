@@ -1,10 +1,10 @@
-//! Fuzzes the parsers of certificates, keys and revocation lists. They get the input as a PEM file. An input
-//! in DER, the form in which clients present certificates, is also parsed directly.
+//! Fuzzes the parsers of certificates, keys and revocation lists. The parsers get the input as a PEM file. An
+//! input in DER, the form in which clients present certificates, is also parsed directly.
 //!
 //! | first byte | what follows |
 //! |---|---|
-//! | 0, 1, 2 | the DER of a certificate, a key, a revocation list, which goes into a PEM file |
-//! | 3, 4, 5 | the content of such a PEM file, which is used unchanged |
+//! | 0, 1, 2 | the DER of a certificate (0), a key (1) or a revocation list (2); it is wrapped in a PEM file |
+//! | 3, 4, 5 | the PEM file of a certificate (3), a key (4) or a revocation list (5); it is used unchanged |
 
 use std::path::Path;
 use std::sync::LazyLock;

@@ -2,8 +2,8 @@
 //!
 //! | byte | what follows |
 //! |---|---|
-//! | 0 | a token as it is sent |
-//! | 1 | header and claims in JSON, with a zero byte between them; they are signed here |
+//! | 0 | a token, exactly as a client would send it |
+//! | 1 | a JWT's header and claims in JSON, with a zero byte between them; this module signs them |
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Assembles a member: first the parts that all groups share, then each group, and the listeners last, so
-//! that nothing is received before it can be answered.
+//! Assembles a member. The parts that all groups share are built first, then each group, and the listeners
+//! last. So nothing is received before it can be answered.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;

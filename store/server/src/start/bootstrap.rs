@@ -1,24 +1,24 @@
-//! How a member finds its identity.
+//! How a member finds its identity: its own id and the cluster's.
 //!
 //! A member that has run before reads its identity from its log, and the flags for an initial cluster are
 //! ignored, as in etcd. Otherwise there are three ways:
 //!
-//! - *A new cluster* (`--initial-cluster-state=new`): the ids follow from the flags. An initial member that
-//!   has lost its directory must not start afresh, because it has forgotten its votes. So it asks the others
-//!   whether they have seen it before, as etcd does. If the cluster is really new, the others may not be
-//!   running yet, so no answer is required.
-//! - *Joining* (`existing`): this member has been added. The members in `--initial-cluster` are asked for the
-//!   member list, and this member finds itself in it by its peer URLs. It starts empty; a leader sends it the
-//!   state.
+//! - *A new cluster* (`--initial-cluster-state=new`): the ids are computed from the flags. An initial member
+//!   that has lost its data directory must not start afresh, because it has forgotten its votes. So it asks
+//!   the others whether they have seen it before, as etcd does. If the cluster is really new, the others may
+//!   not be running yet, so no answer is required.
+//! - *Joining* (`existing`): an operator has already added this member to the cluster. The members in
+//!   `--initial-cluster` are asked for the member list, and this member finds itself in it by its peer URLs.
+//!   It starts empty; a leader sends it the state.
 //! - *Replacing* (`--replace-lost-disk`): the peers are asked to replace this member by a new one.
 //!
 //! Every request to another member has a timeout. If a request fails, nothing has changed on disk.
 //!
-//! An initial member that has lost its directory and reaches no other member does start afresh, as in etcd
-//! (`docs/operate/README.md`). Preventing that would need consensus on which members have already run.
-//! Initial members start at different times, so each would need a decision of its own. The acceptors of these
-//! decisions would need durable state before the log exists. They would also have to stay available for as
-//! long as a member may come back.
+//! An initial member that has lost its data directory and reaches no other member does start afresh, as in
+//! etcd (`docs/operate/README.md`). Preventing that would need consensus on which members have already run.
+//! Initial members start at different times, so each would need a separate consensus decision. The acceptors
+//! of these decisions would need durable state before the log exists. They would also have to stay available
+//! for as long as a member may come back.
 //!
 //! Source: etcd 3.5, `server/etcdserver/bootstrap.go` and `ValidateClusterAndAssignIDs` in
 //! `membership/cluster.go`.

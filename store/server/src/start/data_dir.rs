@@ -8,25 +8,27 @@
 //! | `removed` | exists once the member knows that it has been removed from the cluster |
 //! | `files-label` | a copy of the label that identifies the member's folder of blocks |
 //!
-//! A lock keeps two processes from using the directory at once. The identity in the log keeps another member
-//! from using it.
+//! A lock keeps two processes from using the directory at once. The log records which member it belongs to,
+//! which keeps another member from using the directory.
 //!
 //! # What is repaired here
 //!
-//! - *A state is damaged, lost, or ends before the log begins.* It can be rebuilt from the other members. It
-//!   is set aside, and the group starts with an empty state. The group's log entries are dropped too, since
-//!   they cannot be applied without the state. The promises (votes) in the log are kept, and the member does
-//!   not campaign until it has regained the entries that its log is known to have held.
-//! - *The log is damaged*, but its promises are readable: the log skips the damage and reports what it lost.
-//! - *The log is damaged beyond that.* With `--replace-lost-disk` the directory is moved aside and the member
-//!   comes back as a new member; without that flag, the start fails.
+//! - *A group's state is damaged or lost, or is so old that the log no longer has the entries that follow
+//!   it.* The state can be rebuilt from the other members. It is set aside, and the group starts with an
+//!   empty state. The group's log entries are dropped too, since they cannot be applied without the state.
+//!   The promises (votes) in the log are kept, and the member does not campaign until it has regained the
+//!   entries that its log is known to have held.
+//! - *The log is damaged*, but its promises are readable: recovery skips the damage and reports which entries
+//!   are lost.
+//! - *The log is so damaged that its promises are not readable.* With `--replace-lost-disk` the directory is
+//!   moved aside and the member comes back as a new member; without that flag, the start fails.
 //!
 //! # What is deleted here
 //!
 //! Only a group's state is ever deleted. That happens if the log says that the group is deleted, or if the
-//! replicated directory says that the replica here has moved away or is to be created anew. A state that
-//! cannot be read because of an I/O error makes the start fail. A state is set aside only if it was read and
-//! found damaged.
+//! cluster's directory of groups says that this member's replica has moved away or is to be created anew. A
+//! state that cannot be read because of an I/O error makes the start fail. A state is set aside only if it
+//! was read and found damaged.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -141,8 +143,9 @@ pub fn restore(
     Ok(())
 }
 
-/// Creates the state of a group that is new to this member. `founding` is the group's initial membership, and
-/// is given only if this member is part of it. Other members start empty, and a leader sends them the data.
+/// Creates the state of a group that is new to this member. `founding` is the group's initial membership if
+/// this member is part of that membership, and `None` otherwise. With `None`, the state starts empty, and the
+/// group's leader sends the data later.
 ///
 /// # Errors
 /// Fails on a disk error.

@@ -20,8 +20,8 @@ use quorate_node::entropy;
 use quorate_node::groups::FIRST_GROUP;
 use quorate_node::volumes::{Folder, Known};
 
-/// Refuses to initialize an empty data directory if the folder of the blocks has old blocks: the data
-/// directory's disk may just not be mounted.
+/// Refuses to initialize an empty data directory if the folder of blocks already contains blocks. The data
+/// directory may look empty only because its disk is not mounted.
 ///
 /// # Errors
 /// Fails if a new cluster would be founded while the folder has old blocks.

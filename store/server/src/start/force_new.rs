@@ -1,19 +1,19 @@
 //! `--force-new-cluster`: a member keeps its data and continues without the cluster's majority.
 //!
 //! This is for a cluster that has lost its majority permanently. No quorum is left to say what was chosen, so
-//! the member decides alone, as if it were the only voter. It applies the log entries that its state has not
-//! applied yet, up to the first hole in the log. Then it removes the lost members from its members table, and
-//! resets the log to an index above any that the log has ever held. A write that was in progress may be kept,
+//! the member decides alone, as if it were the only voter. It applies the log entries that it has not applied
+//! yet, up to the first hole in the log. Then it removes the lost members from its members table, and resets
+//! the log to an index above any that the log has ever held. A write that was in progress may be kept,
 //! although it was never acknowledged.
 //!
 //! | other [survivors](super::survivors) | what is rewritten |
 //! |---|---|
 //! | none | every group that has a replica here. The other groups stay in the directory, without a replica |
-//! | some | only the first group. The survivors get it as a snapshot, and `quorate recover` does the rest |
+//! | some | only the first group. The survivors get its state as a snapshot, and `quorate recover` then rebuilds the other groups |
 //!
-//! The state is durable before the log is changed. After a crash between these two steps, the state already
-//! contains the old log's entries, and the next start completes the work. The cluster and the member keep
-//! their ids, as in etcd; a former member that comes back is told that it was removed.
+//! The new state is made durable before the log is reset. After a crash between these two steps, the state
+//! already contains the old log's entries, and the next start completes the work. The cluster and the member
+//! keep their ids, as in etcd; a former member that comes back is told that it was removed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

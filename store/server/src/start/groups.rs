@@ -104,8 +104,8 @@ impl Threads {
     /// Starts a thread that runs `work`, and adds it to the list.
     ///
     /// # Panics
-    /// Panics if the system is out of threads. For a replica's threads, the member's thread budget has
-    /// checked beforehand that there is room.
+    /// Panics if the operating system cannot create another thread. For a replica's threads this should not
+    /// happen, because the member checks its thread budget before it starts a replica.
     pub fn spawn(&mut self, name: &str, work: impl FnOnce() + Send + 'static) {
         let work: Job = Box::new(work);
         let name = format!("{name} {}", self.member);

@@ -1,9 +1,9 @@
 //! Handles the files that earlier runs have left in the data directory and in `--wal-dir`.
 //!
-//! Only two things are ever deleted. One is the first group's state, if reading it shows that it holds
-//! nothing but the initial members. The other is a symbolic link to a log that is known not to exist. An I/O
-//! error never counts as "not found". Any other leftover makes the start fail, or is moved aside if
-//! `--replace-lost-disk` is set.
+//! Only two kinds of leftovers are ever deleted. One is the first group's state, if reading it shows that it
+//! holds nothing but the initial members. The other is the symbolic link to the log, if its target is known
+//! not to exist. An I/O error never counts as "not found". Any other leftover makes the start fail, or is
+//! moved aside if `--replace-lost-disk` is set.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -36,8 +36,8 @@ pub fn groups(config: &Config) -> Result<Vec<GroupId>, StartError> {
     Ok(groups)
 }
 
-/// Prepares a data directory that has no log for the member's first start. If an interrupted first start has
-/// left a state there, that state is removed.
+/// Prepares the data directory for the member's first start. The directory has no log yet. If an earlier
+/// first start was interrupted and has left the first group's state there, that state is removed.
 ///
 /// # Errors
 /// Fails if the directory holds any other state, or if `--wal-dir` holds a log.

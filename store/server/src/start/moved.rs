@@ -1,7 +1,8 @@
 //! Changes the peer URLs of a cluster whose members get new addresses while all of them are stopped.
 //!
-//! No quorum could confirm a change of the members table, because the members cannot reach each other. So
-//! each member writes the new URLs into its own table. All must be given the same URLs.
+//! No quorum could commit a change of the table of members, because the members cannot reach each other at
+//! their old addresses. So each member writes the new URLs into its own table. All members must be given the
+//! same URLs.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -4,8 +4,8 @@
 //! A replica's state is deleted only if the replicated directory says so: either the group has been deleted,
 //! or a move has settled and the group no longer has a replica on this member.
 //!
-//! The state file of an idle group stays open. That takes 0.2 MB of memory, but reopening it would make the
-//! first request slow.
+//! The state file of an idle group stays open. An open file takes 0.2 MB of memory, but closing it would make
+//! the group's next request slow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -131,8 +131,9 @@ impl ReplicaManager {
     /// Brings the replicas and the services in line with the directory. Returns false if the disk has failed,
     /// which stops the member.
     ///
-    /// The first call resumes the replicas on the disk. It must come before the member listens to its peers,
-    /// since they relay calls for those replicas as soon as they are connected.
+    /// The first call restarts the replicas that are stored on the disk. That call must come before the
+    /// member listens to its peers, since a peer relays clients' calls for those replicas as soon as it is
+    /// connected.
     pub fn follow_or_fail(&mut self) -> bool {
         self.follow().map_err(|error| self.cluster.node.stop_signal.fail(error.to_string())).is_ok()
     }

@@ -1,4 +1,4 @@
-//! Makes the data directory of a member of a new cluster from a snapshot of etcd or Quorate.
+//! Restores a snapshot of etcd or Quorate: creates the data directory for one member of a new cluster.
 //!
 //! Every member of the new cluster is given the same file and the same flags, so all begin with the same
 //! state. The directory is created atomically, because a partial one would look like the first start of an
@@ -15,7 +15,7 @@ use super::leftovers::exists;
 use quorate_config::Config;
 use quorate_node::identity::InitialCluster;
 
-/// Creates `config.data_dir`. The member can then be started with the same configuration.
+/// Creates `config.data_dir` from a snapshot. The member can then be started with the same configuration.
 ///
 /// # Errors
 /// Fails if the directory exists and is not empty, if the configuration is not that of an initial member, or

@@ -119,8 +119,9 @@ impl Node {
         self.groups.lock().iter().map(|running| Arc::clone(&running.replica)).collect()
     }
 
-    /// Transfers the leadership of all groups that this member leads, which would otherwise have no leader
-    /// for an election timeout. Returns the time at which the transfers ended, or `None` if there were none.
+    /// Transfers the leadership of all groups that this member leads. Otherwise they would have no leader for
+    /// an election timeout after this member stops. Returns the time at which the transfers ended, or `None`
+    /// if there were none.
     ///
     /// This waits until another member leads, not just until this one has stepped down. The election may need
     /// this member's vote, and the followers must still learn which of their forwarded proposals this member

@@ -1,4 +1,4 @@
-//! The replicas that cannot start until the member has a file descriptor and threads for each of them.
+//! The replicas that wait to start because the member is short of file descriptors or threads.
 //!
 //! To its group, a waiting replica looks like a member that is down. None of its data is removed, and it
 //! starts as soon as descriptors and threads are free.

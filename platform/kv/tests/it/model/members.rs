@@ -1,5 +1,5 @@
-//! A simple model of the members table: an unordered list of members, and the ids of removed members. The
-//! quorum checks count members, as etcd's source does.
+//! A simple model of the members table: an unordered list of members, and the ids of removed members. To
+//! check whether a change leaves a quorum, the model counts members in the same way as etcd's source code.
 
 use quorate_kv::*;
 

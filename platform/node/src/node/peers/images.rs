@@ -1,9 +1,10 @@
-//! Sends an *image* (a snapshot of a group's state) chunk by chunk on a connection of its own, within the
-//! rate limit, followed by the consensus core's message that refers to the snapshot.
+//! Sends an *image* (a snapshot of a group's state) to a peer. The image goes in chunks over a connection of
+//! its own, at a limited rate. After the last chunk comes the consensus core's message that refers to the
+//! snapshot.
 //!
 //! A broken connection ends the attempt. The core is told and asks for another attempt, which starts from the
-//! beginning; the receiver discards the partial image. A chunk's `stream` is the id of the group that the
-//! image belongs to.
+//! beginning; the receiver discards the partial image. The field `stream` of each chunk holds the id of the
+//! image's group.
 
 use std::io;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
 //! The outgoing side of one peer's connection.
 //!
 //! The sending thread writes a message to the socket at once, without blocking. On a healthy network the
-//! socket takes all of it, and no other thread has to be woken. Bytes that the socket does not take become a
-//! backlog, which the connection's thread writes as the socket drains. While there is a backlog, messages
-//! queue behind it, up to a bound. A thread that has several messages to send [`cork`]s them: they are
-//! written with one call.
+//! socket takes the whole message, and no other thread has to be woken. Bytes that the socket does not take
+//! become a backlog, which the connection's thread writes as the socket drains. While there is a backlog,
+//! messages queue behind it, up to a bound. A thread with several messages to send can use [`cork`] to have
+//! them written with one system call.
 //!
 //! Nothing is received on this connection. Its thread still polls the socket, to notice when the peer closes
 //! it. Otherwise only the next write would reveal the closed connection, and that write's message would be

@@ -1,7 +1,7 @@
 //! The names of members, for log messages.
 //!
-//! The members table has a member's name only from its first start until its removal. Before that, the name
-//! comes from `--initial-cluster`; after that, the last known name is used.
+//! The members table has a member's name only from its first start until its removal. Before the first start,
+//! the name comes from `--initial-cluster`. After the removal, the last known name is used.
 
 use std::collections::BTreeMap;
 

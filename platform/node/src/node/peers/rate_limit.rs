@@ -2,7 +2,8 @@
 //!
 //! A snapshot sent at full speed would starve the heartbeats and entries that share the network. Each chunk
 //! reserves a time slot in proportion to its size, after all earlier slots, and waits until its slot begins.
-//! Later chunks may use up time in which nothing was sent, but no more than `BURST` of it.
+//! After a pause, chunks may be sent faster to make up for the idle time, but for at most `BURST` of that
+//! time.
 
 use std::time::{Duration, Instant};
 

@@ -41,8 +41,8 @@ impl Peers {
     /// peer that any group needs. If groups have different addresses for a peer, the addresses of the group
     /// with the lowest id are used.
     ///
-    /// `choose` gets the current links and returns the group's peers. Calls are serialized, so the last call
-    /// sees the latest state.
+    /// `choose` gets the current links and returns the group's peers. Calls of `choose` never overlap, so the
+    /// last call sees the latest state.
     pub fn follow(self: &Arc<Self>, group: GroupId, choose: impl FnOnce(PeerAddresses) -> PeerAddresses) {
         let mut by_group = self.wanted.lock();
         let (linked, before) = (self.linked(), by_group.remove(&group).unwrap_or_default());

@@ -1,10 +1,11 @@
 //! A peer's connection, in the clear or over TLS, on a blocking socket.
 //!
-//! Incoming bytes are read through a [`Stream`]. Outgoing messages bypass it: a [`Seal`] encrypts them, and
-//! the [link](super::link) writes them to the socket without blocking. After the handshake, a connection
-//! needs either a `Stream` or a `Seal`, never both. A link that this member has dialled needs only the
-//! `Seal`, since nothing is read on it. An accepted connection needs only the `Stream`, through which its few
-//! answers are written, too.
+//! Incoming bytes are read through a [`Stream`]. Outgoing messages bypass the `Stream`: a [`Seal`] (the
+//! sending half of a TLS session) encrypts them, and the [link](super::link) writes them to the socket
+//! without blocking. After the handshake, a connection needs either a `Stream` or a `Seal`, never both. A
+//! link that this member has dialled needs only the `Seal`, since nothing is read on it. An accepted
+//! connection needs only the `Stream`. The few answers that this member sends on such a connection are also
+//! written through the `Stream`.
 
 use std::fmt;
 use std::io::{self, IoSlice, Read, Write};

@@ -1,5 +1,5 @@
-//! Counters of the traffic with one peer, exported under etcd's names in
-//! [`readings`](crate::readings).
+//! Counters of the traffic with one peer. [`readings`](crate::readings) exports them under the names of
+//! etcd's metrics.
 
 use std::sync::atomic::AtomicU64;
 

@@ -4,10 +4,10 @@
 //! ends serve it in async tasks. Peer TLS uses blocking sockets, so with TLS, two threads at each end encrypt
 //! and decrypt the bytes.
 //!
-//! Clients' calls cannot be forwarded to the other member's client port, because there the forwarding member
-//! could not act as the user named in the client's certificate. Nor can a client's connection be proxied as a
-//! whole: its calls may be for several keyspaces, chosen by host name or metadata. So these calls go through
-//! a tunnel.
+//! For example, a member relays clients' calls to another member through a tunnel. It cannot send them to the
+//! other member's client port, because there it could not act as the user named in the client's certificate.
+//! Nor can it proxy a client's connection as a whole: the connection's calls may be for several keyspaces,
+//! chosen by host name or metadata.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};

@@ -1,5 +1,5 @@
-//! Reads and writes RPC messages on a tunnel. Each message is one frame, and begins with a token (the request
-//! id).
+//! Reads and writes RPC messages on a tunnel (a connection between members that consensus does not use). Each
+//! message is one frame, and begins with a token (the request id).
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};

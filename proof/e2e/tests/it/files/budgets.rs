@@ -1,5 +1,5 @@
-//! Tests that a member does not run out of resources, however many clients connect or buckets are requested.
-//! Also tests that a member finishes its transfers before it stops.
+//! Tests that a member does not run out of resources, however many clients connect, and however many buckets
+//! they ask it to create. Also tests that a member finishes its transfers before it stops.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,6 +1,6 @@
 //! Tests conditional writes while members are killed. If several writers try to create the same key, exactly
-//! one wins, and each increment of a counter counts exactly once. A writer that does not know the outcome of
-//! its write finds it out by reading the object.
+//! one must win. If they increment a shared counter, each increment must count exactly once. A writer that
+//! does not know the outcome of its write finds it out by reading the object.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,5 +1,5 @@
-//! If copying an object takes long, the member begins its answer before the copy is done, so that the client
-//! is not left waiting in silence.
+//! Tests slow copies of objects. If a copy takes long, the member must begin its answer before the copy is
+//! done, so that the client is not left waiting in silence.
 
 use std::thread::{scope, sleep};
 use std::time::Duration;

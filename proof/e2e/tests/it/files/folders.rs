@@ -1,5 +1,5 @@
-//! A member uses a folder of blocks only if the folder belongs to that member. It also survives the failure
-//! of that folder.
+//! Tests that a member uses a folder of blocks only if the folder belongs to that member, and that the member
+//! keeps running if the folder fails.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

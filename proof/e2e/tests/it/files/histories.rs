@@ -1,12 +1,12 @@
-//! PUT, GET, DELETE and LIST are linearizable across all members, even while members are killed.
+//! Tests that PUT, GET, DELETE and LIST are linearizable across all members, even while members are killed.
 //!
 //! A listing reads several keys at one instant. So each request is recorded as a transaction, and the history
-//! is checked for strict serializability. That checker needs two things, which the workload provides:
+//! is checked for strict serializability. The checker needs two things, which the workload provides:
 //!
-//! * *Which write each read has seen.* Each put writes a different content. A key exists before the clients
-//!   use it and is deleted at most once, so a read that finds no object has seen that one delete.
-//! * *The order of each key's writes.* In a bucket with versions, every client writes every key, and version
-//!   ids give the order. In a bucket without versions, each key has one writer.
+//! * *Which write each read has seen.* Each put writes different content. A key exists before the clients use
+//!   it and is deleted at most once, so a read that finds no object has seen that one delete.
+//! * *The order of each key's writes.* In a bucket with versioning, every client writes every key, and
+//!   version ids give the order. In a bucket without versioning, each key has one writer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;

@@ -1,5 +1,5 @@
-//! Five members, of which two or three are lost for good. Tests the plan that `quorate recover` prints, and
-//! the data that the recovery brings back.
+//! Tests a cluster of five members, of which two or three are lost for good. It checks the plan that `quorate
+//! recover` prints, and the data that the recovery brings back.
 
 use std::collections::BTreeSet;
 

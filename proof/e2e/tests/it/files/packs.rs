@@ -1,5 +1,5 @@
-//! Reads a member's disk by the documented format of pack files, so that no test relies on a member's own
-//! report.
+//! Reads the pack files (the files that hold blocks) directly from a member's disk, following their
+//! documented format. So no test has to rely on a member's own report.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt};

@@ -1,5 +1,5 @@
 //! `Office` is a certificate authority for tests, which writes its certificates and keys into a temporary
-//! directory. This file also has TLS clients that use them.
+//! directory. This file also has TLS clients that use these certificates and keys.
 
 use std::io;
 use std::path::PathBuf;

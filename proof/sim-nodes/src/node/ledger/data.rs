@@ -1,10 +1,11 @@
 //! The data of a site: lists, registers and accounts with all their versions, and a revision that counts
 //! transactions.
 //!
-//! It is the smallest store that can still show every anomaly. A transaction can read lists, registers or
-//! whole ranges of them, append to a list, overwrite a register, and transfer money if the balance suffices.
-//! A read returns all versions of a key, so a checker need not guess the order of writes. No version is ever
-//! deleted: a read can be as of any timestamp, and at the end of a run the whole history can be compared.
+//! This is the smallest data store that can still show every isolation anomaly. A transaction can read lists,
+//! registers or whole ranges of them, append to a list, overwrite a register, and transfer money if the
+//! balance suffices. A read returns all versions of a key, so a checker need not guess the order of writes.
+//! No version is ever deleted: a read can be as of any timestamp, and at the end of a run the whole history
+//! can be compared.
 
 use std::collections::BTreeMap;
 

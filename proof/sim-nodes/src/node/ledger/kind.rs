@@ -1,5 +1,6 @@
-//! The *ledger*: the kind of group that holds the state of a site of atomic commit. Unlike a keyspace, a
-//! ledger can be read as of a timestamp, which lets the simulator check every rule of `quorate-commit`.
+//! The *ledger*: a kind of group in the simulator. Each ledger holds the state of one site in atomic commit.
+//! Unlike a keyspace, a ledger can be read as of a timestamp, which lets the simulator check every rule of
+//! `quorate-commit`.
 
 use bytes::Bytes;
 use quorate_commit::{Effect, Event, Record, Resource};

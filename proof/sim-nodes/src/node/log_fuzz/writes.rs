@@ -1,5 +1,5 @@
-//! The fuzzer's cases that write to a copy of a log. One writes to many groups, one writes to a dense log and
-//! a sparse log (which may have holes), and one writes until the disk is full.
+//! The three test cases of the log fuzzer that write to a copy of a log. One writes to many groups, one
+//! writes to both a dense log and a sparse log (which may have holes), and one writes until the disk is full.
 
 use std::collections::BTreeMap;
 

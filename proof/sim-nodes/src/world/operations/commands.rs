@@ -1,5 +1,5 @@
-//! The steps of a world of operations: faults of members, and the operator's commands, which must pass the
-//! server's guards (safety checks).
+//! The steps of the simulated world in which an operator gives random commands. A step is a fault of a
+//! member, or a command. Commands must pass the server's guards (safety checks).
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Helpers shared by the tests. They create peers, and pass the nodes' views to `quorate-checker`, which
-//! checks Zave's invariant.
+//! Helpers shared by the tests. They create peers, and pass each node's view of its neighbours to
+//! `quorate-checker`, which checks Zave's invariant of the Chord ring.
 
 pub mod variants;
 pub mod world;

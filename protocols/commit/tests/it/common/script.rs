@@ -1,10 +1,11 @@
-//! The commands of this crate's scripts. The commands of `quorate-golden` do not fit here, because they drive
-//! a single consensus group. An observer checks every step.
+//! The commands of this crate's test scripts. The commands of `quorate-golden` do not fit here, because they
+//! drive a single consensus group. An observer checks every step.
 //!
-//! Sites and replicas are named by numbers; replicas are numbered from 0. A transaction is
-//! `coordinator.number`, followed by `e` and the epoch if that is not 0. `deliver`, `dup` and `drop` select
-//! from the messages in flight at that time, oldest first, by these filters: `from=1`, `to=2`, `kind=Vote`,
-//! `txn=1.1`, `n=1` (at most this many messages). `dup` delivers a message and keeps a copy of it in flight.
+//! Sites and replicas are named by numbers; replicas are numbered from 0. A transaction is written as
+//! `coordinator.number`, followed by `e` and its epoch unless the epoch is 0: for example, `1.5` or `1.6e2`.
+//! `deliver`, `dup` and `drop` act on the messages that are in flight, oldest first. These filters select the
+//! messages: `from=1`, `to=2`, `kind=Vote`, `txn=1.1`, `n=1` (at most this many messages). `dup` delivers a
+//! message and keeps a copy of it in flight.
 
 use std::error::Error;
 

@@ -1,7 +1,7 @@
 //! A small simulator of sites, controlled by scripts or at random. A message stays in the network until it is
 //! delivered, a crash loses the records that are not durable yet, and time advances only by ticks.
 //!
-//! A site is a [`SiteHost`]: a permanent log, and replicas that apply it. A site with one replica models a
+//! A site is a [`SiteHost`]: a durable log, and replicas that apply it. A site with one replica models a
 //! single process. A site with several replicas models a group. Any of them may be the *driver*, which sends
 //! the site's messages and proposes its records. Two replicas may even be drivers at once.
 

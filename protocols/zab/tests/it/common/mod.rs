@@ -1,5 +1,5 @@
 //! Adapts Zab to the test scripts that all cores share: how its messages are named and printed, and what each
-//! message claims about its sender's state.
+//! message implies about its sender's state.
 
 use std::marker::PhantomData;
 

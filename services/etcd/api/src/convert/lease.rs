@@ -1,8 +1,8 @@
 //! Checks the requests of the Lease service.
 //!
 //! A command must contain the final id and time to live of its lease, so that every replica grants the same
-//! lease. So both are fixed before the command is proposed: this module computes the time to live, and the
-//! server chooses an id if the client has not.
+//! lease. Both are therefore fixed before the command is proposed: this module computes the time to live, and
+//! the server chooses an id if the client has not.
 
 use quorate_kv::{Error, LeaseId};
 

@@ -1,8 +1,8 @@
 //! Converts request messages into the state machine's commands.
 //!
 //! The rules come from the field comments in etcd's `rpc.proto`. Comparisons in transactions follow the
-//! observed behaviour of etcd's function `applyCompare`: an operand that does not belong to the compared
-//! field counts as zero or empty.
+//! observed behaviour of etcd's function `applyCompare`: if a comparison names one field but has an operand
+//! for another field, the operand counts as zero or empty.
 
 use bytes::Bytes;
 use quorate_kv::{

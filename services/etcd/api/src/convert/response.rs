@@ -1,6 +1,6 @@
 //! Converts results into response messages with their headers.
 //!
-//! A header names the member that *answers*, not the leader. It has the store's revision at the time the
+//! A header names the member that *answers*, not the leader. It has the keyspace's revision at the time the
 //! request was executed: a write reports the revision that it created, and a read reports the current
 //! revision even if it asked for an older one. The exceptions are the same as in etcd:
 //!
@@ -8,7 +8,7 @@
 //! |---|---|
 //! | operations inside a transaction | only `revision`: see [`OpOutcome::revision`] |
 //! | a transaction inside a transaction | present, but empty |
-//! | Cluster.* | no `revision`: [`Answering::cluster_header`] |
+//! | all methods of the gRPC service Cluster | no `revision`: [`Answering::cluster_header`] |
 //! | a watch cancelled because of compaction | `revision` 0 |
 //! | Defragment, MoveLeader, Snapshot | none at all |
 

@@ -2,7 +2,7 @@
 //!
 //! Two rules are surprising. Unlike other requests, a watch may have an *empty* key, which stands for the
 //! smallest key (one zero byte). And the event of a deletion has only the key and the revision of the
-//! deletion; the deleted record is in `prev_kv`, if requested.
+//! deletion; the deleted key-value pair is in `prev_kv`, if the watcher has asked for it.
 
 use bytes::Bytes;
 use quorate_kv::{Event, KeyRange, KeyValue, Record};

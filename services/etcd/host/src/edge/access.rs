@@ -1,14 +1,16 @@
-//! Decides which web pages may use plain HTTP: `--cors` and `--host-whitelist`.
+//! Decides which web pages may send HTTP requests to this member, according to `--cors` and
+//! `--host-whitelist`.
 //!
 //! A page of another origin may send requests, but can read the responses only if their CORS headers allow
 //! it. With DNS rebinding, an attacker's host name resolves to this member, so the attacker's page counts as
 //! the same origin. Without TLS, the only sign of this attack is the unexpected host name in the page's
 //! requests, which `--host-whitelist` checks.
 //!
-//! Requests to etcd's API are checked by the same rules as in etcd. Quorate's own services hand out access
-//! keys and delete keyspaces, so a request can do harm even if its response is never read. They therefore
-//! refuse all pages except the member's own and those that `--cors` lists by name (`*` does not count). This
-//! also applies to their gRPC paths, because a page can send a POST request to those too.
+//! Requests to etcd's API are checked by the same rules as in etcd. The services that Quorate adds to that
+//! API hand out access keys and delete keyspaces, so a request can do harm even if its response is never
+//! read. These services therefore accept only the pages that the member itself serves, and pages whose origin
+//! `--cors` lists by name (`*` does not count). This also applies to the gRPC paths of these services,
+//! because a page can send a POST request to those too.
 //!
 //! Source: etcd's `accessController` in `server/embed/serve.go`.
 

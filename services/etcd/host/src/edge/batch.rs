@@ -8,8 +8,8 @@
 //! |---|---|
 //! | replicate writes | one run of the consensus core |
 //! | confirm that reads are linearizable | one round of heartbeats |
-//! | learn of outcomes | one wakeup |
-//! | read the state | one lock for [`SLICE`] reads |
+//! | receive the outcomes | one wakeup of the thread |
+//! | read the state | one acquisition of the lock for every [`SLICE`] reads |
 //!
 //! The batch knows nothing of HTTP/2, and never waits. An answer goes back through the call's [`Reply`]. The
 //! semantics of requests are in [`grpc::operation`](crate::grpc::operation).
@@ -158,8 +158,8 @@ impl<R: Reply> Batch<R> {
     /// Adds a call to the batch, for the next `run`. Returns `reply` unused if the gRPC services must handle
     /// the call instead. That happens if the message is malformed (so that the gRPC library reports the
     /// error), or if the call requests a consistency level. It also happens if the call must wait for this
-    /// member to apply a log entry: the entry that issued the call's token, or the entry that closed the
-    /// keyspaces.
+    /// member to apply a log entry: the entry that issued the call's token, or the entry that made keyspaces
+    /// *closed*, so that they require the cluster's users.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
         if early_entry(&self.group, context.headers).is_some()
             || closing::is_in_doubt(&self.group, context.headers)

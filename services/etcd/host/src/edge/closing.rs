@@ -1,5 +1,5 @@
 //! A member may not know yet that keyspaces are [closed](crate::keyspace::users). This module keeps such a
-//! member from serving relayed calls as if the keyspaces were still open.
+//! member from serving relayed calls without requiring a user.
 //!
 //! A member opens its client ports only once it has caught up with the default keyspace. But even before
 //! then, it accepts relayed calls from other members. So if keyspaces are closed, the relaying member marks

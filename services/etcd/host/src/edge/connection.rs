@@ -1,9 +1,9 @@
 //! An HTTP/2 connection, driven by the one task that owns it.
 //!
-//! Each time the task runs, it takes all calls that have arrived. Calls of the frequent methods go into the
-//! thread's [`Batch`](super::batch::Batch). Every other call goes to the gRPC services, in a task of its own
-//! on the main runtime. Sending an answer only queues it, and the task writes all queued answers together the
-//! next time it runs.
+//! Each time the task runs, it takes all calls that have arrived. Calls of Range, Put, DeleteRange and Txn go
+//! into the thread's [`Batch`](super::batch::Batch). Every other call goes to the gRPC services, in a task of
+//! its own on the main async runtime. Sending an answer only queues it. The connection's task writes all
+//! queued answers together the next time it runs.
 //!
 //! # Limits
 //!
@@ -15,7 +15,7 @@
 //! |---|---|
 //! | calls cancelled before the server has accepted them | [`MAX_CANCELLED`] |
 //! | request bytes not yet consumed | the flow control windows |
-//! | small DATA frames not yet consumed | [`SMALL_FRAMES_BUDGET`], more than fits into a stream's window |
+//! | small DATA frames not yet consumed | [`SMALL_FRAMES_BUDGET`], which allows more frames than fit into a stream's window |
 //! | headers of a request | [`MAX_HEADERS_BYTES`] |
 //! | answers that the client does not read | see [`reply`](super::reply) |
 

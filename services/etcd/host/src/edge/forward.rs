@@ -1,8 +1,9 @@
-//! Passes a request from an HTTP/2 stream to the services, and their response back.
+//! Passes a request from an HTTP/2 stream to the gRPC and HTTP handlers (the *service*), and passes the
+//! response back.
 //!
-//! Both bodies are passed on piece by piece, with flow control. Request data that the service
-//! has not read is limited by the stream's window. The service is asked for more of its response
-//! only while the client keeps reading.
+//! Both bodies are passed on piece by piece, with flow control. The stream's window limits how much of the
+//! request can wait for the service to read it. The service is asked for more of its response only while the
+//! client keeps reading.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

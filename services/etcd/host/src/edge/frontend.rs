@@ -2,8 +2,8 @@
 //!
 //! | a connection begins with | served by |
 //! |---|---|
-//! | HTTP/2's preface | an edge thread ([`worker`](super::worker)) |
-//! | anything else | HTTP/1, on the main runtime |
+//! | HTTP/2's preface | one of the threads dedicated to HTTP/2 ([`worker`](super::worker)) |
+//! | anything else | the HTTP/1 server, on the main Tokio runtime |
 //!
 //! Ports without gRPC speak HTTP/1 only.
 

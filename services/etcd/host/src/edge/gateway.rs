@@ -1,8 +1,8 @@
 //! The JSON gateway: every RPC as `POST /v3/…` (`docs/etcd/reference.md`, JSON over HTTP).
 //!
-//! A request becomes a gRPC call to the same services, so that it passes the same admission checks, and the
-//! answer becomes JSON. The [schema](quorate_api::schema) of the proto files drives the conversion; only the
-//! [paths] are listed by hand.
+//! Each request is converted to a gRPC call, so that it passes the same admission checks as the calls of gRPC
+//! clients. The answer is converted to JSON. The [schema](quorate_api::schema) of the proto files drives the
+//! conversion; only the [paths] are listed by hand.
 //!
 //! | RPC | request | answer |
 //! |---|---|---|

@@ -2,13 +2,13 @@
 //!
 //! | path | checks |
 //! |---|---|
-//! | `/health` | alarms, the leader, a linearizable read; with `serializable=true` alarms and a local read |
+//! | `/health` | alarms, the leader, a linearizable read; with `serializable=true`, only alarms and a local read |
 //! | `/health/cluster` | that every keyspace, bucket and volume of the cluster is known to serve |
 //! | `/livez` | a local read: if that fails, a restart may help |
 //! | `/readyz` | data corruption, a local and a linearizable read, and that the member is not a learner |
 //! | `/livez/CHECK`, `/readyz/CHECK` | only that check |
 //!
-//! `exclude=NAME` leaves out an alarm or a check, `verbose` lists the checks that succeeded. Failed checks
+//! `exclude=NAME` leaves out an alarm or a check. `verbose` lists the checks that succeeded. Failed checks
 //! are always listed.
 
 use std::fmt::Write;

@@ -1,4 +1,4 @@
-//! An HTTP/1 connection, on the main runtime.
+//! Serves an HTTP/1 connection, on the member's main async runtime.
 //!
 //! While the HTTP library answers a request, it normally notices if the client disconnects. But the library
 //! misses the disconnect if it has already buffered the beginning of another request. The answer to a watch

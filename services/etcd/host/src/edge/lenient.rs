@@ -2,15 +2,15 @@
 //!
 //! | input | sent by | what the library would do | what this module does |
 //! |---|---|---|---|
-//! | an invalid `:authority` (RFC 9113 section 8.3.1): a URL, a list, a socket's path | etcdctl 3.4 and 3.5, clients of local sockets | resets the stream | replaced by [`hpack::STAND_IN`] |
-//! | more than 100 empty DATA frames without END_STREAM | proxies, gRPC libraries | ends the connection | removed |
+//! | an invalid `:authority` (RFC 9113 section 8.3.1): a URL, a list, a socket's path | etcdctl 3.4 and 3.5, clients of local sockets | reset the stream | replaces the value with a valid one, [`hpack::STAND_IN`] |
+//! | more than 100 empty DATA frames without END_STREAM | proxies, gRPC libraries | end the connection | removes the frames |
 //!
 //! [`Lenient`] wraps a client's socket. The client's bytes run through a [`Filter`], which does no I/O. Most
 //! reads are passed on unchanged, for two reasons. Only HEADERS and DATA frames are examined. And a client
 //! spells out its authority only once: its later requests refer to HPACK's table of header fields.
 //!
-//! A socket that always has more to read is interrupted after [`TURN_BYTES`], so that other connections of
-//! the thread have their turn.
+//! If a socket always has more to read, reading yields after [`TURN_BYTES`], so that the thread's other
+//! connections get their turn.
 //!
 //! # Invariants
 //!
@@ -19,15 +19,16 @@
 //! 2. The result does not depend on how the stream is cut into reads.
 //! 3. The two ends' tables of header fields stay consistent (RFC 7541 section 4). The stand-in is at most as
 //!    long as the value it replaces, so the server may evict an entry later than the client expects, but
-//!    never earlier. The extra entries do no harm: indexes count from the newest entry, so they do not shift.
+//!    never earlier. The entries that stay longer do no harm: indexes count from the newest entry, so old
+//!    entries do not shift the indexes of the others.
 //!
 //! # Caveats
 //!
-//! * An *empty* authority is shorter than the stand-in. An entry may then leave the table a byte too early,
-//!   which matters only to a client that fills its table to the last byte.
-//! * Padding counts against the flow control windows. The first [`MAX_PADDING`] DATA frames with only
-//!   padding are passed on, so the library returns their bytes to the windows. Further ones are removed, and
-//!   a client that keeps sending them exhausts its own windows.
+//! * An *empty* authority is shorter than the stand-in. An entry may then be evicted from the server's table
+//!   one byte too early, which matters only to a client that fills its table to the last byte.
+//! * Padding counts against the flow control windows. The first [`MAX_PADDING`] DATA frames with only padding
+//!   are passed on, so the library credits their bytes back to the windows. Further ones are removed, and a
+//!   client that keeps sending them exhausts its own windows.
 
 mod hpack;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! `/metrics`: the member's counters, and values that are read from the state at each scrape.
 //!
-//! Prometheus has two text formats, and a scraper lists those it accepts. They differ in the names of
-//! counters: a sample's name ends in `_total` in both formats, but the name in the `HELP` and `TYPE` lines
+//! Prometheus has two text formats, and a scraper's request says which it accepts. The formats differ in the
+//! names of counters: a sample's name ends in `_total` in both, but the name in the `HELP` and `TYPE` lines
 //! has that suffix only in the older format.
 
 mod calls;

@@ -1,5 +1,6 @@
-//! Helpers for the cluster-wide access setting. The setting [closes](crate::keyspace::users) every keyspace
-//! that has no users of its own, so that it requires the cluster's users.
+//! Helpers for the cluster-wide access setting. The setting can [close](crate::keyspace::users) every
+//! keyspace that has no users of its own. A client of a closed keyspace must authenticate as one of the
+//! cluster's users.
 
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;

@@ -1,11 +1,11 @@
 //! Admission, the only path from a gRPC call to a group.
 //!
 //! [`Service`] keeps its group private. A handler reaches the group only through a [`Caller`], which it gets
-//! from [`Service::admit`] or [`Service::admit_stream`], so that no call can skip the checks. The checks are
-//! etcd's, in etcd's order (`server/etcdserver/api/v3rpc/interceptor.go`): a learner serves almost nothing; a
-//! member without a leader refuses calls with `hasleader: true` in their metadata; a write must fit into the
-//! log; the caller must have the rights that [`needs`](super::needs) lists. The client's deadline is read
-//! here, too.
+//! from [`Service::admit`] or [`Service::admit_stream`], so that no call can skip the checks. etcd makes the
+//! same checks in the same order (`server/etcdserver/api/v3rpc/interceptor.go`): a learner refuses almost all
+//! calls; a member without a leader refuses calls with `hasleader: true` in their metadata; a write must not
+//! be too large for a log entry; the caller must have the rights that [`needs`](super::needs) lists. The
+//! client's deadline is read here, too.
 
 use std::sync::Arc;
 use std::time::Duration;

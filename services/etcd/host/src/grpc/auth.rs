@@ -1,11 +1,11 @@
 //! The Auth service: manages users and roles, and issues tokens in exchange for passwords.
 //!
-//! Changes are commands; the state machine checks them and the caller's right to make them. Queries are
-//! answered from the state, once the state is confirmed to be current.
+//! Each change is a command in the log. The state machine checks that the change is valid, and that the
+//! caller may make it. Queries are answered from the state, once the state is confirmed to be current.
 //!
 //! In a [closed](crate::keyspace::users) keyspace, `Authenticate` checks the password against the cluster's
-//! users. The calls that manage users still act on the keyspace's own users, and require the cluster's role
-//! `root`.
+//! users. The calls that manage users still act on the keyspace's own users, and the caller must be a user of
+//! the cluster with the role `root`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,8 +100,8 @@ impl Caller<'_> {
     /// of the default keyspace.
     ///
     /// The login also works while the closed keyspace has no majority, so that an operator can read and back
-    /// up a surviving replica. The token grants nothing by itself: each call checks it against the users that
-    /// the keyspace requires at that moment.
+    /// up a surviving replica. The token grants nothing by itself: each call checks it against the set of
+    /// users that applies to the keyspace at that moment.
     async fn log_in(&mut self, name: &str, password: &str) -> Result<(Header, String), ApiError> {
         let group = self.as_node();
         let deadline = group.replica.deadline(Some(CONFIRM_TIMEOUT));

@@ -1,9 +1,10 @@
 //! The Cluster service: lists and changes the members.
 //!
-//! A change goes through the log like any command and is answered once it is in force (see
-//! [`members`](crate::keyspace::members)). The cluster's health is checked first, in etcd's order: this
-//! module checks that enough members are connected, and then the table of members checks that enough have
-//! started. Before a member is removed, a [guard](super::guards) checks that the removal is safe for the
+//! A change goes through the log like any command, and is answered once it is in force (see
+//! [`members`](crate::keyspace::members)). As in etcd, a change needs a healthy cluster. Before the change is
+//! proposed, this member checks that enough members are connected to it now. When the change is applied, the
+//! replicated table of members checks that enough members have *started*, that is, have ever published their
+//! client URLs. Before a member is removed, a [guard](super::guards) checks that the removal is safe for the
 //! other groups, and the volumes make sure that they can do without the member's copies of blocks.
 //!
 //! Every keyspace reports the cluster's members as its own. Only a call to the default keyspace can change
@@ -134,7 +135,7 @@ impl Caller<'_> {
     }
 
     /// Waits until no group needs the vote of a removed member, so that the operator may switch that member
-    /// off as soon as the removal is answered.
+    /// off as soon as the request to remove it is answered.
     ///
     /// # Errors
     /// Fails if the request times out. The member has been removed from the cluster nonetheless.

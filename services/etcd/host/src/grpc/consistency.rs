@@ -4,7 +4,7 @@
 //! | level | the answer contains | in a partition without a majority |
 //! |---|---|---|
 //! | `linearizable` | everything that was acknowledged before the read began | no answer |
-//! | `lease` | the same, provided that clocks run as `--read-lease-drift-percent` says | no answer |
+//! | `lease` | the same, provided that clocks drift by no more than `--read-lease-drift-percent` | no answer |
 //! | `bounded=MS` | everything that was acknowledged more than MS milliseconds ago | answers for up to MS milliseconds |
 //! | `session=REVISION` | everything up to this revision | answers, if the member has reached the revision |
 //! | `any` | everything up to some moment | answers |
@@ -12,7 +12,7 @@
 //! Without `--read-lease-drift-percent`, the level `lease` is served as `linearizable`. With `session`, a
 //! client names the latest revision that it has written or seen.
 //!
-//! `quorate-lag-ms` says how long ago the member last knew that its state was current.
+//! The answer's metadata `quorate-lag-ms` says how long ago the member last knew that its state was current.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! The Keyspaces service: creates and deletes keyspaces (separate etcd stores within the cluster), and
-//! reports where their replicas are. Served by the default keyspace only, apart from [loading a
-//! snapshot](super::load).
+//! reports where their replicas are. Its calls must be addressed to the default keyspace, except for [loading
+//! a snapshot](super::load).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -2,8 +2,8 @@
 //! to.
 //!
 //! The parts of a snapshot file refer to each other, so the whole file is received first. Then a thread reads
-//! the file and proposes it one piece at a time, because other keyspaces share the log and must not wait for
-//! the load.
+//! the file and proposes its content one piece at a time, because other keyspaces share the log and must not
+//! wait for the whole load.
 
 use std::fs::File;
 use std::io::{self, Write};

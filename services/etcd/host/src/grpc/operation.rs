@@ -1,7 +1,8 @@
 //! Converts Range, Put, DeleteRange and Txn to operations on a group, and their outcomes to responses.
 //!
-//! Nothing here waits. The gRPC service ([`kv`](super::kv)) awaits one call at a time, whereas an edge
-//! thread's batch handles many at once. Both take the same steps:
+//! Nothing here waits. The gRPC service ([`kv`](super::kv)) awaits one call at a time, whereas an edge thread
+//! (a thread that serves HTTP/2 connections) handles many calls as one batch. Both use this module, and take
+//! the same steps:
 //!
 //! | step | read | write |
 //! |---|---|---|

@@ -1,9 +1,10 @@
 //! The queue of waiters on which locks and elections are built.
 //!
-//! A waiter is a key `<name>/<lease in hexadecimal>` that is attached to its lease. The one with the smallest
-//! creation revision holds the lock, or leads. Every other waiter waits until the key before its own is
-//! deleted, so that a release wakes one waiter and not all. etcd's client libraries build the same queues out
-//! of `Txn`, `Range` and `Watch`, so their waiters can share a queue with the waiters of this module.
+//! A waiter is a key `<name>/<lease in hexadecimal>` that is attached to its lease. The waiter with the
+//! smallest creation revision holds the lock, or has won the election. Every other waiter waits for the
+//! deletion of the key just ahead of it in the queue, so that a release wakes one waiter and not all. etcd's
+//! client libraries build the same queues out of `Txn`, `Range` and `Watch`, so their waiters can share a
+//! queue with the waiters of this module.
 //!
 //! This module reads and writes keys with the rights of the RPC's caller, as if the caller had sent those
 //! requests itself. A caller that disconnects while it waits loses its place.
@@ -133,11 +134,11 @@ impl Drop for QueuePosition {
 }
 
 impl Service {
-    /// Enters the queue, or finds the position that the lease already has. A `lease` of 0 requests a new
-    /// lease.
+    /// Adds a waiter for `lease` to the queue and returns its position. If the lease already has a waiter
+    /// there, returns that waiter's position. A `lease` of 0 requests a new lease.
     ///
-    /// The work runs in its own task, which finishes even if the caller goes away. The resulting position is
-    /// then dropped, which deletes the key if this call has created it.
+    /// The work runs in its own task, which finishes even if the caller goes away. In that case the
+    /// `QueuePosition` is dropped, which deletes the waiter's key if this call has created the key.
     pub async fn enter(
         &self,
         caller: &Caller<'_>,
@@ -248,8 +249,9 @@ impl Caller<'_> {
         }
     }
 
-    /// Waits for an event, or until the watch is cancelled because its history was compacted or the state was
-    /// replaced. Permissions are not checked, so the range must be one that the caller has just read.
+    /// Waits for an event, or until the watch is cancelled because the revisions that it needs were compacted
+    /// or a snapshot has replaced the state. Permissions are not checked, so the range must be one that the
+    /// caller has just read.
     ///
     /// # Errors
     /// Fails if the client's deadline passes, or if this member stops.

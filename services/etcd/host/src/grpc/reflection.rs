@@ -1,5 +1,5 @@
-//! gRPC's server reflection: tools such as `grpcurl` learn the services and their messages from it. It
-//! reveals the published interface and no data, so it needs no admission.
+//! gRPC's server reflection: tools such as `grpcurl` use it to learn the services and their messages.
+//! Reflection reveals only the published interface and no data, so its calls skip the admission checks.
 
 use std::pin::Pin;
 

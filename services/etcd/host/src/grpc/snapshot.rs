@@ -1,6 +1,7 @@
 //! `Maintenance.Snapshot`: streams this member's state in etcd's file format, while the member keeps serving.
 //!
-//! A thread reads a checkpoint that no longer changes, only as fast as the client reads the stream.
+//! A thread reads the state from an immutable checkpoint. It proceeds only as fast as the client reads the
+//! stream.
 
 use std::io::{self, Write};
 use std::sync::Arc;

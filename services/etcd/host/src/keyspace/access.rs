@@ -1,5 +1,6 @@
-//! Asks the members which keyspaces have users of their own. When the other keyspaces are closed, this module
-//! also waits until the members have learned of that.
+//! Asks the members which keyspaces have users of their own. When an operator closes the remaining keyspaces,
+//! so that they require the cluster's users, this module also waits until the members have learned of that
+//! change.
 //!
 //! One call to each member covers all keyspaces. The member answers by reading only atomic variables of the
 //! replicas, so the call wakes no quiescent group.

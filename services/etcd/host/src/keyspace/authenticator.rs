@@ -1,8 +1,8 @@
 //! Identifies callers.
 //!
-//! Users, roles and permissions are part of the replicated state (`quorate_kv::Auth`), which also checks what
-//! a caller may do. This module holds what cannot be in the state: password comparison, tokens, and the user
-//! names in client certificates.
+//! Users, roles and permissions are part of the replicated state (`quorate_kv::Auth`), which also checks a
+//! caller's permissions. This module has the parts that cannot be in the replicated state: password
+//! comparison, tokens, and the user names in client certificates.
 //!
 //! | a caller with | is identified as |
 //! |---|---|
@@ -10,8 +10,8 @@
 //! | a verified client certificate | the user named by its common name |
 //! | neither | [`Principal::Anonymous`] |
 //!
-//! While authentication is off, identifying a caller costs one atomic load. The precedence of the credentials
-//! and the errors are the same as in etcd (`AuthInfoFromCtx`).
+//! While authentication is off, identifying a caller costs one atomic load. A token takes precedence over a
+//! certificate. This rule and the errors are the same as in etcd (`AuthInfoFromCtx`).
 
 mod fair_semaphore;
 mod passwords;

@@ -2,12 +2,12 @@
 //!
 //! | flag | who compares, and when | what follows |
 //! |---|---|---|
-//! | `--corrupt-check-time` | the leader, with each of its followers, in that interval | the alarm `CORRUPT` for those that differ |
-//! | `--experimental-initial-corrupt-check` | each member, before it serves clients | the member stops |
+//! | `--corrupt-check-time` | the leader, with each of its followers, at the interval that the flag gives | the alarm `CORRUPT` is raised for each member that differs |
+//! | `--experimental-initial-corrupt-check` | each member, before it serves clients | the member stops if its data differ |
 //!
-//! The majority's hash counts as correct. Without a majority, the corrupt member cannot be identified: as in
-//! etcd, the periodic check raises the alarm for the member id 0, which stands for all members, and the
-//! initial check stops the member that runs it.
+//! The majority's hash counts as correct. If no hash has a majority, the corrupt member cannot be identified.
+//! As in etcd, the periodic check then raises the alarm for the member id 0, which stands for all members,
+//! and the initial check stops the member that runs it.
 //!
 //! Source: etcd 3.5, `server/etcdserver/corrupt.go`.
 

@@ -17,11 +17,12 @@ use super::{KeyspaceReplica, api_error};
 const HEALTHY_AFTER: Duration = Duration::from_secs(4);
 
 impl KeyspaceReplica {
-    /// Changes the members, and waits until the change is in force. Returns all members.
+    /// Changes the cluster's members, and waits until the change is in force. For an addition, it waits only
+    /// until the change has begun. Returns all members.
     ///
     /// # Errors
-    /// Fails if the members table refuses the change, if the change was not carried out, or if its outcome is
-    /// unknown.
+    /// Fails if the replicated table of members refuses the change, if the change was not carried out, or if
+    /// its outcome is unknown.
     pub async fn change_members(&self, change: MemberChange) -> Result<Vec<Member>, ApiError> {
         let added = matches!(change, MemberChange::Add { .. });
         let command = Command::Member(change);
@@ -60,8 +61,11 @@ impl KeyspaceReplica {
         self.replica.view.table().voters().filter(is_healthy).count()
     }
 
-    /// Checks, as etcd does before a member is added, that all voters are healthy. The members table checks
-    /// that enough voters have started; that check is repeated here so that errors come in etcd's order.
+    /// Checks, as etcd does before a member is added, that all voters are *healthy*, that is, have been
+    /// connected for a while. Before that, it checks that enough voters have *started*, that is, have
+    /// published their client URLs. The replicated table of members checks the latter too, but only
+    /// afterwards. The check is repeated here so that the client gets the same error as from etcd if both
+    /// checks fail.
     ///
     /// # Errors
     /// Fails if a voter is not healthy, or if too few voters have started.
@@ -83,11 +87,12 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Checks, as etcd does before a member is removed, that the remaining voters are a healthy quorum. Their
-    /// health is not checked if the member to be removed is down.
+    /// Checks, as etcd does before a member is removed, that enough voters remain. A quorum of the remaining
+    /// voters must have *started*, that is, have published their client URLs. Unless the member to be removed
+    /// is down, enough voters must also be *healthy*, that is, have been connected for a while.
     ///
     /// # Errors
-    /// Fails if the remaining voters are not a healthy quorum.
+    /// Fails if too few voters have started, or if too few are healthy.
     pub fn check_remove(&self, id: u64) -> Result<(), ApiError> {
         let table = self.replica.view.table();
         let learner = table.get(id).is_some_and(|member| member.is_learner);

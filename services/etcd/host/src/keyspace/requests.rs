@@ -35,11 +35,12 @@ impl KeyspaceReplica {
             .await
     }
 
-    /// Replicates a command and waits until it is applied here.
+    /// Replicates a command on behalf of `principal`, and waits until this member has applied it.
     ///
     /// # Errors
     /// Fails if the principal lacks permission, if the command was not executed, or if its outcome is
-    /// unknown. The command's own errors are in [`Applied::outcome`].
+    /// unknown. An error that occurs while the command is applied is returned in [`Applied::outcome`]
+    /// instead.
     pub async fn propose_by(
         &self,
         principal: &Principal,
@@ -67,8 +68,8 @@ impl KeyspaceReplica {
     }
 
     /// Prepares a command for [`AnyOrderer::propose`](quorate_node::replica::handles::AnyOrderer::propose).
-    /// Returns the request's number and its encoded entry. The outcome arrives in `inbox`; the caller passes
-    /// it to [`proposal_result`](Self::proposal_result).
+    /// Returns the number assigned to the request, and the encoded log entry. The outcome later arrives in
+    /// `inbox`, and the caller must pass it to [`proposal_result`](Self::proposal_result).
     ///
     /// # Errors
     /// Fails if the command is refused, for example for lack of permission or of space.

@@ -1,5 +1,5 @@
-//! The keyspaces that this member knows, and where their clients are served. The default keyspace is not
-//! in this table.
+//! The routing table of keyspaces. For each keyspace that this member knows, it says whether clients are
+//! served here or by other members. The default keyspace is not in this table.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Delivers the messages of [transactions across keyspaces](quorate_keyspace::transactions), and resends the
-//! requests of this member's clients until they are answered.
+//! Delivers the messages of [transactions across keyspaces](quorate_keyspace::transactions), and resends each
+//! transaction that this member's clients have requested until it is answered.
 //!
 //! A result travels between members as the protobuf message that the client will get, so that a member of any
 //! release can pass it on. The replicated state stores results in another encoding.

@@ -2,8 +2,8 @@
 //!
 //! | keyspace's authentication | cluster's authentication | the keyspace | callers are checked |
 //! |---|---|---|---|
-//! | on | | has its own users | by its state, when a command is applied |
-//! | off | on, and keyspaces are closed | is *closed* | by this member, against the default keyspace's state |
+//! | on | | has its own users | against the keyspace's own state, when a command is applied |
+//! | off | on, and the cluster is set to close keyspaces | is *closed* | by this member, against the default keyspace's state |
 //! | off | otherwise | is *open* | not at all |
 //!
 //! A keyspace and the default keyspace have separate logs, so the replicas of a closed keyspace could not
@@ -53,8 +53,8 @@ impl Users {
 /// keyspace.
 ///
 /// # Errors
-/// Fails if the caller was identified as one of the keyspace's own users. The keyspace's own authentication
-/// has been turned off since then.
+/// Fails if the caller was identified as one of the keyspace's own users. Such an identity is outdated: the
+/// keyspace is now closed, so its own authentication has been turned off.
 pub fn in_default_keyspace(principal: &Principal) -> Result<Principal, ApiError> {
     match principal.clone() {
         Principal::ClusterUser { name, revision } => Ok(Principal::User { name, revision }),

@@ -1,10 +1,11 @@
-//! The watch thread: sends events to watchers, so that the thread that applies entries need not.
+//! The watch thread: sends events to watchers, so that the thread that applies entries does not have to.
 //!
-//! The thread owns the [`Hub`], which decides which watcher sees what. Events, creations, cancellations and
-//! progress requests arrive in one queue, so a progress notification can only follow the events that it
-//! covers. While no stream is open, the thread gets no events. When the next stream opens, the hub skips
-//! ahead to the state's current revision. Watchers that have fallen behind are served from the state's
-//! history, in batches, with the state's read lock released in between.
+//! The thread owns the [`Hub`], which decides which events go to which watcher. A single queue brings it the
+//! events and the clients' requests to create a watcher, cancel one, or report progress. So a progress
+//! notification never overtakes the events that it covers. While no watch stream is open, the thread gets no
+//! events. When the next stream opens, the hub skips ahead to the state's current revision. Watchers that
+//! have fallen behind are served from the state's history, in batches, with the state's read lock released in
+//! between.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

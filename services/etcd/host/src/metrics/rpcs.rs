@@ -1,5 +1,5 @@
-//! Counters for each RPC. They count as the Go gRPC middleware in etcd does, because etcd's alerting rules
-//! depend on these numbers.
+//! Counters for each RPC. They count calls in the same way as etcd's gRPC middleware, because etcd's alerting
+//! rules depend on these numbers.
 
 use std::collections::HashMap;
 use std::sync::Arc;

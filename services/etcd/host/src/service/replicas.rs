@@ -12,8 +12,8 @@ use crate::keyspace::shared::Shared;
 use crate::keyspace::watches::Watches;
 use crate::keyspace::{KeyspaceReplica, Scope, compaction, leases, quota};
 
-/// Starts the replica of a keyspace. `default` is the default keyspace, or `None` to start the default
-/// keyspace itself.
+/// Starts the replica of a keyspace. `default` is the replica of the default keyspace; pass `None` to start
+/// that replica itself.
 ///
 /// # Errors
 /// Fails if the stored state cannot be decoded as a keyspace.

@@ -202,8 +202,8 @@ impl<'a> Change<'a> {
     /// Checks that a blob may still be committed.
     ///
     /// # Errors
-    /// Fails if the blob's epoch is too old (the blob is *fenced*), no record names the blob, and no upload
-    /// has reserved it. Members may then have removed its blocks.
+    /// Fails if the blob is *fenced*, that is, if its upload began too many epochs ago. Members may then have
+    /// removed its blocks. A blob is exempt if a record names it, or if an upload has reserved it.
     pub fn check_fence(&self, id: BlobId) -> Result<(), Error> {
         match id.is_fenced(self.settings.epoch) && !self.before.is_listed(id) {
             true => Err(Error::UploadExpired),

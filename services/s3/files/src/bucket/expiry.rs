@@ -1,8 +1,9 @@
 //! Deletes the versions and uploads that have expired under the lifecycle rules.
 //!
-//! A command only names candidates and a time. The clocks of a majority of the members have reached that
-//! time. A candidate is deleted only if it is *due* (has expired) at that time, judged by the rules, tags and
-//! versions that the bucket has *when the command is applied*. Other candidates are skipped without an error.
+//! An expiry command contains only a list of candidates for deletion, and a time. Its proposer has checked
+//! that the clocks of a majority of the members have reached that time. A candidate is deleted only if it is
+//! *due* (has expired) at that time, judged by the rules, tags and versions that the bucket has *when the
+//! command is applied*. Other candidates are skipped without an error.
 
 use alloc::vec::Vec;
 

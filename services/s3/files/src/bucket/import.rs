@@ -3,12 +3,13 @@
 //! A restore begins only in a bucket without objects and settings, and the bucket records which backup is
 //! being restored (the *origin*) and how many pages have been added so far. So a restore can be resumed, and
 //! never mixes with other content. Until it is finished, clients can neither read nor write objects; they can
-//! delete the bucket.
+//! still delete the bucket.
 //!
-//! Blobs get new ids when they are uploaded. Each blob is committed immediately, because restoring an object
-//! of many parts can take longer than an upload may stay uncommitted. The commit enters the blob in a table
-//! that maps the backup's blob ids to the new blobs. Through this table, copies of an object still share
-//! their blobs after the restore. The table is removed at the end.
+//! The backup's blobs get new ids when they are uploaded. Each blob is committed to the bucket immediately,
+//! without waiting for the rest of its object, because restoring an object of many parts can take longer than
+//! an upload may stay uncommitted. The commit enters the blob in a table that maps the backup's blob ids to
+//! the new blobs. Through this table, copies of an object still share their blobs after the restore. The
+//! table is removed at the end.
 
 use alloc::vec::Vec;
 

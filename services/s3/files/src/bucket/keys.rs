@@ -1,21 +1,21 @@
-//! The key layout of a bucket's store. The keys with the same first byte form a *table*. Numbers are
-//! big-endian, so that keys sort in numeric order.
+//! The layout of the keys in a bucket's key-value state. The keys with the same first byte form a *table*.
+//! Numbers are big-endian, so that keys sort in numeric order. *Terminated names* are explained below.
 //!
 //! | key | value |
 //! |---|---|
 //! | `s` | [`Settings`] |
 //! | `o`, name | the latest version of an object, unless that is a delete marker |
-//! | `v`, terminated name, inverted sequence | any other version, newest first |
+//! | `v`, terminated name, inverted sequence number | any other version, newest first |
 //! | `n`, name | the sequence number of the version with the id `null`, if it is stored under `v` |
 //! | `i` | how far the index `n` has been built; absent until the index is begun |
 //! | `c` | the bucket's size in bytes, and how far the counting has come; absent until counting begins |
 //! | `u`, terminated name, id | a multipart upload |
-//! | `p`, upload's id, number | a part |
-//! | `b`, blob's id, number of blocks | how many records name the blob |
+//! | `p`, upload's id, number | a part of a multipart upload |
+//! | `b`, blob's id, number of blocks | how many records refer to the blob |
 //! | `r`, blob's id | the epoch in which a slow upload last renewed its reservation |
 //! | `l` | the lifecycle rules |
 //! | `d`, name | a document: a setting that is opaque to this crate, such as a policy |
-//! | `h`, revision | the epoch in which a backup last renewed its hold on that revision |
+//! | `h`, revision | the epoch in which a backup last renewed its *hold*, which keeps that revision readable |
 //! | `e` | how many holds have expired |
 //! | `f`, `q` | the restore that is in progress, and the one that has finished |
 //! | `m`, blob's id in a backup | during a restore, the newly uploaded copy of that blob |

@@ -1,8 +1,8 @@
 //! Multipart uploads. A part is a blob with a record of its own; completing the upload moves all the parts'
 //! blobs into the object's record.
 //!
-//! Parts are dropped only when a command replaces one, or ends their upload. A completion ends the upload
-//! only if every part that it names still has the ETag that the client gave.
+//! A part is dropped only when a command replaces it or ends its upload. A request to complete the upload
+//! succeeds only if every part in the request still has the ETag that the client gives for it.
 
 use alloc::vec::Vec;
 

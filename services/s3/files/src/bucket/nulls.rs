@@ -2,10 +2,11 @@
 //! versions. Unlike other version ids, `null` does not tell the version's position, so an index is needed to
 //! find it.
 //!
-//! Release 0.3 keeps no such index, and all replicas must have the same state. So a bucket starts its index
-//! at a point in the log: its first [`Command::BuildIndexes`](crate::Command::BuildIndexes). From then on
-//! every command maintains the index, and each `BuildIndexes` adds the next batch (*section*) of the older
-//! versions. A lookup scans only the versions that no section has covered yet.
+//! Release 0.3 keeps no such index, and all replicas must have the same state. So all replicas of a bucket
+//! start the index at the same point in the log: at the bucket's first
+//! [`Command::BuildIndexes`](crate::Command::BuildIndexes). From then on every command maintains the index,
+//! and each `BuildIndexes` adds the next batch (*section*) of the older versions. A lookup scans only the
+//! versions that no section has covered yet.
 
 use bytes::Bytes;
 use quorate_protocol::layout;

@@ -1,13 +1,13 @@
-//! Keeps a running total of a bucket's bytes, so that a query for it needs to read only one record.
+//! Keeps a running total of a bucket's bytes, so that a query for the total needs to read only one record.
 //!
-//! The count is the total size of all versions and of the parts of uploads in progress, as clients see them.
-//! Copies that share their blocks count separately.
+//! The count adds up the sizes, as clients see them, of all object versions and of the parts of unfinished
+//! multipart uploads. If copies of an object share their blocks, each copy still counts in full.
 //!
-//! Release 0.3 does not keep this count. So, like the [index of null versions](super::nulls), it starts at
-//! the bucket's first [`Command::BuildIndexes`](crate::Command::BuildIndexes). Each of these commands adds
-//! the next batch (*section*) of records. When any other command changes records that have already been
-//! counted, the count is adjusted. The adjustment is derived from the command's writes, so no command needs
-//! its own code for it.
+//! A bucket written by release 0.3 has no such count. So, like the [index of null versions](super::nulls),
+//! the count is built step by step, starting at the bucket's first
+//! [`Command::BuildIndexes`](crate::Command::BuildIndexes). Each of these commands counts the next batch
+//! (*section*) of records. When any other command changes records that have already been counted, the count
+//! is adjusted. The adjustment is derived from the command's writes, so no command needs its own code for it.
 
 use alloc::vec::Vec;
 

@@ -1,10 +1,11 @@
-//! Writing, deleting and renaming objects, by S3's rules for versions.
+//! Writing, deleting and renaming objects, by S3's rules for versions. In S3, the *null version* is the
+//! version without an id.
 //!
 //! | versioning | a new version | the previous version |
 //! |---|---|---|
 //! | off | is the null version; a delete leaves nothing | is removed |
-//! | enabled | has a number; a delete writes a marker | stays |
-//! | suspended | is the null version; a delete writes a marker | stays, but an earlier null version is removed |
+//! | enabled | has a number; a delete writes a delete marker | stays |
+//! | suspended | is the null version; a delete writes a delete marker | stays, but an earlier null version is removed |
 //!
 //! Apart from these cases, a version is removed only by a delete that names it, and only if the delete's
 //! condition holds for it when the command is applied.

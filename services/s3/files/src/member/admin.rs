@@ -1,5 +1,5 @@
-//! Operator commands that report on or act on the members of the cluster. The sweep is implemented here; the
-//! others are passed on to the volumes.
+//! The object store's operator commands, which inspect the cluster's members or make them act. The sweep is
+//! implemented here. The other commands are delegated to `Volumes`, which manages a member's blocks.
 
 use alloc::vec::Vec;
 
@@ -11,8 +11,9 @@ use crate::error::Error;
 
 impl ObjectStore {
     /// Applies the lifecycle rules, and sweeps every bucket now. A blob is not removed until two epochs after
-    /// its upload began, and each call advances the epoch by one. So it takes two calls to remove all garbage
-    /// that exists now. Uploads and downloads that last across both calls may fail.
+    /// its upload began, and each call advances every bucket's epoch by one. So it takes two calls to remove
+    /// all garbage that exists now. An upload or download may fail if it stays in progress through both
+    /// calls.
     ///
     /// # Errors
     /// Fails if a bucket does not answer.

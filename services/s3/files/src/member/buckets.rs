@@ -1,9 +1,9 @@
 //! Finds buckets by name, and routes requests to their replicas.
 //!
-//! A bucket exists from the moment the directory lists it until a command closes it. Any member that finds
-//! the bucket closed then removes it from the directory. So a request normally needs no linearizable read of
-//! the directory. If this member's copy of the directory is stale, the bucket's name is either missing from
-//! it or leads to a closed bucket. Only then is the copy refreshed.
+//! A bucket exists from the moment the directory lists it until a command closes it. Any member that then
+//! sees the closed bucket removes it from the directory. If this member's copy of the directory is stale, a
+//! bucket's name is either missing from the copy or leads to a closed bucket. The copy is refreshed only in
+//! these two cases. So a request normally needs no linearizable read of the directory.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -40,8 +40,8 @@ pub struct Bucket {
 }
 
 impl ObjectStore {
-    /// Returns a handle to a bucket. Names that begin with a dot are not valid in S3, and are not
-    /// [listed](Self::buckets): they are for the store's own use.
+    /// Returns a handle to a bucket. Names that begin with a dot are reserved for the object store's internal
+    /// buckets. Such names are not valid in S3, and those buckets are not [listed](Self::buckets).
     ///
     /// # Errors
     /// Returns [`Error::NoSuchBucket`] if no bucket has this name. If this member's directory is stale, this
@@ -76,8 +76,8 @@ impl ObjectStore {
         self.create_bucket_with(name, 0).await
     }
 
-    /// Creates a bucket whose group has `replicas` replicas. 0 selects the cluster's default; any other
-    /// number needs level 6.
+    /// Creates a bucket whose group has `replicas` replicas. A value of 0 selects the cluster's default; any
+    /// other value requires cluster level 6.
     ///
     /// # Errors
     /// Returns [`Error::BucketExists`] if the name is taken. Other errors are possible, too.

@@ -1,9 +1,10 @@
 //! Lists buckets.
 //!
-//! The directory says which buckets exist: from level 6 on, a deletion is acknowledged only after the bucket
-//! has left the directory. A bucket's creation time never changes, so any replica can report it, without a
-//! majority and without waking its group. A bucket is queried through its group only if no replica reports
-//! that time. Below level 6 all buckets are queried, because a closed one may still be in the directory.
+//! The directory says which buckets exist: from cluster level 6 on, a deletion is acknowledged only after the
+//! bucket has left the directory. A bucket's creation time never changes, so any replica can report it,
+//! without a majority and without waking a quiescent group. A bucket is queried through its group only if no
+//! replica reports that time. Below level 6 all buckets are queried, because a closed (deleted) bucket may
+//! still be in the directory.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

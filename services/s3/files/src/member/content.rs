@@ -50,8 +50,8 @@ impl Writer {
     /// The maximum number of blocks that a writer holds in memory.
     pub const MAX_BLOCKS: usize = MAX_WRITER_BLOCKS;
 
-    /// Appends data. Must be called at least every [`sweep_ms`](crate::Options::sweep_ms) / 3, or the upload
-    /// may expire.
+    /// Appends data. The caller must call this at intervals of at most a third of
+    /// [`sweep_ms`](crate::Options::sweep_ms), or the upload may expire.
     ///
     /// # Errors
     /// Fails if the upload cannot continue, for example because it has expired or too few replicas have
@@ -60,8 +60,9 @@ impl Writer {
         Ok(self.blob.write(data).await?)
     }
 
-    /// Finishes the upload, and returns a bucket handle and the object's content. Commit the content through
-    /// that handle: the blob belongs to that bucket, not to a later bucket of the same name.
+    /// Finishes the upload, and returns a bucket handle and the object's content. The caller must write the
+    /// object's record through that handle. The blob belongs to the handle's bucket, and not to a later
+    /// bucket of the same name.
     ///
     /// # Errors
     /// Fails if a block could not be stored on enough replicas.

@@ -1,5 +1,5 @@
 //! Asks each bucket that this member leads to index its null versions (S3's versions with the id `null`) and
-//! to count its bytes. This begins as soon as the cluster's level allows it.
+//! to count its bytes. The member starts asking as soon as the cluster's level supports these commands.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;

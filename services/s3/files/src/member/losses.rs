@@ -1,5 +1,5 @@
-//! Lists the objects that cannot be read because no running member has their bytes. This needs cluster level
-//! 6.
+//! Lists the objects that cannot be read because no running member has their bytes. The cluster must be at
+//! level 6 or higher.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -23,9 +23,9 @@ pub struct Losses {
 }
 
 impl Bucket {
-    /// Finds the unreadable versions in the page of records that begins at `from`, which is empty for the
-    /// first page. If `replica` names a member, the records are read from that member's replica. They may
-    /// then be stale, but the bucket needs no majority.
+    /// Finds the unreadable versions of objects in one page of the bucket's records. The page begins at
+    /// `from`; pass an empty `from` for the first page. If `replica` names a member, the records are read
+    /// from that member's replica. They may then be stale, but the bucket needs no majority.
     ///
     /// # Errors
     /// Fails if the records cannot be read.

@@ -1,5 +1,5 @@
-//! Implements [`Owner`] for a bucket. The volumes send requests to the owner of their blobs, and each such
-//! request becomes one query or command of the bucket.
+//! Implements [`Owner`] for a bucket. The code that manages the volumes sends requests to a blob's owner
+//! through this trait. Each such request becomes one query or command of the bucket.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

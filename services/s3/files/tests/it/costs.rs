@@ -1,5 +1,5 @@
-//! The cost of a command or a read does not depend on the number of versions of its key. Cost is measured in
-//! records read, not in time.
+//! Tests that the cost of a command or a read does not depend on how many versions the object has. Cost is
+//! measured in records read, not in time.
 
 use std::cell::Cell;
 

@@ -1,5 +1,5 @@
-//! ACLs. Every bucket and object has the same fixed one: its owner has full control. The operations exist
-//! because tools read the ACL, and write it back after a copy.
+//! Access control lists (ACLs). Every bucket and object has the same fixed ACL, which gives its owner full
+//! control. The ACL operations exist because tools read the ACL, and write it back after a copy.
 
 use s3s::dto::*;
 use s3s::{S3Result, s3_error};

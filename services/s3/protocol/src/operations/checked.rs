@@ -1,6 +1,6 @@
-//! Runs an operation together with checks. Preparing the operation has read some state, and the checks verify
-//! that this state is unchanged. Checks and operation run as one command, so no other change can come between
-//! them.
+//! Runs an operation on a bucket together with checks. The caller has read some of the bucket's state to
+//! prepare the operation, and the checks verify that this state is unchanged. The checks and the operation
+//! run as one command, so no other change can come between them.
 
 use quorate_files::{Bucket, Changed, Command, Error, Operation, Outcome};
 use s3s::{S3Result, s3_error};

@@ -1,9 +1,9 @@
 //! CopyObject and UploadPartCopy.
 //!
 //! A copy within a bucket shares the blobs of its source, and takes one command whatever its size. Blobs
-//! belong to their bucket, so a copy to another bucket reads the bytes and stores them again. So does a copy
-//! that must hash the bytes, because it creates a part of a multipart upload or changes the checksum
-//! algorithm.
+//! belong to their bucket, so a copy to another bucket reads the bytes and stores them again. The bytes are
+//! also read and stored again if they must be hashed. That is the case if the copy creates a part of a
+//! multipart upload, or changes the checksum algorithm.
 //!
 //! A copy replaces its destination only after all bytes of the source have been stored. If an object is
 //! copied to itself, the command also checks that neither the object nor its tags have changed since they

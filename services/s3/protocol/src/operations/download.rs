@@ -1,8 +1,8 @@
-//! The body of a GetObject.
+//! The response body of a GetObject.
 //!
-//! A download reads several blocks ahead while the member has memory to spare. Otherwise it holds one small
-//! piece at a time, and reads the next piece when the connection has written the previous one. That way,
-//! memory that would serve a hundred slow readers serves thousands.
+//! While the member has memory to spare, a download reads several blocks ahead. When memory is short, a
+//! download holds one small piece at a time, and reads the next piece only when the connection has written
+//! the previous one. That way, the same memory serves thousands of slow clients instead of a hundred.
 
 use std::ops::Range;
 use std::sync::Arc;

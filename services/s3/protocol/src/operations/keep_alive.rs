@@ -1,9 +1,10 @@
-//! Keeps the connection alive during a slow copy. Clients give up on a silent connection, so, as in S3, the
-//! status 200 is sent before the result is known. Spaces follow, and then the result or `<Error>`, which SDKs
-//! check for. The result's headers cannot be sent, because the response has already begun.
+//! Keeps the connection alive while a slow copy of an object runs. Clients give up on a silent connection,
+//! so, as in S3, the status 200 is sent before the result is known. The body begins with space characters,
+//! which are sent while the copy runs. It ends with the result or with an `<Error>` element; SDKs check for
+//! that element. The result's headers cannot be sent, because the response has already begun.
 //!
-//! Once the status is sent, the answer's body drives the future of the copy. So the copy stops if the client
-//! disconnects.
+//! Once the status is sent, the copy's `Future` is polled only when the response body is polled. So the copy
+//! stops if the client disconnects.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Listings of objects, versions and uploads: one query for each page.
+//! Listings of objects, versions and uploads. Each page of a listing takes one query to the bucket.
 //!
-//! Only the continuation token of ListObjectsV2 can carry a revision, so only its pages are all read at one
-//! revision. The other listings continue from a key, and read each page at the current revision.
+//! Only the continuation token of ListObjectsV2 can carry a revision, so only that listing reads all its
+//! pages at the same revision. The other listings continue from a key, and read each page at the current
+//! revision.
 
 use std::io::Write;
 

@@ -1,7 +1,8 @@
-//! Uploads in parts.
+//! S3's multipart uploads.
 //!
-//! While an upload is in progress, `attributes.checksum` holds the checksum algorithm that was chosen when
-//! the upload began. `attributes.checksum.value` then holds S3's checksum type instead of a checksum.
+//! While an upload is in progress, it has no checksum yet, so its `attributes.checksum` stores the choices
+//! made when the upload began. The field `algorithm` holds the checksum algorithm, and `value` holds S3's
+//! checksum type (`COMPOSITE` or `FULL_OBJECT`).
 
 use quorate_files::{Attributes, Bucket, Checksum, Command, Completion, Content, Error, MAX_PAGE, Outcome};
 use quorate_files::{Part, Upload, VersionId, Writer};

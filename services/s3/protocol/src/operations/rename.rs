@@ -1,9 +1,11 @@
-//! RenameObject. Amazon S3 offers it only for directory buckets. Here it works in every bucket, and also
-//! renames folders.
+//! RenameObject. Amazon S3 offers it only for its special "directory buckets". Here it works in every bucket,
+//! and also renames folders.
 //!
-//! All conditions are evaluated when the command is applied. A `+` in the source's name can mean a space or a
-//! literal plus. If a single object is renamed and `+` was read as a plus, the command also checks that the
-//! other reading (with spaces) names no object.
+//! All of a request's preconditions are evaluated when the command is applied.
+//!
+//! A `+` in the source's name is ambiguous: it can mean a space or a literal plus. If a single object is
+//! renamed and `+` is taken as a literal plus, the command also checks that no object has the same name with
+//! spaces instead.
 
 use quorate_files::{Bucket, Condition, Error, Operation};
 use s3s::{Body, S3Response, S3Result, s3_error};

@@ -2,8 +2,9 @@
 //!
 //! S3 reads `+` in that header as a space, and clients such as s5cmd rely on this. Other clients do not
 //! escape a `+` that is part of a key. So the name with spaces is preferred, and the literal name is used
-//! only if it alone exists; a rename is refused if both exist. The caller's rights affect the choice only if
-//! the caller may read neither name. They are checked afterwards, for the chosen name.
+//! only if it exists and the name with spaces does not. A rename is refused if both exist. If the caller may
+//! read neither name, the name with spaces is chosen without a lookup. Otherwise the caller's rights do not
+//! affect the choice; they are checked afterwards, for the chosen name.
 
 use quorate_files::{Bucket, Error, List, VersionId};
 use s3s::S3Result;

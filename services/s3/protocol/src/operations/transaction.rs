@@ -1,9 +1,10 @@
 //! `POST /bucket?transaction`: several changes in one command, so that all are made or none.
 //!
-//! A copy reads its source before the command is proposed. The command checks that the source is still that
-//! version, so the read is atomic with the transaction. If the source has changed, the transaction is
-//! prepared again. If the permission for a rename or a delete depends on an object's tags or on the bucket's
-//! versioning state, the command also checks that these are unchanged.
+//! If one of the changes copies an object, the source is read before the command is proposed. The command
+//! checks that the source still has the version that was read, so the read is atomic with the transaction. If
+//! the source has changed, the source is read again and a new command is proposed. If the permission for a
+//! rename or a delete depends on an object's tags or on the bucket's versioning state, the command also
+//! checks that these are unchanged.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

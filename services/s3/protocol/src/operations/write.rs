@@ -1,5 +1,5 @@
-//! Implements PutObject and uploads by POST form. Also has `Sink`, which hashes and stores the bytes of every
-//! upload or copy.
+//! Implements PutObject, and the upload of an object through an HTML form (POST). Also defines `Sink`, which
+//! hashes and stores the bytes of every upload or copy.
 
 use bytes::Bytes;
 use futures_util::StreamExt;

@@ -1,8 +1,10 @@
-//! Wraps the body of a request on its way from the connection to `s3s`.
+//! Wraps the body of a request on its way from the connection to `s3s`, the library that implements S3's HTTP
+//! protocol.
 //!
 //! `s3s` reports most failures of a body as an internal error, so the real reason is recorded here, and the
-//! client gets it instead. If a request is answered before its body has been read, the rest of the body is
-//! drained: a client that is still sending would otherwise see a broken connection instead of the answer.
+//! client gets that reason instead. If a request is answered before its body has been read, the rest of the
+//! body is drained: a client that is still sending would otherwise see a broken connection instead of the
+//! answer.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

@@ -1,9 +1,10 @@
-//! Bounds the chunks of an `aws-chunked` body, each of which `s3s` keeps in memory until it is complete.
+//! Limits the size of the chunks in an `aws-chunked` body. The S3 library `s3s` keeps each chunk in memory
+//! until the chunk is complete.
 //!
 //! Some SDKs send a whole object as one unsigned chunk, so unsigned chunks are split into smaller chunks as
-//! their bytes arrive. A signed chunk cannot be split, and a large one is refused. If a signed chunk arrives
-//! in small pieces, they are copied into larger ones. Otherwise each piece would keep a whole read buffer of
-//! the connection alive.
+//! their bytes arrive. A signed chunk cannot be split, so it is refused if it is too large. If a signed chunk
+//! arrives in small pieces, they are copied into larger buffers. Otherwise each piece would keep a whole read
+//! buffer of the connection alive.
 
 use std::collections::VecDeque;
 

@@ -1,8 +1,8 @@
-//! Inspects those fields of a POST form that `s3s` does not pass on. It looks for fields that must be
-//! refused, and for the name of the file.
+//! Inspects the fields of a POST form that the S3 library `s3s` does not pass on. This module looks for
+//! fields that must be refused, and for the name of the uploaded file.
 //!
-//! No other value that this module parses is used. An upload uses the key, the headers and the bytes that
-//! `s3s` has checked against the form's signed policy.
+//! It discards all other values that it parses. An upload takes its key, headers and bytes from `s3s`, which
+//! has checked them against the form's signed policy.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use s3s::{S3Result, s3_error};

@@ -1,13 +1,14 @@
 //! The target of a request: its bucket, key and operation.
 //!
-//! Most operations are served as a custom route of `s3s`, which then only verifies the signature:
+//! Most operations bypass the routing of the S3 library `s3s`. They are served as a custom route, for which
+//! `s3s` only verifies the signature:
 //!
 //! | operations | why the routing of `s3s` is not used |
 //! |---|---|
-//! | reads and writes of objects | `s3s` would look up every S3 header, and refuse S3's valid `Expires: 0` |
+//! | reads and writes of objects | `s3s` would look up every S3 header, and refuse `Expires: 0`, which S3 accepts |
 //! | those with XML in their request | `s3s` would skip parts of the XML |
 //! | CreateMultipartUpload | it takes the same headers as a write, and some metadata makes `s3s` panic |
-//! | copies | a slow copy begins its answer before it has finished, and a `+` in their source is ambiguous |
+//! | copies | a slow copy begins its answer before it has finished, and a `+` in the name of a copy's source is ambiguous |
 //! | the listing of versions | `s3s` would separate versions from delete markers |
 
 use http::Method;

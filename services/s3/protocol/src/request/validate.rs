@@ -1,8 +1,8 @@
-//! Refuses what `s3s` would ignore or misinterpret.
+//! Refuses requests that the S3 library `s3s` would partly ignore or misinterpret.
 //!
 //! `s3s` ignores unknown parameters when it routes a request, so `DELETE /bucket/key?annotation` would delete
-//! the object. It verifies only the headers that a signature names, so the holder of a presigned PUT could
-//! add `x-amz-copy-source`. And it accepts a signature of version 2 at any age.
+//! the object. It verifies only the signed headers, so the holder of a presigned PUT could add
+//! `x-amz-copy-source`. And it accepts a version 2 signature no matter how old the signature is.
 
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};

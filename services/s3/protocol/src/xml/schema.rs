@@ -1,6 +1,6 @@
-//! The elements that each XML document in a request may have, and how many of each. These limits bound the
-//! memory that a parsed document takes. The S3 library `s3s` and the operations check that required elements
-//! are present, and interpret the values.
+//! Lists which elements an XML document in a request may have, and how many of each. These limits bound the
+//! memory that a parsed document takes. This module does not check that required elements are present, nor
+//! interpret their values: that is left to the S3 library `s3s` and to the operations' handlers.
 
 use quorate_files::MAX_OPERATIONS;
 use s3s::dto;

@@ -1,5 +1,5 @@
-//! Tests that an XML document is read completely, regardless of how it is written. Content that `s3s` would
-//! silently skip must be refused.
+//! Tests that an XML document is read completely, regardless of how it is written. Content that the S3
+//! library `s3s` would silently skip must be refused.
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};

@@ -1,9 +1,9 @@
-//! Tests that a new kind of group can be added by the recipe in `docs/develop/changing.md`. The kind is a log
-//! of records that are numbered as they are appended.
+//! Tests that a new kind of group can be added by the recipe in `docs/develop/changing.md`. The example kind
+//! is a log of records that are numbered as they are appended.
 //!
-//! This file implements the whole kind, with a port, a call between members, a worker and a metric. Real
-//! members replicate, store, place and move a group of this kind. In their table of kinds, the new kind takes
-//! the place of buckets, so that it needs no new variant of [`GroupKind`].
+//! This file implements the whole kind, with a port, a call between members, a background task and a metric.
+//! Real members replicate, store, place and move a group of this kind. In their table of kinds, the new kind
+//! takes the place of buckets, so that it needs no new variant of [`GroupKind`].
 
 use std::io::{BufRead, Write};
 use std::sync::atomic::{AtomicI64, Ordering};

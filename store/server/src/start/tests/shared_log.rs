@@ -1,4 +1,5 @@
-//! Two keyspaces on each of three members, over one log and one connection for each pair of members.
+//! Tests a cluster of three members that each hold two keyspaces. The keyspaces share each member's log, and
+//! the connection between each pair of members.
 //!
 //! Each member is a process of its own, so that it can be killed. The process is this test binary, started
 //! again with [`NODE`] set. It takes commands on its standard input, and exits when the input is closed.

@@ -1,5 +1,5 @@
-//! Tests backup runs that share a folder, fail or are killed. Also tests damaged backup files, and which
-//! existing data a restore leaves untouched.
+//! Tests backup runs that share a folder, fail or are killed. Also tests restores from damaged backup files,
+//! and checks which existing data a restore leaves untouched.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,5 +1,5 @@
-//! Tests backup and restore of two settings: that keyspaces are closed, and a bucket's own number of
-//! replicas.
+//! Tests backup and restore of two settings: whether keyspaces are closed, and the number of replicas that
+//! was set for an individual bucket.
 
 use std::path::PathBuf;
 

@@ -5,7 +5,7 @@
 //! | `Authorization` | `authorization`: the token |
 //! | `Grpc-Metadata-K` | `k` |
 //! | `Grpc-Timeout` | `grpc-timeout` |
-//! | (always added) | `grpcgateway-accept`: marks the call, so that no certificate counts as its user |
+//! | (always added) | `grpcgateway-accept`: marks the call as coming from the gateway, so that a client certificate is not used to identify the caller |
 
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use tonic::Status;

@@ -61,8 +61,9 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// Waits for the first request before it returns the body, so that an invalid first request gets an error
-    /// response. If `has_raw_data` is set, only the first request is JSON, and raw bytes follow it.
+    /// Converts `body`, a stream of JSON requests, into a gRPC body. Waits for the first request before it
+    /// returns, so that an invalid first request gets an error response. If `has_raw_data` is set, only the
+    /// first request is JSON, and raw bytes follow it.
     ///
     /// # Errors
     /// Fails if the first request is not JSON, or does not match the message type.

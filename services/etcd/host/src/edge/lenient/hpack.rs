@@ -6,14 +6,15 @@
 //! | first byte | what | followed by |
 //! |---|---|---|
 //! | `1.......` | an indexed field | |
-//! | `01......` | a literal that enters the table | name unless indexed, value |
-//! | `001.....` | a new size of the table | |
-//! | `000.....` | a literal that does not enter the table, or must never do so | name unless indexed, value |
+//! | `01......` | a literal that is added to the dynamic table | the name, unless it is given by index; the value |
+//! | `001.....` | a new size of the dynamic table | |
+//! | `000.....` | a literal that is not added to the dynamic table, or must never be | the name, unless it is given by index; the value |
 //!
 //! The remaining bits of the first byte begin an integer. A string consists of a bit that marks Huffman
-//! coding, a length, and the bytes. The authority can be found without the dynamic table and without Huffman
-//! decoding: index 1 always means the name `:authority` (appendix A), and encoders prefer it to later entries
-//! of the same name. Some encoders write the name as a string instead ([`NAMES`]).
+//! coding, a length, and the bytes. This module looks for the field `:authority`, which it can find without
+//! the dynamic table and without Huffman decoding. Index 1 always means that name (appendix A), and encoders
+//! prefer index 1 to later entries with the same name. Some encoders write the name as a string instead
+//! ([`NAMES`]).
 
 use std::ops::Range;
 

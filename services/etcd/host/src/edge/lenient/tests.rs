@@ -1,5 +1,6 @@
-//! Tests the filter with a recording of etcdctl 3.4.23, hand-made header blocks, every way to split a stream,
-//! and random bytes.
+//! Tests `Filter`, which repairs HTTP/2 input that the HTTP/2 library would reject. The inputs are recorded
+//! traffic of etcdctl 3.4.23, hand-made header blocks, a stream split in every possible way, and random
+//! bytes.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

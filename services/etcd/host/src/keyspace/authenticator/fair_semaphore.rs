@@ -1,7 +1,8 @@
 //! A fair semaphore for CPU-bound work. A *turn* is one of its permits.
 //!
-//! Comparing a password takes tens of milliseconds, on purpose, and any client may ask for it. So a few
-//! comparisons run at a time, and users take turns: repeated attempts for one user delay only that user.
+//! Comparing a password with its hash takes tens of milliseconds, on purpose, and any client can cause such a
+//! comparison. So only a few comparisons run at a time, and users take turns: repeated attempts for one user
+//! delay only that user.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

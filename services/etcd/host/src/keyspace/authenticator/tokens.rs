@@ -1,9 +1,9 @@
-//! The tokens of callers.
+//! The tokens with which callers authenticate.
 //!
 //! A *simple* token consists of random letters and the index of the log entry that issued it:
-//! `GrTaVmPuiQzMyLuv.64`. Each member learns the token by applying that entry, and forgets the token once no
-//! call to that member has used it for the token's time to live. A *signed* token ([`Jwt`]) names its user;
-//! it is cached so that its signature is verified once, not for every request.
+//! `GrTaVmPuiQzMyLuv.64`. Each member learns the token by applying that entry. A member forgets the token if
+//! no call to that member uses it within its time to live. A *signed* token ([`Jwt`]) names its user. It is
+//! cached so that its signature is verified once, not for every request.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -138,8 +138,9 @@ impl Tokens {
         str::from_utf8(digits).ok()?.parse().ok()
     }
 
-    /// Signs a token for a user whose password was correct at the auth revision `revision`. Returns `None` if
-    /// the member uses simple tokens, which are issued through the log instead.
+    /// Signs a token for a user whose password has been verified. `revision` is the auth revision (the
+    /// version of the users and roles) at which it was verified. Returns `None` if the member uses simple
+    /// (random, unsigned) tokens, which are issued through the log instead.
     ///
     /// # Errors
     /// Returns [`ApiError::TokenVerifyOnly`] if the configured key can only verify tokens.

@@ -1,8 +1,8 @@
 //! Compares Quorate's answers to a sequence of requests with the recorded answers of etcd 3.5.1.
 //!
 //! Each line of `recorded.txt` is a request and its answer. The answer is either the store's revision and a
-//! summary of the response, or the code and text of the error. [`NEWER`] lists where a later release of etcd,
-//! which Quorate follows, answers differently.
+//! summary of the response, or the code and text of the error. [`NEWER`] lists the requests that a later
+//! release of etcd answers differently. Quorate follows the later release.
 
 use std::fmt::Write;
 
