@@ -73,6 +73,13 @@ pub enum ConfigError {
     ListenTwice { flag: &'static str, url: Url },
     #[error("--listen-s3-urls has {url}, but S3 is served over TCP only: write http://host:port")]
     S3Socket { url: Url },
+    #[error("--{flag} has {url}, where Kafka's clients cannot connect: write http://host:port")]
+    KafkaAddress { flag: &'static str, url: Url },
+    #[error(
+        "--listen-kafka-urls has {listened} URLs, but --advertise-kafka-urls has {advertised}: they are matched by \
+         position"
+    )]
+    KafkaCounts { listened: usize, advertised: usize },
     #[error(
         "--s3-domains has \"{domain}\", which is not a domain: write a name such as s3.example.org, without scheme, port \
          or wildcard"

@@ -31,6 +31,7 @@ use std::time::Duration;
 mod auth_token;
 mod error;
 mod files;
+mod kafka;
 mod parse;
 mod protocol;
 #[cfg(test)]
@@ -42,6 +43,7 @@ mod validate;
 pub use auth_token::{AuthToken, JwtOptions, SignMethod};
 pub use error::ConfigError;
 pub use files::{FileSettings, RequestLimits};
+pub use kafka::KafkaSettings;
 pub use parse::{parse_cluster, parse_compaction};
 pub use protocol::Protocol;
 pub use quorate_tls::{Allowed, Policy as TlsPolicy, Version as TlsVersion};
@@ -117,6 +119,7 @@ pub struct Config {
     /// A separate directory for the log, to put it on its own disk.
     pub wal_dir: Option<PathBuf>,
     pub files: FileSettings,
+    pub kafka: KafkaSettings,
     pub listen_client_urls: Vec<Url>,
     pub advertise_client_urls: Vec<Url>,
     /// Separate URLs for plain HTTP (not gRPC). If any are given, the client URLs serve only gRPC. Otherwise
@@ -236,6 +239,7 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(|| Config {
     data_dir: "default.etcd".into(),
     wal_dir: None,
     files: FileSettings::default(),
+    kafka: KafkaSettings::default(),
     listen_client_urls: local(2379),
     advertise_client_urls: local(2379),
     listen_client_http_urls: Vec::new(),
@@ -324,12 +328,13 @@ impl Config {
     }
 
     /// Returns the listening URLs that use the TLS settings for clients, grouped by the name of their flag.
-    pub fn client_listeners(&self) -> [(&'static str, &[Url]); 4] {
+    pub fn client_listeners(&self) -> [(&'static str, &[Url]); 5] {
         [
             ("listen-client-urls", &self.listen_client_urls),
             ("listen-client-http-urls", &self.listen_client_http_urls),
             ("listen-metrics-urls", &self.listen_metrics_urls),
             ("listen-s3-urls", &self.files.listen_s3_urls),
+            ("listen-kafka-urls", &self.kafka.listen_urls),
         ]
     }
 

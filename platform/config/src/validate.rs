@@ -32,6 +32,7 @@ impl Config {
         self.validate_timing()?;
         self.validate_urls()?;
         self.validate_files()?;
+        self.validate_kafka()?;
         self.validate_limits()?;
         self.validate_protocol()
     }

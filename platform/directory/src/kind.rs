@@ -14,16 +14,20 @@ pub enum GroupKind {
     /// An entry that says which members store one part of the buckets' blocks. It is placed and moved like a
     /// group, but no group runs for it.
     Volume,
+    /// A shard of the topics, which holds partitions and consumer groups; or their catalog. Requires level 6.
+    Shard,
 }
 
 impl GroupKind {
-    pub const ALL: [GroupKind; 3] = [GroupKind::Keyspace, GroupKind::Bucket, GroupKind::Volume];
+    pub const ALL: [GroupKind; 4] =
+        [GroupKind::Keyspace, GroupKind::Bucket, GroupKind::Volume, GroupKind::Shard];
 
     pub(super) fn prefix(self) -> &'static str {
         match self {
             GroupKind::Keyspace => "",
             GroupKind::Bucket => "bucket/",
             GroupKind::Volume => "volume/",
+            GroupKind::Shard => "shard/",
         }
     }
 
@@ -33,6 +37,7 @@ impl GroupKind {
             GroupKind::Keyspace => "keyspace",
             GroupKind::Bucket => "bucket",
             GroupKind::Volume => "volume",
+            GroupKind::Shard => "shard",
         }
     }
 
@@ -50,7 +55,7 @@ impl GroupKind {
     /// Returns true if members run a consensus group for such an entry.
     pub fn has_consensus(self) -> bool {
         match self {
-            GroupKind::Keyspace | GroupKind::Bucket => true,
+            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Shard => true,
             GroupKind::Volume => false,
         }
     }
@@ -58,7 +63,7 @@ impl GroupKind {
     /// Returns true if groups of this kind store large data (blobs) as blocks in the volumes.
     pub fn owns_blobs(self) -> bool {
         match self {
-            GroupKind::Bucket => true,
+            GroupKind::Bucket | GroupKind::Shard => true,
             GroupKind::Keyspace | GroupKind::Volume => false,
         }
     }

@@ -34,7 +34,7 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     14 => CreateGroup { kind, name, settings, write_quorum, replicas },
     15 => SetReplicas { id, replicas },
 });
-layout!(enum GroupKind "group: unknown kind" { 0 => Keyspace, 1 => Bucket, 2 => Volume });
+layout!(enum GroupKind "group: unknown kind" { 0 => Keyspace, 1 => Bucket, 2 => Volume, 3 => Shard });
 
 /// A codec that writes nothing and decodes the default. It is for a field that was added at a later cluster
 /// level. Such a field is stored elsewhere, so that the struct's layout stays the same.

@@ -15,7 +15,7 @@ use crate::auth::AuthChange;
 use crate::load::Load;
 use crate::maintenance::AlarmChange;
 use crate::record::LeaseId;
-use quorate_directory::DirectoryChange;
+use quorate_directory::{DirectoryChange, GroupKind};
 
 /// A range of keys, in etcd's convention: with an empty `end` the single key, with `end == [0]` every key
 /// from `key` on, otherwise the half-open interval `key..end` in unsigned byte order.
@@ -252,6 +252,7 @@ impl Command {
         match self {
             Command::Level(level) => *level,
             Command::Load(_) => 4,
+            Command::Keyspace(DirectoryChange::CreateAll { kind: GroupKind::Shard, .. }) => 6,
             Command::Keyspace(
                 DirectoryChange::SettleMoves(_)
                 | DirectoryChange::CreateAll { .. }

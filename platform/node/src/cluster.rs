@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Mutex, RwLock};
-use quorate_kv::{Applied, Command, Directory, GroupKind, Members, Meta};
+use quorate_kv::{Applied, Auth, Command, Directory, GroupKind, Members, Meta};
 use quorate_volumes::Volumes;
 use quorate_wire::{PeerRequest, PeerResponse};
 use tokio::runtime::Handle;
@@ -46,6 +46,13 @@ pub trait FirstGroup: Send + Sync {
     /// Replicates a command on behalf of the member itself, not of a user, and waits until it is
     /// applied here.
     fn propose<'a>(&'a self, command: &'a Command) -> Task<'a, Result<Applied, NotApplied>>;
+
+    /// Returns the users and roles of the cluster, as applied on this member.
+    fn users(&self) -> Arc<Auth>;
+
+    /// Returns true if `auth` has a user with this name and password. That takes about as long whether or not
+    /// the user exists. Returns `None` if too many callers are waiting for such a check.
+    fn is_password<'a>(&'a self, auth: &'a Auth, name: &'a str, password: &'a str) -> Task<'a, Option<bool>>;
 }
 
 /// Access to the volumes (the block store) from this member.
@@ -127,6 +134,16 @@ impl Cluster {
     pub async fn propose(&self, command: &Command) -> Result<Applied, NotApplied> {
         let host = self.first_group.get().and_then(Weak::upgrade).ok_or(NotApplied("the member stops"))?;
         host.propose(command).await
+    }
+
+    /// See [`FirstGroup::users`]. Returns `None` once the member is stopping.
+    pub fn users(&self) -> Option<Arc<Auth>> {
+        Some(self.first_group.get()?.upgrade()?.users())
+    }
+
+    /// See [`FirstGroup::is_password`].
+    pub async fn is_password(&self, auth: &Auth, name: &str, password: &str) -> Option<bool> {
+        self.first_group.get()?.upgrade()?.is_password(auth, name, password).await
     }
 
     /// Answers another member's question about the cluster.

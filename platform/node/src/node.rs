@@ -127,14 +127,18 @@ impl NodeContext {
     }
 
     /// Starts a worker once the member is ready. The worker runs until `runtime` is shut down.
-    pub fn spawn_when_ready(self: &Arc<Self>, runtime: &tokio::runtime::Handle, (name, task): Worker) {
+    pub fn spawn_when_ready(
+        self: &Arc<Self>,
+        runtime: &tokio::runtime::Handle,
+        (name, task): Worker,
+    ) -> tokio::task::AbortHandle {
         let node = Arc::clone(self);
         let task = async move {
             node.readiness.wait().await;
             drop(node);
             task.await;
         };
-        self.workers.spawn(runtime, (name, Box::pin(task)));
+        self.workers.spawn(runtime, (name, Box::pin(task)))
     }
 
     /// Returns the resource that is lacking for a new group, if any. Replicas that are already waiting to

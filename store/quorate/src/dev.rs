@@ -28,6 +28,7 @@ use tls::Certificates;
 mod cluster;
 mod command;
 mod home;
+mod kafka;
 mod s3;
 mod tls;
 
@@ -61,6 +62,13 @@ pub(crate) struct Dev {
     /// if that port is in use]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_400))]
     s3_port: Option<u16>,
+    /// Port for Kafka's clients [default: 9092, or with --client-port that port plus 8; if it is taken, any free
+    /// one]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    kafka_port: Option<u16>,
+    /// The address that Kafka's clients are told, if they connect through a forwarded port
+    #[arg(long, value_name = "URL")]
+    advertise_kafka_url: Option<Url>,
     /// Use TLS: generate certificates, and require a certificate from every client and peer
     #[arg(long)]
     tls: bool,
@@ -120,6 +128,7 @@ fn run(dev: &Dev, home: &Home) -> Result<u8, String> {
     let endings = ExitReasons::listen().map_err(|error| format!("cannot listen to signals: {error}"))?;
     let found = home.nodes(dev.nodes)?;
     let mut configs = dev.configs(home.path(), &found);
+    dev.add_kafka_port(&mut configs)?;
     let certificates = dev.tls.then(|| Certificates::make(&home.path().join("tls"))).transpose();
     let certificates = certificates.map_err(|error| error.to_string())?;
     if let Some(certificates) = &certificates {
@@ -230,6 +239,8 @@ impl Dev {
             nodes.iter().map(|(config, _)| config.advertise_client_urls[0].to_string()).collect();
         let mut variables = certificates.map(Certificates::variables).unwrap_or_default();
         variables.push(("ETCDCTL_ENDPOINTS", Some(urls.join(",").into())));
+        let server = nodes.first().and_then(|(config, _)| kafka::bootstrap_server(config));
+        variables.push(("QUORATE_KAFKA_SERVER", server.map(Into::into)));
         if let Some((config, _)) = nodes.first().filter(|_| self.aws_env) {
             variables.extend(s3::variables(
                 &config.files.listen_s3_urls[0],
@@ -247,6 +258,7 @@ impl Dev {
                 name: config.name.clone(),
                 endpoint: config.advertise_client_urls[0].to_string(),
                 s3_endpoint: config.files.listen_s3_urls[0].to_string(),
+                kafka_server: kafka::bootstrap_server(config),
                 leads: node.leader() == Some(node.id()),
             })
             .collect();
@@ -262,6 +274,8 @@ impl Dev {
         }
         let s3_endpoints: Vec<&str> = rows.iter().map(|row| row.s3_endpoint.as_str()).collect();
         let _ = write!(out, "\nS3: {}\n", s3_endpoints.join(" "));
+        let kafka_server = rows.iter().find_map(|row| row.kafka_server.as_deref());
+        out.extend(kafka_server.map(|server| format!("Kafka: {server}\n")));
         // Omit the console's URL with `--tls`, because a browser would need a client certificate.
         if let Some(row) = rows.first().filter(|_| !self.tls) {
             let _ = writeln!(out, "In a browser: {}/console/", row.endpoint);
@@ -288,6 +302,7 @@ impl Dev {
         if let Some(endpoint) = s3_endpoints.first() {
             out.push_str(&s3::examples(endpoint, certificates.map(Certificates::authority)));
         }
+        out.extend(kafka_server.filter(|_| !self.tls).map(kafka::examples));
         out.push_str("Ctrl-C ends it.\n");
         out
     }
@@ -298,6 +313,7 @@ struct Row {
     name: String,
     endpoint: String,
     s3_endpoint: String,
+    kafka_server: Option<String>,
     leads: bool,
 }
 

@@ -48,7 +48,7 @@ fn saved_kind(kind: GroupKind, settings: GroupSettings) -> Option<pb::saved_grou
         }
         GroupKind::Bucket => Some(Kind::Bucket(pb::SavedBucket { replicas })),
         // Blocks are saved with the groups that own them.
-        GroupKind::Volume => None,
+        GroupKind::Volume | GroupKind::Shard => None,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use quorate_config::Config;
 use quorate_etcd_host::EtcdBuilder;
+use quorate_kafka_host::KafkaBuilder;
 use quorate_kv::GroupKind;
 use quorate_node::cluster::ServiceBuilder;
 use quorate_s3_host::S3Builder;
@@ -21,6 +22,7 @@ fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn Service
             Some(Box::new(EtcdBuilder::new(config, calls)?))
         }
         GroupKind::Bucket => Some(Box::new(S3Builder)),
+        GroupKind::Shard => Some(Box::new(KafkaBuilder)),
         GroupKind::Volume => None,
     })
 }

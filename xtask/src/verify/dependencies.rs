@@ -40,6 +40,9 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("s3-host", &["budget", "config", "files", "kv", "node", "protocol", "s3", "storage", "volumes"]),
+    ("streams", &["protocol", "kv", "group", "volumes"]),
+    ("kafka", &["budget", "kv", "protocol", "streams"]),
+    ("kafka-host", &["budget", "config", "kafka", "kv", "node", "protocol", "storage", "streams", "volumes"]),
     ("group", &["protocol", "commit", "kv", "ring"]),
     ("wal", &["protocol"]),
     ("blocks", &["wal"]),
@@ -66,6 +69,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "etcd-host",
             "files",
             "group",
+            "kafka-host",
             "keyspace",
             "kv",
             "node",
@@ -112,7 +116,7 @@ const EDGES: &[(&str, &[&str])] = &[
 ];
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 14] = [
+const PURE: [&str; 15] = [
     "protocol",
     "synod",
     "raft",
@@ -127,6 +131,7 @@ const PURE: [&str; 14] = [
     "files",
     "directory",
     "volumes",
+    "streams",
 ];
 
 /// The crate that exports functions to JavaScript. Exporting needs an attribute that counts as unsafe code,

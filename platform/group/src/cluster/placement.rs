@@ -26,11 +26,11 @@ fn factor() -> Factor {
     Factor::percent(MAX_LOAD_PERCENT)
 }
 
-/// Balances the groups of one kind. Each member gets exactly its fair share of the volumes, because volumes
-/// are few, have the same size, and determine how full the disks are.
+/// Balances the groups of one kind. Each member gets exactly its fair share of the volumes and of the shards,
+/// because they are few, have about the same size, and determine how full or busy a member is.
 fn balance(ring: &Ring, kind: GroupKind, groups: &mut [ring::Group]) {
     match kind {
-        GroupKind::Volume => ring::equalize(ring, groups),
+        GroupKind::Volume | GroupKind::Shard => ring::equalize(ring, groups),
         GroupKind::Keyspace | GroupKind::Bucket => ring::rebalance(ring, factor(), groups),
     }
 }

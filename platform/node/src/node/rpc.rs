@@ -19,7 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_protocol::NodeId;
-use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+use quorate_protocol::codec::{Decode, Encode, Reader};
 use quorate_wire::Kind;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::AbortHandle;
@@ -70,24 +70,6 @@ pub enum CallError {
     TooLarge,
     /// The request may have been carried out.
     NoAnswer,
-}
-
-struct Reply<I: Interface>(Answer<I>);
-
-impl<I: Interface> Encode for Reply<I> {
-    fn encode(&self, out: &mut Writer) {
-        out.bool(self.0.is_ok());
-        match &self.0 {
-            Ok(response) => response.encode(out),
-            Err(error) => error.encode(out),
-        }
-    }
-}
-
-impl<I: Interface> Decode for Reply<I> {
-    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
-        Ok(Reply(if input.bool()? { Ok(Decode::decode(input)?) } else { Err(Decode::decode(input)?) }))
-    }
 }
 
 /// The requests that wait for replies, by token (request id); `None` once the tunnel has ended.
@@ -147,7 +129,7 @@ impl Rpc {
             frames::encode(Kind::Request, token, I::PREFIX, request).map_err(|_| CallError::TooLarge)?;
         let key = LinkKey { member, prefix: I::PREFIX, is_bulk: I::is_bulk(request) };
         let reply = self.exchange(key, token, frame).await?;
-        Reader::whole(reply).map(|Reply::<I>(answer)| answer).map_err(|_| CallError::NoAnswer)
+        Reader::whole(reply).map_err(|_| CallError::NoAnswer)
     }
 
     async fn exchange(&self, key: LinkKey, token: u64, frame: Frame) -> Result<Bytes, CallError> {

@@ -70,6 +70,15 @@ impl Socket {
         }
     }
 
+    /// Returns the client's IP address, or `None` for a Unix socket or a connection that has ended.
+    pub fn peer_ip(&self) -> Option<std::net::IpAddr> {
+        match self {
+            Socket::Tcp(stream) => stream.peer_addr().ok().map(|address| address.ip()),
+            Socket::Tls(stream) => stream.get_ref().0.peer_ip(),
+            Socket::Unix(_) | Socket::Gone => None,
+        }
+    }
+
     /// Moves the socket to the calling runtime, so that its I/O events need not wake another thread.
     ///
     /// # Errors

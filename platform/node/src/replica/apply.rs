@@ -18,7 +18,7 @@ use quorate_protocol::{Entry, NodeId};
 use quorate_storage::{Image, StorageError, Store};
 use quorate_wire::{PeerRequest, PeerResponse};
 
-use super::checkpoint::checkpoint;
+use super::checkpoint::{Schedule, checkpoint};
 use super::handles::{AnyMachine, ApplyInput};
 use super::proposals::{Origin, Proposer};
 use super::{Replica, ticks};
@@ -48,6 +48,8 @@ pub trait KindHost: Sized + Send + Sync + 'static {
     /// Whether to shrink the state file when a compaction leaves it nearly empty. Shrinking makes clients
     /// wait for a few fsyncs.
     const SHRINKS_FILE: bool = false;
+
+    const CHECKPOINTS: Schedule = Schedule::DEFAULT;
 
     fn replica(&self) -> &Arc<Replica>;
 
@@ -154,6 +156,10 @@ impl<H: KindHost> AnyMachine for Running<H> {
 
     fn answer(&self, request: PeerRequest) -> PeerResponse {
         self.host.answer(request)
+    }
+
+    fn checkpoints(&self) -> Schedule {
+        H::CHECKPOINTS
     }
 
     fn shrinks_file(&self) -> bool {

@@ -17,11 +17,21 @@ use quorate_storage::{StorageError, Store};
 use super::Replica;
 use super::handles::AnyMachine;
 
-/// A checkpoint is due once this many bytes of records are waiting to be written to the state's file.
-const MAX_PENDING_BYTES: u64 = 8 << 20;
+/// When the checkpoints of a kind of group are due.
+#[derive(Clone, Copy, Debug)]
+pub struct Schedule {
+    /// A checkpoint is due once this many bytes of records are not yet in the file.
+    pub max_pending_bytes: u64,
+    /// A checkpoint is due once this much time has passed since the last one.
+    pub max_age: Duration,
+    /// A checkpoint is due after each compaction, because removed records take space until the file is written.
+    pub follows_compactions: bool,
+}
 
-/// A checkpoint is due once this much time has passed since the last one.
-const MAX_PENDING_AGE: Duration = Duration::from_secs(5);
+impl Schedule {
+    pub const DEFAULT: Schedule =
+        Schedule { max_pending_bytes: 8 << 20, max_age: Duration::from_secs(5), follows_compactions: true };
+}
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -53,6 +63,7 @@ impl Progress {
 /// Runs until the replica stops.
 pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
     let (mut saved, mut last) = (machine.read(Progress::of), Instant::now());
+    let schedule = machine.checkpoints();
     let has_ended = || replica.is_stopping() || replica.node.stop_signal.has_failed();
     // A compaction may have been left unfinished before the restart.
     let mut has_more = true;
@@ -63,10 +74,10 @@ pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
         let is_compacting = machine.read(|store| store.meta().finished_compaction < store.compact_revision());
         has_more = is_compacting && continue_compaction(replica, machine);
         let (progress, bytes) = machine.read(|store| (Progress::of(store), store.storage().pending_bytes()));
-        // A finished compaction makes a checkpoint due: the removed records take space until the
-        // file is written.
         let has_compacted = progress.compacted != saved.compacted;
-        let is_due = bytes >= MAX_PENDING_BYTES || last.elapsed() >= MAX_PENDING_AGE || has_compacted;
+        let is_due = bytes >= schedule.max_pending_bytes
+            || last.elapsed() >= schedule.max_age
+            || has_compacted && schedule.follows_compactions;
         if progress != saved && is_due {
             match checkpoint(replica) {
                 Ok(applied) => (saved, last) = (Progress { applied, ..progress }, Instant::now()),

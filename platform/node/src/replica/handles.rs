@@ -75,6 +75,8 @@ pub trait AnyMachine: Send + Sync {
 
     /// See [`KindHost::SHRINKS_FILE`](super::apply::KindHost::SHRINKS_FILE).
     fn shrinks_file(&self) -> bool;
+
+    fn checkpoints(&self) -> super::checkpoint::Schedule;
 }
 
 impl dyn AnyMachine {

@@ -180,6 +180,15 @@ impl Volumes {
         recent.map_or(FreeSpace { for_records: true, for_blocks: true }, |(space, _)| space)
     }
 
+    /// Returns true if the group has disk space for more records: either all replicas have space, or a
+    /// majority is running and has space. In the second case, a replica with a nearly full disk keeps writing
+    /// into the disk's reserved space, and at worst its member stops.
+    pub fn has_space_in(&self, group: &DirectoryEntry) -> bool {
+        let has_space = |member: &&u64| self.free_space_of(**member).for_records;
+        let usable = || group.replicas.iter().filter(has_space).filter(|member| self.is_up(**member)).count();
+        group.replicas.iter().all(|member| has_space(&member)) || usable() > group.replicas.len() / 2
+    }
+
     /// Returns true if the volumes exist, according to this member's directory.
     pub(super) fn has_volumes(&self) -> bool {
         self.host.directory().of_kind(GroupKind::Volume).next().is_some()

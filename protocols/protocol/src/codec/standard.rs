@@ -27,6 +27,30 @@ macro_rules! plain {
 
 plain!(u8: u8, u32: u32, u64: u64, i64: i64, bool: bool);
 
+impl Encode for i32 {
+    fn encode(&self, out: &mut Writer) {
+        out.u32(self.cast_unsigned());
+    }
+}
+
+impl Decode for i32 {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        input.u32().map(u32::cast_signed)
+    }
+}
+
+impl Encode for i16 {
+    fn encode(&self, out: &mut Writer) {
+        self.to_le_bytes().into_iter().for_each(|byte| out.u8(byte));
+    }
+}
+
+impl Decode for i16 {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        Ok(i16::from_le_bytes([input.u8()?, input.u8()?]))
+    }
+}
+
 impl Encode for Bytes {
     fn encode(&self, out: &mut Writer) {
         out.bytes(self);
@@ -150,5 +174,21 @@ impl<A: Encode, B: Encode> Encode for (A, B) {
 impl<A: Decode, B: Decode> Decode for (A, B) {
     fn decode(input: &mut Reader) -> Result<Self, Malformed> {
         Ok((A::decode(input)?, B::decode(input)?))
+    }
+}
+
+impl<T: Encode, E: Encode> Encode for Result<T, E> {
+    fn encode(&self, out: &mut Writer) {
+        out.bool(self.is_ok());
+        match self {
+            Ok(value) => value.encode(out),
+            Err(error) => error.encode(out),
+        }
+    }
+}
+
+impl<T: Decode, E: Decode> Decode for Result<T, E> {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        Ok(if input.bool()? { Ok(T::decode(input)?) } else { Err(E::decode(input)?) })
     }
 }

@@ -56,7 +56,7 @@ pub struct S3Service {
 impl Service for S3Service {
     fn start(self: Arc<Self>, ports: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)> {
         let node = &self.cluster.node;
-        self.files.workers().into_iter().for_each(|worker| node.spawn_when_ready(&self.runtime, worker));
+        self.files.workers().into_iter().for_each(|worker| _ = node.spawn_when_ready(&self.runtime, worker));
         let files = self.files.clone();
         self.cluster.rpc.serve::<BucketCalls, _>(&self.runtime, move |BucketRequest(request)| {
             let files = files.clone();

@@ -119,8 +119,9 @@ fn check_ports(configs: &[Config]) -> Result<(), String> {
     let s3 = configs.iter().flat_map(|config| &config.files.listen_s3_urls);
     // Keep each listener open until the end, so that a collision between two of these ports is found too.
     let mut open = Vec::new();
-    for (url, flag) in clients.flatten().map(|url| (url, "client-port")).chain(s3.map(|url| (url, "s3-port")))
-    {
+    let kafka = configs.iter().flat_map(|config| &config.kafka.listen_urls).map(|url| (url, "kafka-port"));
+    let clients = clients.flatten().map(|url| (url, "client-port"));
+    for (url, flag) in clients.chain(s3.map(|url| (url, "s3-port"))).chain(kafka) {
         let free = url.bind_address().map(TcpListener::bind).transpose();
         open.push(
             free.map_err(|error| {

@@ -68,6 +68,7 @@ impl Certificates {
         secure(&mut config.listen_client_urls);
         secure(&mut config.advertise_client_urls);
         secure(&mut config.files.listen_s3_urls);
+        secure(&mut config.kafka.listen_urls);
         secure(&mut config.listen_peer_urls);
         secure(&mut config.initial_advertise_peer_urls);
         config.initial_cluster.iter_mut().for_each(|(_, urls)| secure(urls));

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use super::table::{ALIASES, Effect, FLAGS, Flag, Kind};
 
 /// The names of all flags that have an effect, grouped by subject.
-const SECTIONS: [(&str, &[&str]); 12] = [
+const SECTIONS: [(&str, &[&str]); 13] = [
     ("Member", &["name", "config-file", "data-dir", "wal-dir"]),
     (
         "Addresses",
@@ -72,6 +72,7 @@ const SECTIONS: [(&str, &[&str]); 12] = [
             "files-dir",
         ],
     ),
+    ("Topics", &["listen-kafka-urls", "advertise-kafka-urls", "kafka-auto-create"]),
     (
         "Repair",
         &[

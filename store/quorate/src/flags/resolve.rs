@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quorate_api::duration::parse_duration;
 use quorate_server::config::{
-    ClusterState, Config, ConfigError, FileSettings, LogFormat, LogLevel, LogSettings, MAX_REQUEST_BYTES,
-    RequestLimits, Url, parse_cluster, parse_compaction,
+    ClusterState, Config, ConfigError, FileSettings, KafkaSettings, LogFormat, LogLevel, LogSettings,
+    MAX_REQUEST_BYTES, RequestLimits, Url, parse_cluster, parse_compaction,
 };
 
 use super::table::boolean;
@@ -111,6 +111,7 @@ impl Values {
             wal_segment_bytes: self.number("wal-segment-bytes")?,
             log: LogSettings { level: self.log_level(), format: self.log_format() },
             files: self.files()?,
+            kafka: self.kafka()?,
             unsafe_no_fsync: self.truth("unsafe-no-fsync"),
             client_tls: self.client_tls(),
             peer_tls: self.peer_tls()?,
@@ -166,6 +167,14 @@ impl Values {
             host_whitelist: self.whitelist("host-whitelist"),
             keyspace_domain: self.get("keyspace-domain").trim_matches('.').into(),
             ..Config::default()
+        })
+    }
+
+    fn kafka(&self) -> Result<KafkaSettings, FlagError> {
+        Ok(KafkaSettings {
+            listen_urls: self.optional_urls("listen-kafka-urls")?,
+            advertise_urls: self.optional_urls("advertise-kafka-urls")?,
+            creates_topics: self.truth("kafka-auto-create"),
         })
     }
 

@@ -144,6 +144,14 @@ pub(super) const FLAGS: &[Flag] = &[
         "",
         "where HTTP without gRPC is served [default: --listen-client-urls]",
     ),
+    honoured("listen-kafka-urls", Urls, "", "where Kafka's protocol is served; https:// means TLS"),
+    honoured(
+        "advertise-kafka-urls",
+        Urls,
+        "",
+        "the address that Kafka's clients are told, for each listener",
+    ),
+    honoured("kafka-auto-create", Bool, "true", "create a topic when a Kafka client first asks for it"),
     honoured("listen-s3-urls", Urls, "", "where S3 is served; https:// with the certificates for clients"),
     honoured("s3-domains", Text, "", "an S3 client that asks for the host BUCKET.DOMAIN means that bucket"),
     honoured(

@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::frames::{self, Frame, Incoming};
-use super::{Answer, Interface, MAX_BULK, MAX_SMALL, Reply, Rpc};
+use super::{Answer, Interface, MAX_BULK, MAX_SMALL, Rpc};
 use crate::node::Task;
 use crate::node::peers::tunnel::{Purpose, Tunnel};
 
@@ -44,7 +44,7 @@ impl Rpc {
             let request: I::Request = Reader::whole(bytes).ok()?;
             let is_bulk = I::is_bulk(&request);
             let answer = answer(request);
-            let reply = async move { frames::encode(Kind::Response, token, &[], &Reply::<I>(answer.await)) };
+            let reply = async move { frames::encode(Kind::Response, token, &[], &answer.await) };
             Some(Accepted { is_bulk, runtime: runtime.clone(), reply: Box::pin(reply) })
         }));
     }

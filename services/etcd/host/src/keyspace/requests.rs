@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::ApiError;
 use quorate_keyspace::request::{EncodeError, encode_request_by};
-use quorate_kv::{Applied, Command, Principal};
+use quorate_kv::{Applied, Auth, Command, Principal};
 
 use super::users::{Users, in_default_keyspace};
 use super::{KeyspaceReplica, StateMachine, api_error};
@@ -23,6 +23,21 @@ pub type Proposed = proposals::Proposed<Applied>;
 impl FirstGroup for KeyspaceReplica {
     fn propose<'a>(&'a self, command: &'a Command) -> Task<'a, Result<Applied, NotApplied>> {
         Box::pin(async { self.propose_as_node(command).await.map_err(|error| NotApplied(error.text())) })
+    }
+
+    fn users(&self) -> std::sync::Arc<Auth> {
+        self.authenticator.auth()
+    }
+
+    fn is_password<'a>(&'a self, auth: &'a Auth, name: &'a str, password: &'a str) -> Task<'a, Option<bool>> {
+        Box::pin(async move {
+            let passwords = &self.authenticator.passwords;
+            let Some(hash) = auth.user(name).and_then(|user| user.password.as_ref()) else {
+                passwords.pretend().await;
+                return Some(false);
+            };
+            passwords.is_correct(name, hash, password).await.ok()
+        })
     }
 }
 

@@ -95,16 +95,6 @@ impl ObjectStore {
         Ok(())
     }
 
-    /// Returns true if the group has disk space for more records: either all replicas have space, or a
-    /// majority is running and has space. In the second case, a replica with a nearly full disk keeps writing
-    /// into the disk's reserved space, and at worst its member stops.
-    fn has_space_in(&self, group: &DirectoryEntry) -> bool {
-        let has_space = |member: &&u64| self.volumes.free_space_of(**member).for_records;
-        let usable =
-            || group.replicas.iter().filter(has_space).filter(|member| self.volumes.is_up(**member)).count();
-        group.replicas.iter().all(|member| has_space(&member)) || usable() > group.replicas.len() / 2
-    }
-
     /// Deletes a bucket, and ends its uploads in progress.
     ///
     /// # Errors
@@ -239,7 +229,7 @@ impl Bucket {
     }
 
     pub async fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
-        if command.is_growth() && self.entry().is_some_and(|group| !self.store.has_space_in(&group)) {
+        if command.is_growth() && self.entry().is_some_and(|group| !self.store.volumes.has_space_in(&group)) {
             return Err(Error::Full);
         }
         let response =

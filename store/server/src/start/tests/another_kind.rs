@@ -49,7 +49,7 @@ fn table(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuild
     Ok(match kind {
         GroupKind::Keyspace => Some(Box::new(EtcdBuilder::new(config, &[])?)),
         GroupKind::Bucket => Some(Box::new(RecordsBuilder)),
-        GroupKind::Volume => None,
+        GroupKind::Volume | GroupKind::Shard => None,
     })
 }
 

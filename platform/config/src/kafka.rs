@@ -1,0 +1,67 @@
+//! The settings of the Kafka ports. With the defaults, a member holds its share of the topics but does not
+//! serve Kafka's clients.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::{Config, ConfigError, Url};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KafkaSettings {
+    /// The URLs that serve Kafka's protocol. With `https`, they use the same certificate as the client ports.
+    pub listen_urls: Vec<Url>,
+    /// One URL for each of `listen_urls`, or none: see [`Config::advertised_kafka_urls`].
+    pub advertise_urls: Vec<Url>,
+    /// A topic is created when a client first asks for it.
+    pub creates_topics: bool,
+}
+
+impl Default for KafkaSettings {
+    fn default() -> Self {
+        KafkaSettings { listen_urls: Vec::new(), advertise_urls: Vec::new(), creates_topics: true }
+    }
+}
+
+fn is_wildcard(url: &Url) -> bool {
+    url.host().is_empty() || url.host().parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
+}
+
+impl Config {
+    /// Returns the address that the clients of each Kafka listener are told. By default that is the listener's
+    /// own, with the host of the first advertised client URL in the place of a wildcard.
+    pub fn advertised_kafka_urls(&self) -> Vec<Url> {
+        let client =
+            self.advertise_client_urls.iter().find(|url| url.socket_path().is_none() && !is_wildcard(url));
+        let own = |url: &Url| match is_wildcard(url) {
+            true => url.with_host(client.map_or("localhost", Url::host)),
+            false => url.clone(),
+        };
+        match &self.kafka.advertise_urls[..] {
+            [] => self.kafka.listen_urls.iter().map(own).collect(),
+            urls => urls.to_vec(),
+        }
+    }
+
+    pub(super) fn validate_kafka(&self) -> Result<(), ConfigError> {
+        let KafkaSettings { listen_urls, advertise_urls, .. } = &self.kafka;
+        let mut bound = BTreeSet::new();
+        for url in listen_urls {
+            let address = url.bind_address().filter(|address| address.port() != 0);
+            let unusable = || ConfigError::KafkaAddress { flag: "listen-kafka-urls", url: url.clone() };
+            if !bound.insert(address.ok_or_else(unusable)?) {
+                return Err(ConfigError::ListenTwice { flag: "listen-kafka-urls", url: url.clone() });
+            }
+        }
+        if !advertise_urls.is_empty() && advertise_urls.len() != listen_urls.len() {
+            return Err(ConfigError::KafkaCounts {
+                listened: listen_urls.len(),
+                advertised: advertise_urls.len(),
+            });
+        }
+        let is_unusable = |url: &&Url| url.socket_path().is_some() || url.port() == 0 || is_wildcard(url);
+        match advertise_urls.iter().find(is_unusable) {
+            Some(url) => Err(ConfigError::KafkaAddress { flag: "advertise-kafka-urls", url: url.clone() }),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Implements [`ShardHost`], which gives topics access to the replicas of shards, and [`Users`].
+
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use quorate_kafka::Users;
+use quorate_kv::Auth;
+use quorate_node::Cluster;
+use quorate_node::replica::apply::KindHost;
+use quorate_node::rpc::Interface;
+use quorate_streams::group::{GroupAnswer, GroupRequest};
+use quorate_streams::{
+    Answer, Call, Command, Error, Outcome, PartitionId, Query, Request, Response, SegmentCache, ShardHost,
+    Task,
+};
+
+use crate::shard::ShardReplica;
+
+pub struct ShardCalls;
+
+impl Interface for ShardCalls {
+    const PREFIX: &'static [u8] = b"\0shards";
+
+    type Request = Request;
+    type Response = Response;
+    type Error = Error;
+
+    fn is_bulk(request: &Request) -> bool {
+        request.is_bulk()
+    }
+}
+
+pub struct MemberHost {
+    /// Weak, because tasks in the clients' runtime hold the host, and can outlive the services.
+    cluster: Weak<Cluster>,
+    cache: Mutex<SegmentCache>,
+}
+
+impl MemberHost {
+    pub fn new(cluster: &Arc<Cluster>) -> Self {
+        MemberHost { cluster: Arc::downgrade(cluster), cache: Mutex::default() }
+    }
+
+    fn shard(&self, id: u32) -> Result<Arc<ShardReplica>, Error> {
+        self.cluster.upgrade().and_then(|cluster| cluster.host(id)).ok_or(Error::NotHere)
+    }
+}
+
+impl ShardHost for MemberHost {
+    fn query(&self, shard: u32, query: Query, is_linearizable: bool) -> Task<'_, Result<Answer, Error>> {
+        Box::pin(async move { self.shard(shard)?.query(&query, is_linearizable).await })
+    }
+
+    fn query_local(&self, shard: u32, query: &Query) -> Result<Answer, Error> {
+        Ok(self.shard(shard)?.query_local(query))
+    }
+
+    fn execute(&self, shard: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
+        Box::pin(async move { self.shard(shard)?.execute(command, time_ms).await })
+    }
+
+    fn coordinate(&self, shard: u32, request: GroupRequest) -> Task<'_, Result<GroupAnswer, Error>> {
+        Box::pin(async move { self.shard(shard)?.coordinate(request).await })
+    }
+
+    fn leader(&self, shard: u32) -> Result<Option<u64>, Error> {
+        Ok(self.shard(shard)?.replica().leadership.leader())
+    }
+
+    fn appended(&self, shard: u32, ends: Vec<(PartitionId, i64)>) -> Option<Task<'static, ()>> {
+        Some(self.shard(shard).ok()?.appended(&ends))
+    }
+
+    fn call(&self, member: u64, request: Request) -> Call {
+        let Some(cluster) = self.cluster.upgrade() else {
+            return Box::pin(async { Err(Error::Unavailable) });
+        };
+        let call = cluster.node.runtime.clone().spawn(async move {
+            cluster.rpc.call::<ShardCalls>(member, &request).await.map_err(quorate_volumes::Error::from)?
+        });
+        Box::pin(async { call.await.unwrap_or(Err(Error::OutcomeUnknown)) })
+    }
+
+    fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache)) {
+        change(&mut self.cache.lock());
+    }
+}
+
+impl Users for MemberHost {
+    fn auth(&self) -> Option<Arc<Auth>> {
+        self.cluster.upgrade()?.users()
+    }
+
+    fn is_password<'a>(&'a self, auth: &'a Auth, name: &'a str, password: &'a str) -> Task<'a, Option<bool>> {
+        Box::pin(async { self.cluster.upgrade()?.is_password(auth, name, password).await })
+    }
+}

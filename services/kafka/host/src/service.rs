@@ -1,0 +1,127 @@
+//! Topics as a [`Service`] of a member.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_config::{Config, Url};
+use quorate_node::cluster::{Hosted, Job, NewReplica, Reading, ServiceBuilder};
+use quorate_node::groups::GroupId;
+use quorate_node::metrics::family::Family;
+use quorate_node::ports::{Listener, Port, PortOpener};
+use quorate_node::replica::replay::{Replay, ReplayResult};
+use quorate_node::workers::{Worker, record_failure};
+use quorate_node::{Cluster, Service};
+use quorate_storage::{StorageError, Store};
+use quorate_streams::{Address, Options, ShardKind, Streams};
+use quorate_volumes::Owner;
+use tokio::task::AbortHandle;
+
+use crate::frontend::{self, KafkaFrontend};
+use crate::host::{MemberHost, ShardCalls};
+use crate::metrics;
+use crate::shard::ShardReplica;
+
+/// How often a member checks that the catalog has its addresses.
+const ANNOUNCEMENT_INTERVAL: Duration = Duration::from_millis(500);
+
+pub struct KafkaBuilder;
+
+impl ServiceBuilder for KafkaBuilder {
+    /// Each URL is a listener of its own, because a client is told the addresses of the one that it has used.
+    fn listeners(&self, config: &Config) -> Vec<Listener> {
+        let listener = |url: &Url| Listener {
+            flag: "listen-kafka-urls",
+            urls: vec![url.clone()],
+            has_http2: false,
+            asks_for_certificates: true,
+        };
+        config.kafka.listen_urls.iter().map(listener).collect()
+    }
+
+    fn replay(&self, replay: Replay<'_>) -> ReplayResult {
+        replay.run(ShardKind::<Store>::default())
+    }
+
+    fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
+        let node = &cluster.node;
+        let volumes = cluster.volumes().expect("the volumes exist before the services").volumes;
+        let host = Arc::new(MemberHost::new(cluster));
+        let streams = Streams::new(volumes, Arc::clone(&host) as _, Options::default());
+        let address = |url: Url| Address { host: url.host().into(), port: url.port().into() };
+        let options = quorate_kafka::Options {
+            addresses: node.config.advertised_kafka_urls().into_iter().map(address).collect(),
+            creates_topics: node.config.kafka.creates_topics,
+            cluster_id: node.identity.cluster,
+        };
+        let kafka =
+            Arc::new(quorate_kafka::Service::new(streams.clone(), host, options, node.memory.clone()));
+        Arc::new(KafkaService { cluster: Arc::clone(cluster), streams, kafka, tasks: Mutex::default() })
+    }
+}
+
+pub struct KafkaService {
+    cluster: Arc<Cluster>,
+    pub streams: Streams,
+    kafka: Arc<quorate_kafka::Service>,
+    tasks: Mutex<Vec<AbortHandle>>,
+}
+
+async fn announce(kafka: Arc<quorate_kafka::Service>) {
+    loop {
+        if let Err(error) = kafka.announce().await {
+            record_failure(error);
+        }
+        tokio::time::sleep(ANNOUNCEMENT_INTERVAL).await;
+    }
+}
+
+impl Service for KafkaService {
+    fn start(self: Arc<Self>, ports: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)> {
+        let node = &self.cluster.node;
+        let announcement: Worker = ("broker", Box::pin(announce(Arc::clone(&self.kafka))));
+        let workers = self.streams.workers().into_iter().chain([announcement]);
+        self.tasks.lock().extend(workers.map(|worker| node.spawn_when_ready(&node.runtime, worker)));
+        let streams = self.streams.clone();
+        self.cluster.rpc.serve::<ShardCalls, _>(&node.runtime, move |request| {
+            let streams = streams.clone();
+            async move { streams.serve(request).await }
+        });
+        let connections = frontend::connections(node);
+        for (listener, ports) in ports.into_iter().enumerate() {
+            let frontend = Arc::new(KafkaFrontend {
+                node: Arc::clone(node),
+                kafka: Arc::clone(&self.kafka),
+                connections: Arc::clone(&connections),
+                listener,
+                next_warning_ms: 0.into(),
+            });
+            ports.into_iter().for_each(|port| _ = opener.open(port, Arc::clone(&frontend) as _));
+        }
+        Vec::new()
+    }
+
+    fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError> {
+        let shard = Arc::new(ShardReplica::new(new.replica, new.replica.files.restore(new.store)?));
+        let hosted = Hosted::new(&shard);
+        Ok(Hosted { on_stop: Box::new(move || shard.stop()), ..hosted })
+    }
+
+    fn owner(&self, name: &str, group: GroupId) -> Option<Box<dyn Owner>> {
+        Some(self.streams.owner(name, group))
+    }
+
+    fn metrics(&self) -> Vec<Family> {
+        metrics::families(&self.cluster, &self.kafka)
+    }
+
+    fn readings(&self) -> Vec<Reading> {
+        let requests = self.kafka.counts().map(|(_, counts)| counts.requests.load(Ordering::Relaxed));
+        vec![("kafka_requests_total", requests.sum())]
+    }
+
+    fn stop(&self) {
+        self.tasks.lock().drain(..).for_each(|task| task.abort());
+    }
+}

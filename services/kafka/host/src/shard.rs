@@ -1,0 +1,177 @@
+//! The replica of a shard or of the catalog on a member. It hosts the machine, proposes commands and waits for
+//! them, and answers queries from its state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+use quorate_node::replica::apply::{KindHost, SharedMachine};
+use quorate_node::replica::checkpoint::Schedule;
+use quorate_node::replica::conditions::{Waited, wait_for};
+use quorate_node::replica::proposals::{Origin, ProposalError, Proposer};
+use quorate_node::replica::waiters::Waiters;
+use quorate_node::replica::{MAX_REQUESTS, Replica};
+use quorate_node::volumes::unavailable;
+use quorate_node::{Task, entropy};
+use quorate_protocol::codec::{Reader, Writer};
+use quorate_storage::Store;
+use quorate_streams::group::{GroupAnswer, GroupRequest};
+use quorate_streams::{
+    Answer, Command, Error, Outcome, Output, PartitionId, Proposal, Query, ShardKind, ShardState,
+};
+use tokio::sync::Semaphore;
+
+use crate::fetches::Fetches;
+
+/// The maximum size of the batches that this member has proposed to one shard and that are not applied yet,
+/// unless they are in a single command. It bounds what other groups wait for in the log that all share.
+const MAX_PROPOSED_BYTES: usize = 2 << 20;
+
+/// How stale a replica may be when it answers a query that need not be linearizable.
+const MAX_LAG: Duration = Duration::from_secs(3);
+
+pub struct ShardReplica {
+    replica: Arc<Replica>,
+    state: RwLock<ShardState<Store>>,
+    machine: SharedMachine<Self>,
+    proposer: Proposer<Outcome>,
+    /// One permit for each byte of `MAX_PROPOSED_BYTES`.
+    proposed: Semaphore,
+    /// The requests that wait for the group coordinator.
+    group_requests: Waiters<Result<GroupAnswer, Error>>,
+    fetches: Arc<Fetches>,
+}
+
+impl ShardReplica {
+    pub fn new(replica: &Arc<Replica>, state: ShardState<Store>) -> Self {
+        ShardReplica {
+            replica: Arc::clone(replica),
+            machine: SharedMachine::new(ShardKind::default(), &state),
+            state: RwLock::new(state),
+            proposer: Proposer::new(replica),
+            proposed: Semaphore::new(MAX_PROPOSED_BYTES),
+            group_requests: Waiters::new(entropy() | 1, MAX_REQUESTS),
+            fetches: Arc::default(),
+        }
+    }
+
+    pub async fn query(&self, query: &Query, is_linearizable: bool) -> Result<Answer, Error> {
+        if is_linearizable || self.replica.lag().is_none_or(|lag| lag > MAX_LAG) {
+            self.replica.confirm_read().await.map_err(unavailable)?;
+        }
+        Ok(self.query_local(query))
+    }
+
+    pub fn query_local(&self, query: &Query) -> Answer {
+        self.state.read().query(query)
+    }
+
+    pub async fn execute(&self, command: Command, time_ms: u64) -> Result<Outcome, Error> {
+        if self.replica.is_stopping() {
+            return Err(Error::NotHere);
+        }
+        self.proposer.check().map_err(unavailable)?;
+        let deadline = self.replica.deadline(None);
+        let bytes = command.appended_bytes();
+        let turn = self.proposed.acquire_many(bytes.min(MAX_PROPOSED_BYTES) as u32);
+        let _turn = tokio::time::timeout_at(deadline.at, turn).await.map_err(|_| Error::Overloaded)?;
+        // With `Some`, `reserve` waits while checkpoints lag behind. The amount is 0, because a shard has no quota.
+        let ticket = self.proposer.reserve((bytes > 0).then_some(0), deadline).await.map_err(unavailable)?;
+        let entry = encode(ticket.origin(), time_ms, command);
+        ticket.propose(entry).await.map_err(|error| match error {
+            ProposalError::Refused(error) => unavailable(error).into(),
+            ProposalError::Unknown(_) => Error::OutcomeUnknown,
+        })
+    }
+
+    pub async fn coordinate(&self, request: GroupRequest) -> Result<GroupAnswer, Error> {
+        if !self.replica.leadership.is_leader() || self.proposer.check().is_err() {
+            return Err(Error::NotHere);
+        }
+        // A leader that is cut off can commit nothing, but it would go on answering heartbeats.
+        if self.replica.lag().is_none_or(|lag| lag > MAX_LAG) {
+            self.replica.confirm_read().await.map_err(unavailable)?;
+        }
+        let waiter = self.group_requests.register(0).ok_or(Error::Overloaded)?;
+        self.machine.submit((waiter.number(), request));
+        match wait_for(self.replica.deadline(None), waiter.wait()).await {
+            Waited::Done(answer) => answer,
+            Waited::Stopped | Waited::Expired => Err(Error::OutcomeUnknown),
+        }
+    }
+
+    /// See [`ShardHost::appended`](quorate_streams::ShardHost::appended).
+    pub fn appended(&self, ends: &[(PartitionId, i64)]) -> Task<'static, ()> {
+        // Register first, so that no append falls between the check and the wait.
+        let waiting = self.fetches.register(ends.iter().map(|(id, _)| *id).collect());
+        let state = self.state.read();
+        let is_unchanged =
+            ends.iter().all(|(id, end)| state.bounds(*id).is_ok_and(|it| it.end_offset == *end));
+        Box::pin(async move {
+            if is_unchanged {
+                waiting.woken().await;
+            }
+        })
+    }
+
+    /// Fails the requests that wait for the group coordinator.
+    pub fn stop(&self) {
+        self.group_requests.close();
+    }
+}
+
+fn encode(origin: Origin, time_ms: u64, command: Command) -> Bytes {
+    Writer::whole(&Proposal { origin: origin.member, request: origin.request, time_ms, command })
+}
+
+impl KindHost for ShardReplica {
+    type Kind = ShardKind<Store>;
+    type Outcome = Outcome;
+
+    /// The batches of a busy partition are offloaded within moments. The less often a checkpoint is written, the
+    /// more of them never reach the state's file.
+    const CHECKPOINTS: Schedule =
+        Schedule { max_pending_bytes: 48 << 20, max_age: Duration::from_secs(2), follows_compactions: false };
+
+    fn replica(&self) -> &Arc<Replica> {
+        &self.replica
+    }
+
+    fn state(&self) -> &RwLock<ShardState<Store>> {
+        &self.state
+    }
+
+    fn machine(&self) -> &SharedMachine<Self> {
+        &self.machine
+    }
+
+    fn proposer(&self) -> &Proposer<Outcome> {
+        &self.proposer
+    }
+
+    fn origin_of(entry: &Bytes) -> Option<Origin> {
+        let Proposal { origin, request, .. } = Reader::whole(entry.clone()).ok()?;
+        Some(Origin { member: origin, request })
+    }
+
+    fn encode_noop(&self, origin: Origin) -> Bytes {
+        encode(origin, 0, Command::Append(Vec::new()))
+    }
+
+    fn carry_out(&self, outputs: Vec<Output>) {
+        let mut outcomes = Vec::new();
+        let mut answers = Vec::new();
+        for output in outputs {
+            match output {
+                Output::Applied { origin, request, outcome } => {
+                    outcomes.push((Origin { member: origin, request }, outcome));
+                }
+                Output::Appended(partitions) => self.fetches.wake(&partitions),
+                Output::Group { token, answer } => answers.push((token, answer)),
+            }
+        }
+        self.proposer.complete(outcomes);
+        self.group_requests.complete(answers);
+    }
+}

@@ -1,0 +1,132 @@
+//! Decodes a request, finds the function that serves it, and encodes the response.
+//!
+//! As in Kafka, a request that is malformed or has an unknown call or version ends the connection: the layout
+//! of its response is unknown. The exception is `ApiVersions`, by which clients find the versions.
+
+mod cluster;
+mod configs;
+mod fetch;
+mod groups;
+mod lookup;
+mod offsets;
+mod positions;
+mod produce;
+mod sasl;
+mod topics;
+
+use std::io;
+
+use bytes::Bytes;
+use quorate_budget::Lease;
+
+use crate::connection::{Connection, Peer};
+use crate::messages::{self, APIS, Request, api_versions};
+use crate::rights::Rights;
+use crate::service::Service;
+use crate::wire::{Header, Malformed, Reader, Writer};
+pub(crate) use sasl::Sasl;
+
+/// One request in progress.
+pub(crate) struct Call<'a> {
+    pub service: &'a Service,
+    pub peer: &'a Peer,
+    pub connection: &'a Connection<'a>,
+    pub rights: Rights,
+    pub header: Header,
+}
+
+/// What is sent in answer to one or more requests.
+#[derive(Default)]
+pub(crate) struct Reply {
+    pub pieces: Vec<Bytes>,
+    /// The share of the budget that the reply holds already.
+    pub lease: Option<Lease>,
+    /// The connection ends after this reply.
+    pub is_last: bool,
+}
+
+impl Reply {
+    fn last() -> Self {
+        Reply { is_last: true, ..Reply::default() }
+    }
+}
+
+fn invalid(why: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.to_string())
+}
+
+impl<'a> Call<'a> {
+    /// Reads a request's header. Returns the call, and the reader of the rest.
+    fn begin(connection: &'a Connection<'a>, request: Bytes) -> io::Result<(Self, Reader)> {
+        let (header, reader) = Reader::header(request).map_err(invalid)?;
+        let api = APIS.iter().find(|api| api.key == header.key);
+        let api =
+            api.ok_or_else(|| invalid(format_args!("the call with the key {} is not served", header.key)))?;
+        if !api.versions.contains(&header.version) && api.key != api_versions::Request::API.key {
+            return Err(invalid(format_args!("version {} of {} is not served", header.version, api.name)));
+        }
+        let rights = connection.rights();
+        if !rights.is_decided() {
+            // A refusal for lack of rights would end the client, where a closed connection makes it retry.
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        Ok((Call { service: connection.service, peer: &connection.peer, connection, rights, header }, reader))
+    }
+
+    fn version(&self) -> i16 {
+        self.header.version
+    }
+
+    fn reply<R: Request>(&self, response: &R::Response) -> Reply {
+        let frame = Writer::response::<R>(&self.header, response);
+        self.service.count(R::API, frame.has_error);
+        Reply { pieces: frame.pieces, ..Reply::default() }
+    }
+}
+
+fn decode<R: Request>(reader: Reader) -> io::Result<R> {
+    reader
+        .request()
+        .map_err(|Malformed(what)| invalid(format_args!("{} has a malformed {what}", R::API.name)))
+}
+
+pub(crate) fn is_produce(connection: &Connection<'_>, request: &[u8]) -> bool {
+    request.starts_with(&messages::produce::Request::API.key.to_be_bytes())
+        && !connection.expects_bare_token()
+}
+
+/// Serves either one request, or several for which [`is_produce`] holds.
+pub(crate) async fn serve(connection: &Connection<'_>, mut requests: Vec<Bytes>) -> io::Result<Reply> {
+    if connection.expects_bare_token() {
+        return Ok(connection.take_bare_token(&requests[0]).await);
+    }
+    if is_produce(connection, &requests[0]) {
+        let begin =
+            |request| Call::begin(connection, request).and_then(|(call, rest)| Ok((call, decode(rest)?)));
+        return Ok(produce::serve(requests.into_iter().map(begin).collect::<io::Result<_>>()?).await);
+    }
+    let (call, reader) = Call::begin(connection, requests.remove(0))?;
+    // Each method has the name of its call. The `custom` ones build their own reply. The future of a call is
+    // boxed, so that an idle connection does not hold the memory of the largest.
+    macro_rules! dispatch {
+        (custom: $($custom:ident),*; $($plain:ident),* $(,)?) => {
+            match call.header.key {
+                $(key if key == messages::$custom::Request::API.key => Box::pin(call.$custom(reader)).await,)*
+                $(key if key == messages::$plain::Request::API.key => {
+                    let response = Box::pin(call.$plain(decode(reader)?)).await;
+                    Ok(call.reply::<messages::$plain::Request>(&response))
+                })*
+                key => Err(invalid(format_args!("the call with the key {key} is not served"))),
+            }
+        };
+    }
+    dispatch! {
+        custom: api_versions, fetch, join_group, sync_group, sasl_authenticate;
+        metadata, describe_cluster, describe_log_dirs, describe_acls, init_producer_id, sasl_handshake,
+        list_offsets, offset_for_leader_epoch, delete_records,
+        create_topics, delete_topics, create_partitions,
+        describe_configs, alter_configs, incremental_alter_configs,
+        find_coordinator, heartbeat, leave_group, describe_groups, list_groups, delete_groups,
+        offset_commit, offset_fetch, offset_delete,
+    }
+}

@@ -1,0 +1,228 @@
+//! The calls by which clients and tools learn about the cluster, above all `ApiVersions` and `Metadata`.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use quorate_streams::{NewTopic, Topic, check_topic_name};
+
+use super::lookup::{Key, Topics};
+use super::{Call, Reply, decode};
+use crate::brokers::Brokers;
+use crate::code::Code;
+use crate::messages::{
+    APIS, Api, Request as _, api_versions, describe_acls, describe_cluster, describe_log_dirs, metadata,
+    produce,
+};
+use crate::rights::Right;
+use crate::wire::Reader;
+
+/// The type of endpoint that `DescribeCluster` asks for if it wants brokers, not controllers.
+const BROKER_ENDPOINTS: i8 = 1;
+
+/// The maximum number of topics that one `Metadata` request creates. Clients ask again for the others.
+const MAX_CREATED: usize = 1_000;
+
+/// Kafka's operations on a topic for each right, as bits: read; write and create; delete, alter and alter
+/// configs; describe and describe configs.
+const OPERATIONS: [(Right, i32); 4] = [
+    (Right::Consume, 1 << 3),
+    (Right::Produce, 1 << 4 | 1 << 5),
+    (Right::Manage, 1 << 6 | 1 << 7 | 1 << 11),
+    (Right::Describe, 1 << 8 | 1 << 10),
+];
+
+impl Call<'_> {
+    pub(super) async fn api_versions(mut self, reader: Reader) -> io::Result<Reply> {
+        use api_versions::{Request, Response, ResponseApiKey};
+        let range = |api: &&Api| ResponseApiKey {
+            api_key: api.key,
+            // librdkafka compresses only if `Produce` is announced from version 0 on (KAFKA-18659).
+            min_version: if api.key == produce::Request::API.key { 0 } else { *api.versions.start() },
+            max_version: *api.versions.end(),
+        };
+        let mut response = Response { api_keys: APIS.iter().map(range).collect(), ..Response::default() };
+        if Request::API.versions.contains(&self.version()) {
+            decode::<Request>(reader)?;
+        } else {
+            // Every client can read version 0, and then asks again with a version that is listed.
+            self.header.version = 0;
+            response.error = Code::UNSUPPORTED_VERSION;
+            response.api_keys.retain(|api| api.api_key == Request::API.key);
+        }
+        Ok(self.reply::<Request>(&response))
+    }
+
+    pub(super) async fn metadata(&self, request: metadata::Request) -> metadata::Response {
+        self.prepare().await;
+        let mut known = self.recent_topics().await;
+        // In version 0, the empty list asks for all topics.
+        let asked = request.topics.as_ref().filter(|topics| self.version() > 0 || !topics.is_empty());
+        let keys: Option<BTreeSet<Key<'_>>> = asked.map(|topics| {
+            topics.iter().map(|it| Key::of(it.name.as_deref().unwrap_or_default(), it.topic_id)).collect()
+        });
+        let may_create = request.allow_auto_topic_creation && self.service.options.creates_topics;
+        if may_create && self.create_missing(&known, keys.iter().flatten().copied().collect()).await {
+            known = self.recent_topics().await;
+        }
+        let brokers = self.brokers(&known.catalog).await;
+        let describe =
+            |topic: &Topic| self.describe(topic, &brokers, request.include_topic_authorized_operations);
+        let topics = match keys {
+            Some(keys) => {
+                let answer = |key| match known.topic(key, Right::Describe) {
+                    Ok(topic) => describe(topic),
+                    Err(code) => self.missing_topic(key, code),
+                };
+                keys.into_iter().map(answer).collect()
+            }
+            None => {
+                let visible =
+                    known.catalog.topics().filter(|topic| self.rights.has(Right::Describe, &topic.name));
+                visible.map(|topic| describe(topic)).collect()
+            }
+        };
+        let broker = |(id, address): (&i32, &quorate_streams::Address)| metadata::ResponseBroker {
+            node_id: *id,
+            host: address.host.clone(),
+            port: address.port as i32,
+            rack: None,
+        };
+        metadata::Response {
+            brokers: brokers.alive.iter().map(broker).collect(),
+            cluster_id: Some(self.service.cluster_id()),
+            controller_id: brokers.controller(),
+            topics,
+            ..Default::default()
+        }
+    }
+
+    /// Creates those of these topics that do not exist and that the caller may create. Returns true if there
+    /// were any.
+    async fn create_missing(&self, known: &Topics<'_>, keys: Vec<Key<'_>>) -> bool {
+        let new = |key| {
+            let Key::Name(name) = key else { return None };
+            let is_missing = known.topic(key, Right::Produce) == Err(Code::UNKNOWN_TOPIC_OR_PARTITION);
+            let topic = NewTopic { name: name.into(), partitions: 1, settings: Default::default() };
+            (is_missing && check_topic_name(name).is_ok() && known.catalog.check_create(&topic).is_ok())
+                .then_some(topic)
+        };
+        let missing: Vec<NewTopic> = keys.into_iter().filter_map(new).take(MAX_CREATED).collect();
+        !missing.is_empty() && !self.service.streams.create_topics(missing).await.is_empty()
+    }
+
+    fn missing_topic(&self, key: Key<'_>, code: Code) -> metadata::ResponseTopic {
+        let error = match (key, code) {
+            (_, Code::TOPIC_AUTHORIZATION_FAILED) => code,
+            (Key::Name(name), _) if check_topic_name(name).is_err() => Code::INVALID_TOPIC_EXCEPTION,
+            _ if code == Code::NOT_LEADER_OR_FOLLOWER || !self.service.streams.has_shards() => {
+                Code::LEADER_NOT_AVAILABLE
+            }
+            _ => code,
+        };
+        let (name, topic_id) = match key {
+            Key::Name(name) => (Some(name.into()), 0),
+            // The name can be null only from version 12 on.
+            Key::Uuid(uuid) => ((self.version() < 12).then(String::new), uuid),
+        };
+        metadata::ResponseTopic { error, name, topic_id, ..Default::default() }
+    }
+
+    fn describe(&self, topic: &Topic, brokers: &Brokers, has_operations: bool) -> metadata::ResponseTopic {
+        let partition = |(shard, id): (u8, quorate_streams::PartitionId)| {
+            let placement = &brokers.shards[usize::from(shard)];
+            let in_sync = placement.replicas.iter().filter(|id| !placement.offline.contains(id));
+            metadata::ResponsePartition {
+                error: if placement.leader.is_some() { Code::NONE } else { Code::LEADER_NOT_AVAILABLE },
+                index: id.index as i32,
+                leader_id: placement.leader.unwrap_or(-1),
+                leader_epoch: 0,
+                replica_nodes: placement.replicas.clone(),
+                isr_nodes: in_sync.copied().collect(),
+                offline_replicas: placement.offline.clone(),
+            }
+        };
+        let granted = OPERATIONS.iter().filter(|(right, _)| self.rights.has(*right, &topic.name));
+        metadata::ResponseTopic {
+            name: Some(topic.name.clone()),
+            topic_id: topic.uuid(),
+            partitions: (0..).map_while(|index| topic.partition(index)).map(partition).collect(),
+            topic_authorized_operations: if has_operations {
+                granted.map(|(_, bits)| bits).sum()
+            } else {
+                i32::MIN
+            },
+            ..Default::default()
+        }
+    }
+
+    pub(super) async fn describe_cluster(
+        &self,
+        request: describe_cluster::Request,
+    ) -> describe_cluster::Response {
+        use describe_cluster::{Response, ResponseBroker};
+        if request.endpoint_type != BROKER_ENDPOINTS {
+            let message = Some("there are no controllers: connect with bootstrap.servers".into());
+            return Response { error: Code::MISMATCHED_ENDPOINT_TYPE, message, ..Response::default() };
+        }
+        self.prepare().await;
+        let brokers = self.brokers(&self.recent_topics().await.catalog).await;
+        let controller_id = brokers.controller();
+        let brokers = brokers.alive.into_iter().map(|(broker_id, address)| ResponseBroker {
+            broker_id,
+            host: address.host,
+            port: address.port as i32,
+            ..ResponseBroker::default()
+        });
+        let cluster_id = self.service.cluster_id();
+        Response { cluster_id, controller_id, brokers: brokers.collect(), ..Response::default() }
+    }
+
+    /// Reports the sizes of the partitions that `Metadata` lists on this broker, in one folder.
+    pub(super) async fn describe_log_dirs(
+        &self,
+        request: describe_log_dirs::Request,
+    ) -> describe_log_dirs::Response {
+        use describe_log_dirs::{Response, ResponsePartition, ResponseResult, ResponseTopic};
+        if !self.rights.is_known() {
+            return Response { error: Code::CLUSTER_AUTHORIZATION_FAILED, ..Response::default() };
+        }
+        let known = self.recent_topics().await;
+        let brokers = self.brokers(&known.catalog).await;
+        let asked: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
+            topics
+                .iter()
+                .flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.name, *index)))
+                .collect()
+        });
+        let mut partitions = Vec::new();
+        for topic in known.catalog.topics().filter(|topic| self.rights.has(Right::Describe, &topic.name)) {
+            partitions.extend((0..).map_while(|index| topic.partition(index)).filter(|(shard, id)| {
+                brokers.shards[usize::from(*shard)].replicas.contains(&brokers.own)
+                    && asked.as_ref().is_none_or(|asked| asked.contains(&(&*topic.name, id.index as i32)))
+            }));
+        }
+        let bounds = self.service.streams.bounds(partitions.clone()).await;
+        let sizes: Vec<_> = partitions
+            .iter()
+            .zip(bounds)
+            .filter_map(|((_, id), bounds)| Some((*id, bounds.ok()?.bytes)))
+            .collect();
+        let topics = sizes.chunk_by(|(a, _), (b, _)| a.topic == b.topic).filter_map(|sizes| {
+            let partitions = sizes.iter().map(|(id, bytes)| ResponsePartition {
+                index: id.index as i32,
+                partition_size: *bytes as i64,
+                ..ResponsePartition::default()
+            });
+            let name = known.catalog.by_id(sizes[0].0.topic)?.name.clone();
+            Some(ResponseTopic { name, partitions: partitions.collect() })
+        });
+        let result =
+            ResponseResult { log_dir: "quorate".into(), topics: topics.collect(), ..Default::default() };
+        Response { results: vec![result], ..Response::default() }
+    }
+
+    pub(super) async fn describe_acls(&self, _: describe_acls::Request) -> describe_acls::Response {
+        let message = Some("there are no ACLs: rights are given with `quorate role`".into());
+        describe_acls::Response { error: Code::SECURITY_DISABLED, message, ..Default::default() }
+    }
+}

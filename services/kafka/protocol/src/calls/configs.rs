@@ -1,0 +1,194 @@
+//! `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`. Topics have settings that can be changed.
+//! Brokers report the few that tools ask for.
+
+use quorate_streams::CatalogChange;
+use quorate_streams::settings::{self, Edit, Settings, Values};
+
+use super::Call;
+use super::lookup::{Key, Topics};
+use super::topics::refuse_duplicates;
+use crate::code::{Code, Refusal, report};
+use crate::messages::describe_configs::{ResponseConfig, ResponseResult, ResponseSynonym};
+use crate::messages::{alter_configs, describe_configs, incremental_alter_configs};
+use crate::rights::Right;
+
+/// The types of resources.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+
+/// Where a value comes from.
+const SET_FOR_TOPIC: i8 = 1;
+const DEFAULT: i8 = 5;
+
+/// The memory that the description of one topic takes until it is encoded.
+const DESCRIPTION_BYTES: usize = 8 << 10;
+
+pub(super) fn source_of(settings: &Settings, name: &str) -> i8 {
+    if settings.is_set(name) { SET_FOR_TOPIC } else { DEFAULT }
+}
+
+fn type_of(values: Values) -> i8 {
+    match values {
+        Values::Boolean => 1,
+        Values::OneOf(_) => 2,
+        Values::Int(_) => 3,
+        Values::Long(_) => 5,
+        Values::Ratio => 6,
+        Values::ListOf(_) => 7,
+    }
+}
+
+fn invalid_request(why: &str) -> Refusal {
+    Refusal::new(Code::INVALID_REQUEST, why)
+}
+
+impl Call<'_> {
+    pub(super) async fn describe_configs(
+        &self,
+        request: describe_configs::Request,
+    ) -> describe_configs::Response {
+        let known = self.recent_topics().await;
+        let bytes = request.resources.len() * DESCRIPTION_BYTES;
+        let lease = self.service.memory.blocks.acquire(&self.peer.client, bytes).await;
+        let once =
+            refuse_duplicates(request.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
+        let results = request.resources.iter().map(|asked| {
+            let mut configs = match (&lease, asked.resource_type) {
+                (Err(exhausted), _) => Err(Refusal::new(Code::REQUEST_TIMED_OUT, exhausted.to_string())),
+                (_, TOPIC) => topic_configs(&known, &asked.resource_name, request.include_synonyms),
+                (_, BROKER) if self.rights.is_known() => Ok(self.broker_configs(&asked.resource_name)),
+                (_, BROKER) => Err(Code::CLUSTER_AUTHORIZATION_FAILED.into()),
+                _ => Err(invalid_request("only topics and brokers have settings")),
+            };
+            configs = once((asked.resource_type, &asked.resource_name)).and(configs);
+            let keys = asked.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
+            let mut listed = configs.as_mut().map(std::mem::take).unwrap_or_default();
+            listed.retain(|config| keys.is_none_or(|keys| keys.contains(&config.name)));
+            let (error, message) = report(configs);
+            let resource_name = asked.resource_name.clone();
+            ResponseResult {
+                error,
+                message,
+                resource_type: asked.resource_type,
+                resource_name,
+                configs: listed,
+            }
+        });
+        describe_configs::Response { results: results.collect(), throttle_ms: 0 }
+    }
+
+    /// The empty name asks for the settings that were changed for all brokers, of which there are none.
+    fn broker_configs(&self, name: &str) -> Vec<ResponseConfig> {
+        let replicas = self.service.streams.volumes().host().directory().default_replicas().to_string();
+        let creates_topics = self.service.options.creates_topics.to_string();
+        let all = [
+            ("auto.create.topics.enable", &*creates_topics, Values::Boolean),
+            ("default.replication.factor", &replicas, Values::Int(1)),
+            ("delete.topic.enable", "true", Values::Boolean),
+            ("log.cleanup.policy", "delete", Values::ListOf(&[])),
+            ("log.retention.hours", "168", Values::Int(1)),
+            ("message.max.bytes", "1048588", Values::Int(0)),
+            ("min.insync.replicas", "1", Values::Int(1)),
+            ("num.partitions", "1", Values::Int(1)),
+            ("offsets.retention.minutes", "10080", Values::Int(1)),
+        ];
+        let config = |(name, value, values): (&str, &str, Values)| ResponseConfig {
+            name: name.into(),
+            value: Some(value.into()),
+            read_only: true,
+            config_source: DEFAULT,
+            config_type: type_of(values),
+            ..ResponseConfig::default()
+        };
+        all.into_iter().filter(|_| !name.is_empty()).map(config).collect()
+    }
+
+    pub(super) async fn alter_configs(&self, request: alter_configs::Request) -> alter_configs::Response {
+        use alter_configs::{RequestConfig, RequestResource, Response, ResponseResult};
+        let known = self.recent_topics().await;
+        let changes = request.resources.iter().map(|asked| {
+            let edit =
+                |config: &RequestConfig| Ok((config.name.clone(), edit_of(0, config.value.as_deref())?));
+            let edits = asked.configs.iter().map(edit).collect();
+            configure(&known, (asked.resource_type, &asked.resource_name), edits, true)
+        });
+        let results = self.change_catalog(changes.collect(), request.validate_only).await;
+        let answer = |(RequestResource { resource_type, resource_name, .. }, result)| {
+            let (error, message) = report(result);
+            ResponseResult { error, message, resource_type, resource_name }
+        };
+        Response { results: request.resources.into_iter().zip(results).map(answer).collect(), throttle_ms: 0 }
+    }
+
+    pub(super) async fn incremental_alter_configs(
+        &self,
+        request: incremental_alter_configs::Request,
+    ) -> incremental_alter_configs::Response {
+        use incremental_alter_configs::{RequestConfig, RequestResource, Response, ResponseResult};
+        let known = self.recent_topics().await;
+        let changes = request.resources.iter().map(|asked| {
+            let edit = |it: &RequestConfig| {
+                Ok((it.name.clone(), edit_of(it.config_operation, it.value.as_deref())?))
+            };
+            let edits = asked.configs.iter().map(edit).collect();
+            configure(&known, (asked.resource_type, &asked.resource_name), edits, false)
+        });
+        let results = self.change_catalog(changes.collect(), request.validate_only).await;
+        let answer = |(RequestResource { resource_type, resource_name, .. }, result)| {
+            let (error, message) = report(result);
+            ResponseResult { error, message, resource_type, resource_name }
+        };
+        Response { results: request.resources.into_iter().zip(results).map(answer).collect(), throttle_ms: 0 }
+    }
+}
+
+fn topic_configs(known: &Topics<'_>, name: &str, has_synonyms: bool) -> Result<Vec<ResponseConfig>, Refusal> {
+    let own = &known.topic(Key::Name(name), Right::Describe)?.settings;
+    let config = |setting: &settings::Setting| {
+        let value = Some(own.get(setting.name).to_owned());
+        let config_source = source_of(own, setting.name);
+        let synonym =
+            || ResponseSynonym { name: setting.name.into(), value: value.clone(), source: config_source };
+        ResponseConfig {
+            name: setting.name.into(),
+            synonyms: (has_synonyms && own.is_set(setting.name)).then(synonym).into_iter().collect(),
+            value,
+            config_source,
+            config_type: type_of(setting.values),
+            ..ResponseConfig::default()
+        }
+    };
+    Ok(settings::ALL.iter().map(config).collect())
+}
+
+fn edit_of(operation: i8, value: Option<&str>) -> Result<Edit, Refusal> {
+    match (operation, value.map(String::from)) {
+        (1, _) => Ok(Edit::Reset),
+        (0, Some(value)) => Ok(Edit::Set(value)),
+        (2, Some(value)) => Ok(Edit::Append(value)),
+        (3, Some(value)) => Ok(Edit::Subtract(value)),
+        (0..=3, None) => Err(invalid_request("a setting has no value")),
+        _ => Err(invalid_request("a setting has an unknown operation")),
+    }
+}
+
+/// Checks the edits of a resource, which is given by its type and its name.
+fn configure(
+    known: &Topics<'_>,
+    (resource_type, name): (i8, &str),
+    edits: Result<Vec<(String, Edit)>, Refusal>,
+    is_replacing: bool,
+) -> Result<CatalogChange, Refusal> {
+    if resource_type != TOPIC {
+        return Err(invalid_request("only the settings of topics can be changed: members have flags"));
+    }
+    let topic = known.topic(Key::Name(name), Right::Manage)?.id;
+    let edits = edits?;
+    let once = refuse_duplicates(edits.iter().map(|(name, _)| &**name));
+    for (name, edit) in &edits {
+        once(name)?;
+        edit.check(name).map_err(|why| Refusal::new(Code::INVALID_CONFIG, why))?;
+    }
+    drop(once);
+    Ok(CatalogChange::Configure { topic, edits, is_replacing })
+}

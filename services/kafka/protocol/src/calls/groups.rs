@@ -1,0 +1,302 @@
+//! The calls about the members of consumer groups, in Kafka's classic protocol.
+
+use std::io;
+
+use bytes::Bytes;
+use quorate_streams::group::{GroupAnswer, GroupCall, GroupState, Identity, Join, Joined, Member, Sync};
+use quorate_streams::limits::{MAX_GROUP_NAME_BYTES, SESSION_TIMEOUT_MS};
+use quorate_streams::shard_of_group;
+
+use super::lookup::code_of;
+use super::{Call, Reply, decode};
+use crate::code::{Code, Refusal, report};
+use crate::messages::{
+    delete_groups, describe_groups, find_coordinator, heartbeat, join_group, leave_group, list_groups,
+    sync_group,
+};
+use crate::rights::Right;
+use crate::wire::Reader;
+
+/// The type of key with which `FindCoordinator` asks for a consumer group.
+const GROUP_KEY: i8 = 0;
+
+/// The maximum number of assignment protocols that a member may offer.
+const MAX_PROTOCOLS: usize = 16;
+
+/// The maximum length of the part of a member's id that comes from the client.
+const MAX_ID_PREFIX_BYTES: usize = 256;
+
+impl Call<'_> {
+    pub(super) fn check_group(&self, name: &str) -> Result<(), Code> {
+        match self.rights.has(Right::Group, name) {
+            true if name.len() > MAX_GROUP_NAME_BYTES => Err(Code::INVALID_GROUP_ID),
+            true => Ok(()),
+            false => Err(Code::GROUP_AUTHORIZATION_FAILED),
+        }
+    }
+
+    pub(super) async fn coordinate(&self, group: &str, call: GroupCall) -> Result<GroupAnswer, Code> {
+        self.check_group(group)?;
+        // As in Kafka, the empty name can have offsets, but no members.
+        if group.is_empty()
+            && matches!(call, GroupCall::Join(_) | GroupCall::Sync(_) | GroupCall::Heartbeat { .. })
+        {
+            return Err(Code::INVALID_GROUP_ID);
+        }
+        self.service.streams.coordinate(group, call).await.map_err(Code::of_group)
+    }
+
+    pub(super) async fn find_coordinator(
+        &self,
+        request: find_coordinator::Request,
+    ) -> find_coordinator::Response {
+        use find_coordinator::{Response, ResponseCoordinator};
+        self.prepare().await;
+        let brokers = self.brokers(&self.service.streams.known_catalog().unwrap_or_default()).await;
+        let find = |key: &str| {
+            if request.key_type != GROUP_KEY {
+                return Err(Refusal::new(
+                    Code::INVALID_REQUEST,
+                    "transactions and share groups are not supported",
+                ));
+            }
+            self.check_group(key)?;
+            let leader = brokers.shards[usize::from(shard_of_group(key))].leader;
+            leader
+                .and_then(|id| brokers.alive.get_key_value(&id))
+                .ok_or(Code::COORDINATOR_NOT_AVAILABLE.into())
+        };
+        let answer = |key: &String| {
+            let found = find(key);
+            let (node_id, host, port) = match &found {
+                Ok((id, address)) => (**id, address.host.clone(), address.port as i32),
+                Err(_) => (-1, String::new(), -1),
+            };
+            let (error, message) = report(found);
+            ResponseCoordinator { key: key.clone(), node_id, host, port, error, message }
+        };
+        if self.version() >= 4 {
+            let coordinators = request.coordinator_keys.iter().map(answer).collect();
+            return Response { coordinators, ..Response::default() };
+        }
+        let ResponseCoordinator { node_id, host, port, error, message, .. } = answer(&request.key);
+        Response { node_id, host, port, error, message, ..Response::default() }
+    }
+
+    pub(super) async fn join_group(self, reader: Reader) -> io::Result<Reply> {
+        use join_group::{Request, Response};
+        let request: Request = decode(reader)?;
+        let joining =
+            async { self.coordinate(&request.group, GroupCall::Join(self.join_of(&request)?)).await };
+        let Some(answer) = self.connection.while_open(joining).await else { return Ok(Reply::last()) };
+        // The protocol's name can be null only from version 7 on.
+        let protocol_name = (self.version() < 7).then(String::new);
+        let refusal = |error, member_id| Response { error, member_id, protocol_name, ..Response::default() };
+        Ok(self.reply::<Request>(&match answer {
+            Ok(GroupAnswer::Joined(joined)) => self.joined(joined),
+            Ok(GroupAnswer::IdRequired(id)) => refusal(Code::MEMBER_ID_REQUIRED, id),
+            other => refusal(other.err().unwrap_or(Code::UNKNOWN_SERVER_ERROR), request.member_id),
+        }))
+    }
+
+    fn join_of(&self, request: &join_group::Request) -> Result<Join, Code> {
+        let session_timeout_ms = request.session_timeout_ms.max(0) as u32;
+        if !SESSION_TIMEOUT_MS.contains(&session_timeout_ms) {
+            return Err(Code::INVALID_SESSION_TIMEOUT);
+        }
+        if request.protocols.len() > MAX_PROTOCOLS {
+            return Err(Code::INCONSISTENT_GROUP_PROTOCOL);
+        }
+        let client_id = self.header.client_id.clone().unwrap_or_default();
+        let prefix = request.instance_id.as_ref().unwrap_or(&client_id);
+        let host = self.service.streams.volumes().host();
+        let prefix = &prefix[..prefix.floor_char_boundary(MAX_ID_PREFIX_BYTES)];
+        let new_id = format!("{prefix}-{:016x}-{:016x}", host.member(), host.nonce());
+        let member = Member {
+            identity: Identity { id: request.member_id.clone(), instance: request.instance_id.clone() },
+            client_id,
+            client_host: self.peer.ip.map(|ip| format!("/{}", ip.to_canonical())).unwrap_or_default(),
+            session_timeout_ms,
+            rebalance_timeout_ms: request.rebalance_timeout_ms.try_into().unwrap_or(session_timeout_ms),
+            protocols: request.protocols.iter().map(|it| (it.name.clone(), it.metadata.clone())).collect(),
+            assignment: Bytes::new(),
+        };
+        Ok(Join {
+            member,
+            protocol_type: request.protocol_type.clone(),
+            new_id,
+            needs_known_id: self.version() >= 4,
+        })
+    }
+
+    fn joined(&self, Joined { id, mut group, keeps_assignment }: Joined) -> join_group::Response {
+        let skip_assignment = keeps_assignment && group.leader == id;
+        if skip_assignment && self.version() < 9 {
+            // Older clients cannot be told to skip the assignment (KIP-814), so they must not know that they lead.
+            group.leader.push_str("-former");
+            group.members.clear();
+        }
+        let members = group.members.iter().map(|member| join_group::ResponseMember {
+            member_id: member.identity.id.clone(),
+            instance_id: member.identity.instance.clone(),
+            metadata: member.metadata(&group.protocol).cloned().unwrap_or_default(),
+        });
+        join_group::Response {
+            members: members.collect(),
+            generation: group.generation,
+            protocol_type: Some(group.protocol_type),
+            protocol_name: Some(group.protocol),
+            leader: group.leader,
+            skip_assignment,
+            member_id: id,
+            ..Default::default()
+        }
+    }
+
+    pub(super) async fn sync_group(self, reader: Reader) -> io::Result<Reply> {
+        use sync_group::{Request, Response};
+        let request: Request = decode(reader)?;
+        let sync = Sync {
+            identity: Identity { id: request.member_id, instance: request.instance_id },
+            generation: request.generation,
+            protocol_type: request.protocol_type,
+            protocol: request.protocol_name,
+            assignments: request.assignments.into_iter().map(|it| (it.member_id, it.assignment)).collect(),
+        };
+        let syncing = self.coordinate(&request.group, GroupCall::Sync(sync));
+        let response = match self.connection.while_open(syncing).await {
+            Some(Ok(GroupAnswer::Synced { protocol_type, protocol, assignment })) => Response {
+                protocol_type: Some(protocol_type),
+                protocol_name: Some(protocol),
+                assignment,
+                ..Response::default()
+            },
+            Some(other) => {
+                Response { error: other.err().unwrap_or(Code::UNKNOWN_SERVER_ERROR), ..Response::default() }
+            }
+            None => return Ok(Reply::last()),
+        };
+        Ok(self.reply::<Request>(&response))
+    }
+
+    pub(super) async fn heartbeat(&self, request: heartbeat::Request) -> heartbeat::Response {
+        let identity = Identity { id: request.member_id, instance: request.instance_id };
+        let call = GroupCall::Heartbeat { identity, generation: request.generation };
+        heartbeat::Response { error: code_of(&self.coordinate(&request.group, call).await), throttle_ms: 0 }
+    }
+
+    pub(super) async fn leave_group(&self, request: leave_group::Request) -> leave_group::Response {
+        use leave_group::{Response, ResponseMember};
+        let leaving: Vec<Identity> = match self.version() {
+            ..3 => vec![Identity { id: request.member_id, instance: None }],
+            _ => request
+                .members
+                .into_iter()
+                .map(|it| Identity { id: it.member_id, instance: it.instance_id })
+                .collect(),
+        };
+        let errors = match self.coordinate(&request.group, GroupCall::Leave(leaving.clone())).await {
+            Ok(GroupAnswer::Each(errors)) => {
+                errors.iter().map(|it| it.map_or(Code::NONE, Code::of_group)).collect()
+            }
+            Err(Code::UNKNOWN_MEMBER_ID) => vec![Code::UNKNOWN_MEMBER_ID; leaving.len()],
+            other => {
+                return Response {
+                    error: other.err().unwrap_or(Code::UNKNOWN_SERVER_ERROR),
+                    ..Response::default()
+                };
+            }
+        };
+        let error = errors.first().copied().filter(|_| self.version() < 3).unwrap_or_default();
+        let member = |(Identity { id, instance }, error)| ResponseMember {
+            member_id: id,
+            instance_id: instance,
+            error,
+        };
+        Response { error, members: leaving.into_iter().zip(errors).map(member).collect(), throttle_ms: 0 }
+    }
+
+    pub(super) async fn describe_groups(
+        &self,
+        mut request: describe_groups::Request,
+    ) -> describe_groups::Response {
+        use describe_groups::{Response, ResponseGroup, ResponseMember};
+        let mut response = Response::default();
+        // Each description can have megabytes, so a name that is repeated is answered once.
+        let mut seen = std::collections::BTreeSet::new();
+        request.groups.retain(|name| seen.insert(name.clone()));
+        for name in request.groups {
+            let mut answer = ResponseGroup::default();
+            match self.coordinate(&name, GroupCall::Describe).await {
+                Ok(GroupAnswer::Described { state, group }) => {
+                    let stable = Some(&group.protocol).filter(|_| state == GroupState::Stable);
+                    let members = group.members.iter().map(|member| ResponseMember {
+                        member_id: member.identity.id.clone(),
+                        instance_id: member.identity.instance.clone(),
+                        client_id: member.client_id.clone(),
+                        client_host: member.client_host.clone(),
+                        member_metadata: stable
+                            .and_then(|it| member.metadata(it))
+                            .cloned()
+                            .unwrap_or_default(),
+                        member_assignment: stable.map(|_| member.assignment.clone()).unwrap_or_default(),
+                    });
+                    answer.members = members.collect();
+                    answer.group_state = state.name().into();
+                    answer.protocol_data = stable.cloned().unwrap_or_default();
+                    answer.protocol_type = group.protocol_type;
+                }
+                Err(Code::GROUP_ID_NOT_FOUND) => {
+                    answer.group_state = "Dead".into();
+                    if self.version() >= 6 {
+                        answer.error = Code::GROUP_ID_NOT_FOUND;
+                        answer.message = Some(format!("Group {name} not found."));
+                    }
+                }
+                other => answer.error = other.err().unwrap_or(Code::UNKNOWN_SERVER_ERROR),
+            }
+            response.groups.push(ResponseGroup { group: name, ..answer });
+        }
+        response
+    }
+
+    /// Clients ask every broker and join the lists, so each group is listed only by its coordinator.
+    pub(super) async fn list_groups(&self, request: list_groups::Request) -> list_groups::Response {
+        use list_groups::{Response, ResponseGroup};
+        let streams = &self.service.streams;
+        let brokers = self.brokers(&streams.known_catalog().unwrap_or_default()).await;
+        // A shard without a majority is asked by all brokers, so that the list is not silently incomplete.
+        let is_own =
+            |number: &u8| brokers.shards[usize::from(*number)].leader.is_none_or(|id| id == brokers.own);
+        let own = (0..quorate_streams::SHARDS).filter(is_own).filter(|_| self.rights.is_known()).collect();
+        let passes = |filter: &[String], name: &str| {
+            filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
+        };
+        match streams.groups_of(own).await {
+            Ok(groups) => {
+                let groups = groups.into_iter().filter(|group| {
+                    self.rights.has(Right::Group, &group.name)
+                        && passes(&request.states_filter, group.state.name())
+                        && passes(&request.types_filter, "classic")
+                });
+                let groups = groups.map(|group| ResponseGroup {
+                    group: group.name,
+                    protocol_type: group.protocol_type,
+                    group_state: group.state.name().into(),
+                    group_type: "classic".into(),
+                });
+                Response { groups: groups.collect(), ..Response::default() }
+            }
+            Err(error) => Response { error: Code::of_group(error), ..Response::default() },
+        }
+    }
+
+    pub(super) async fn delete_groups(&self, request: delete_groups::Request) -> delete_groups::Response {
+        let mut response = delete_groups::Response::default();
+        for group in request.groups {
+            let error = code_of(&self.coordinate(&group, GroupCall::Delete).await);
+            response.results.push(delete_groups::ResponseResult { group, error, message: None });
+        }
+        response
+    }
+}

@@ -1,0 +1,118 @@
+//! Finds the topics and partitions that a request names, and checks the caller's right to them.
+
+use std::sync::Arc;
+
+use quorate_streams::{Catalog, PartitionId, Topic};
+
+use super::Call;
+use crate::code::Code;
+use crate::rights::Right;
+
+/// Names a topic by its name or, in later versions of some calls, by its UUID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Key<'a> {
+    Name(&'a str),
+    Uuid(u128),
+}
+
+impl<'a> Key<'a> {
+    /// Chooses between the two fields of a message. The UUID is 0 in versions that use the name.
+    pub fn of(name: &'a str, uuid: u128) -> Self {
+        if uuid == 0 { Key::Name(name) } else { Key::Uuid(uuid) }
+    }
+
+    fn find(self, catalog: &Catalog) -> Option<&Arc<Topic>> {
+        match self {
+            Key::Name(name) => catalog.topic(name),
+            Key::Uuid(uuid) => catalog.by_uuid(uuid),
+        }
+    }
+
+    /// Returns the code for a topic that does not exist.
+    pub fn unknown(self) -> Code {
+        match self {
+            Key::Name(_) => Code::UNKNOWN_TOPIC_OR_PARTITION,
+            Key::Uuid(_) => Code::UNKNOWN_TOPIC_ID,
+        }
+    }
+}
+
+/// The catalog as one request sees it.
+pub(super) struct Topics<'a> {
+    call: &'a Call<'a>,
+    pub catalog: Arc<Catalog>,
+    /// The catalog was read linearizably, so what it lacks does not exist.
+    pub is_confirmed: bool,
+}
+
+impl Call<'_> {
+    /// Reads the catalog linearizably if a majority answers soon, and otherwise takes this member's copy.
+    pub(super) async fn recent_topics(&self) -> Topics<'_> {
+        let streams = &self.service.streams;
+        let (catalog, is_confirmed) = match self.rights.is_known() {
+            true => streams.recent_catalog().await.unwrap_or_default(),
+            false => (streams.known_catalog().unwrap_or_default(), true),
+        };
+        Topics { call: self, catalog, is_confirmed }
+    }
+
+    /// Takes this member's copy of the catalog if it has all these partitions, and otherwise reads it anew.
+    pub(super) async fn topics_with(&self, partitions: Vec<(Key<'_>, i32)>) -> Topics<'_> {
+        let has_all = |catalog: &Arc<Catalog>| {
+            let has = |(key, index): &(Key<'_>, i32)| {
+                key.find(catalog).is_some_and(|topic| i64::from(*index) < topic.partitions.into())
+            };
+            partitions.iter().all(has)
+        };
+        match self.service.streams.known_catalog().filter(has_all) {
+            Some(catalog) => Topics { call: self, catalog, is_confirmed: false },
+            None => self.recent_topics().await,
+        }
+    }
+}
+
+impl Topics<'_> {
+    fn missing(&self, code: Code) -> Code {
+        if self.is_confirmed { code } else { Code::NOT_LEADER_OR_FOLLOWER }
+    }
+
+    /// Returns a topic. A caller without the right cannot tell whether a topic of some name exists.
+    pub fn topic(&self, key: Key<'_>, right: Right) -> Result<&Arc<Topic>, Code> {
+        let topic = key.find(&self.catalog);
+        let name = if let Key::Name(name) = key { Some(name) } else { topic.map(|topic| &*topic.name) };
+        if name.is_some_and(|name| !self.call.rights.has(right, name)) {
+            return Err(Code::TOPIC_AUTHORIZATION_FAILED);
+        }
+        topic.ok_or(self.missing(key.unknown()))
+    }
+
+    /// Returns a partition of what [`Self::topic`] has returned, with the number of its shard.
+    pub fn partition(&self, topic: Result<&Arc<Topic>, Code>, index: i32) -> Result<(u8, PartitionId), Code> {
+        let index = u32::try_from(index).map_err(|_| Code::UNKNOWN_TOPIC_OR_PARTITION);
+        topic?.partition(index?).ok_or(self.missing(Code::UNKNOWN_TOPIC_OR_PARTITION))
+    }
+}
+
+/// Runs `act` on the items that have not been refused. Returns, in the order of all items, each item's refusal
+/// or its result.
+pub(super) async fn on_accepted<T, R, E: From<Code>, F: Future<Output = Vec<Result<R, E>>>>(
+    items: Vec<Result<T, E>>,
+    act: impl FnOnce(Vec<T>) -> F,
+) -> Vec<Result<R, E>> {
+    let mut accepted = Vec::new();
+    let refusals: Vec<Result<(), E>> =
+        items.into_iter().map(|item| item.map(|it| accepted.push(it))).collect();
+    let mut results = if accepted.is_empty() { Vec::new() } else { act(accepted).await }.into_iter();
+    let mut next = || results.next().unwrap_or_else(|| Err(Code::UNKNOWN_SERVER_ERROR.into()));
+    refusals.into_iter().map(|refusal| refusal.and_then(|()| next())).collect()
+}
+
+/// Converts the error of each result.
+pub(super) fn map_errors<R, E, F>(results: Vec<Result<R, E>>, convert: fn(E) -> F) -> Vec<Result<R, F>> {
+    results.into_iter().map(|result| result.map_err(convert)).collect()
+}
+
+/// Returns the code with which a result is reported.
+pub(super) fn code_of<R>(result: &Result<R, Code>) -> Code {
+    result.as_ref().err().copied().unwrap_or_default()
+}

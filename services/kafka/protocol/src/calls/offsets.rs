@@ -1,0 +1,214 @@
+//! The calls about the committed offsets of consumer groups. Offsets belong to a topic's id, so a topic that is
+//! deleted and created again has none.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_streams::PartitionId;
+use quorate_streams::group::{GroupAnswer, GroupCall, Identity, Offset};
+use quorate_streams::limits::MAX_OFFSET_METADATA_BYTES;
+
+use super::Call;
+use super::lookup::{Key, Topics, code_of, on_accepted};
+use crate::code::Code;
+use crate::messages::offset_fetch::{
+    RequestGroupTopic, ResponseGroup, ResponseGroupTopic, ResponseGroupTopicPartition,
+};
+use crate::messages::{offset_commit, offset_delete, offset_fetch};
+use crate::rights::Right;
+
+/// The maximum size of the metadata in one commit.
+const MAX_COMMIT_BYTES: usize = 1 << 20;
+
+/// Converts the code for a catalog that cannot be read into the one that clients expect from a coordinator.
+fn for_coordinator(code: Code) -> Code {
+    if code == Code::NOT_LEADER_OR_FOLLOWER { Code::COORDINATOR_LOAD_IN_PROGRESS } else { code }
+}
+
+impl Call<'_> {
+    pub(super) async fn offset_commit(&self, request: offset_commit::Request) -> offset_commit::Response {
+        use offset_commit::{Response, ResponsePartition, ResponseTopic};
+        let topics =
+            || request.topics.iter().map(|topic| (Key::of(&topic.name, topic.topic_id), &topic.partitions));
+        let named = topics().flat_map(|(key, partitions)| partitions.iter().map(move |it| (key, it.index)));
+        let known = self.topics_with(named.collect()).await;
+        let mut offsets = Vec::new();
+        for (key, partitions) in topics() {
+            let topic = self.check_group(&request.group).and(known.topic(key, Right::Consume));
+            offsets.extend(partitions.iter().map(|asked| {
+                let (_, id) = known.partition(topic, asked.index).map_err(for_coordinator)?;
+                let metadata = asked.committed_metadata.clone().unwrap_or_default();
+                if metadata.len() > MAX_OFFSET_METADATA_BYTES {
+                    return Err(Code::OFFSET_METADATA_TOO_LARGE);
+                }
+                Ok((
+                    id,
+                    Offset {
+                        offset: asked.committed_offset,
+                        leader_epoch: asked.committed_leader_epoch,
+                        metadata,
+                    },
+                ))
+            }));
+        }
+        let commit = |offsets: Vec<(PartitionId, Offset)>| async {
+            let count = offsets.len();
+            if offsets.iter().map(|(_, offset)| offset.metadata.len()).sum::<usize>() > MAX_COMMIT_BYTES {
+                return vec![Err(Code::INVALID_COMMIT_OFFSET_SIZE); count];
+            }
+            let identity = Identity { id: request.member_id.clone(), instance: request.instance_id.clone() };
+            let call = GroupCall::Commit { identity, generation: request.generation, offsets };
+            vec![self.coordinate(&request.group, call).await.map(drop); count]
+        };
+        let mut results = on_accepted(offsets, commit).await.into_iter();
+        let topics = request.topics.iter().map(|topic| {
+            let answers = topic.partitions.iter().zip(&mut results);
+            let partitions =
+                answers.map(|(it, result)| ResponsePartition { index: it.index, error: code_of(&result) });
+            ResponseTopic {
+                name: topic.name.clone(),
+                topic_id: topic.topic_id,
+                partitions: partitions.collect(),
+            }
+        });
+        Response { topics: topics.collect(), throttle_ms: 0 }
+    }
+
+    pub(super) async fn offset_fetch(&self, request: offset_fetch::Request) -> offset_fetch::Response {
+        use offset_fetch::{RequestTopic, Response, ResponsePartition, ResponseTopic};
+        let known = self.recent_topics().await;
+        let mut response = Response::default();
+        let mut seen = BTreeSet::new();
+        for asked in request.groups.iter().filter(|asked| seen.insert(&asked.group)) {
+            response.groups.push(self.offsets_of(&known, &asked.group, asked.topics.as_deref()).await);
+        }
+        if self.version() >= 8 {
+            return response;
+        }
+        // Earlier versions ask for one group, in other structs.
+        let convert = |RequestTopic { name, indexes }| RequestGroupTopic { name, topic_id: 0, indexes };
+        let asked: Option<Vec<_>> = request.topics.map(|topics| topics.into_iter().map(convert).collect());
+        let mut group = self.offsets_of(&known, &request.group, asked.as_deref()).await;
+        if self.version() < 2 && group.error != Code::NONE {
+            group.topics = asked.iter().flatten().map(|topic| answer(topic, |_| Err(group.error))).collect();
+        }
+        let partition = |it: ResponseGroupTopicPartition| ResponsePartition {
+            index: it.index,
+            committed_offset: it.committed_offset,
+            committed_leader_epoch: it.committed_leader_epoch,
+            metadata: it.metadata,
+            error: it.error,
+        };
+        let topics = group.topics.into_iter().map(|topic| ResponseTopic {
+            name: topic.name,
+            partitions: topic.partitions.into_iter().map(partition).collect(),
+        });
+        Response { topics: topics.collect(), error: group.error, ..response }
+    }
+
+    async fn offsets_of(
+        &self,
+        known: &Topics<'_>,
+        group: &str,
+        asked: Option<&[RequestGroupTopic]>,
+    ) -> ResponseGroup {
+        let topics = self.read_offsets(known, group, asked).await.map_err(for_coordinator);
+        ResponseGroup { group: group.into(), error: code_of(&topics), topics: topics.unwrap_or_default() }
+    }
+
+    /// Returns the offsets in these partitions, or else all that the caller may see.
+    async fn read_offsets(
+        &self,
+        known: &Topics<'_>,
+        group: &str,
+        asked: Option<&[RequestGroupTopic]>,
+    ) -> Result<Vec<ResponseGroupTopic>, Code> {
+        self.check_group(group)?;
+        let find = |topic: &RequestGroupTopic, index| {
+            known.partition(known.topic(Key::of(&topic.name, topic.topic_id), Right::Describe), index)
+        };
+        let all = || {
+            asked.into_iter().flatten().flat_map(|it| it.indexes.iter().map(move |index| find(it, *index)))
+        };
+        // To say "no offset" for a topic that a stale catalog lacks would make the consumer reset its position.
+        all().find(|found| *found == Err(Code::NOT_LEADER_OR_FOLLOWER)).transpose()?;
+        let wanted: BTreeSet<PartitionId> = all().flatten().map(|(_, id)| id).collect();
+        let read = self.service.streams.offsets(group, asked.map(|_| wanted.into_iter().collect())).await;
+        let mut offsets: BTreeMap<PartitionId, Offset> = read.map_err(Code::of_group)?.into_iter().collect();
+        let mut committed: Vec<RequestGroupTopic> = Vec::new();
+        if asked.is_none() {
+            let ids: Vec<&PartitionId> = offsets.keys().collect();
+            committed.extend(ids.chunk_by(|a, b| a.topic == b.topic).filter_map(|ids| {
+                let topic = known
+                    .catalog
+                    .by_id(ids[0].topic)
+                    .filter(|it| self.rights.has(Right::Describe, &it.name))?;
+                let indexes = ids.iter().map(|id| id.index as i32).collect();
+                Some(RequestGroupTopic { name: topic.name.clone(), topic_id: topic.uuid(), indexes })
+            }));
+        }
+        let answer_for = |topic: &RequestGroupTopic| {
+            answer(topic, |index| match find(topic, index) {
+                // The metadata is moved, so a request that repeats a partition cannot multiply it.
+                Ok((_, id)) => Ok(offsets
+                    .get_mut(&id)
+                    .map(|it| Offset { metadata: std::mem::take(&mut it.metadata), ..*it })),
+                Err(Code::UNKNOWN_TOPIC_OR_PARTITION) => Ok(None),
+                Err(code) => Err(code),
+            })
+        };
+        Ok(asked.unwrap_or(&committed).iter().map(answer_for).collect())
+    }
+
+    pub(super) async fn offset_delete(&self, request: offset_delete::Request) -> offset_delete::Response {
+        use offset_delete::{Response, ResponsePartition, ResponseTopic};
+        let known = self.recent_topics().await;
+        let mut found = Vec::new();
+        for topic in &request.topics {
+            let named = known.topic(Key::Name(&topic.name), Right::Consume);
+            let find =
+                |index| Ok((topic.name.clone(), known.partition(named, index).map_err(for_coordinator)?.1));
+            found.extend(topic.partitions.iter().map(|asked| find(asked.index)));
+        }
+        let call = GroupCall::DeleteOffsets(found.iter().flatten().cloned().collect());
+        let errors = match self.coordinate(&request.group, call).await {
+            Ok(GroupAnswer::Each(errors)) => errors,
+            other => {
+                return Response {
+                    error: other.err().unwrap_or(Code::UNKNOWN_SERVER_ERROR),
+                    ..Response::default()
+                };
+            }
+        };
+        let errors = errors.into_iter().map(|error| error.map(Code::of_group).map_or(Ok(()), Err)).collect();
+        let mut results = on_accepted(found, |_| async { errors }).await.into_iter();
+        let topics = request.topics.iter().map(|topic| {
+            let answers = topic.partitions.iter().zip(&mut results);
+            let partitions =
+                answers.map(|(it, result)| ResponsePartition { index: it.index, error: code_of(&result) });
+            ResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
+        });
+        Response { topics: topics.collect(), ..Response::default() }
+    }
+}
+
+/// Builds the answer for a topic from the offset of each of its partitions.
+fn answer(
+    topic: &RequestGroupTopic,
+    mut offset_of: impl FnMut(i32) -> Result<Option<Offset>, Code>,
+) -> ResponseGroupTopic {
+    let partition = |&index: &i32| {
+        let found = offset_of(index);
+        let error = code_of(&found);
+        let offset =
+            found.ok().flatten().unwrap_or(Offset { offset: -1, leader_epoch: -1, metadata: String::new() });
+        ResponseGroupTopicPartition {
+            index,
+            committed_offset: offset.offset,
+            committed_leader_epoch: offset.leader_epoch,
+            metadata: Some(offset.metadata),
+            error,
+        }
+    };
+    let partitions = topic.indexes.iter().map(partition).collect();
+    ResponseGroupTopic { name: topic.name.clone(), topic_id: topic.topic_id, partitions }
+}

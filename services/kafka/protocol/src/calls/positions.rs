@@ -1,0 +1,162 @@
+//! The calls about the offsets of partitions: `ListOffsets`, `OffsetForLeaderEpoch` and `DeleteRecords`. All
+//! are linearizable. The leader epoch is always 0, because a partition is never truncated.
+
+use bytes::Bytes;
+use quorate_streams::batch::Header;
+use quorate_streams::{Bounds, Error, PartitionId, Seek};
+
+use super::Call;
+use super::lookup::{Key, code_of, map_errors, on_accepted};
+use crate::code::Code;
+use crate::messages::{delete_records, list_offsets, offset_for_leader_epoch};
+use crate::records;
+use crate::rights::Right;
+
+/// The timestamps of `ListOffsets` that are not times. Lower ones ask about tiered storage, which is not there.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+
+/// An offset, and the timestamp of its record.
+type Position = (i64, i64);
+
+const NOT_FOUND: Position = (-1, -1);
+
+impl Call<'_> {
+    /// Finds the partitions with these topics and indexes, and reads their bounds.
+    async fn bounds(&self, named: Vec<(Key<'_>, i32)>) -> Vec<Result<(u8, PartitionId, Bounds), Code>> {
+        let known = self.topics_with(named.clone()).await;
+        let find = |(key, index)| known.partition(known.topic(key, Right::Describe), index);
+        let read = |partitions: Vec<(u8, PartitionId)>| async {
+            let bounds = map_errors(self.service.streams.bounds(partitions.clone()).await, Code::of_read);
+            partitions.into_iter().zip(bounds).map(|((shard, id), bounds)| Ok((shard, id, bounds?))).collect()
+        };
+        on_accepted(named.into_iter().map(find).collect(), read).await
+    }
+
+    pub(super) async fn list_offsets(&self, request: list_offsets::Request) -> list_offsets::Response {
+        use list_offsets::{Response, ResponsePartition, ResponseTopic};
+        let named = request
+            .topics
+            .iter()
+            .flat_map(|it| it.partitions.iter().map(|at| (Key::Name(&it.name), at.index)));
+        let mut found = self.bounds(named.collect()).await.into_iter();
+        let mut response = Response::default();
+        for topic in &request.topics {
+            let mut partitions = Vec::new();
+            for (asked, found) in topic.partitions.iter().zip(&mut found) {
+                let position = match (found, asked.timestamp) {
+                    (Err(code), _) => Err(code),
+                    (Ok((.., bounds)), LATEST) => Ok((bounds.end_offset, -1)),
+                    (Ok((.., bounds)), EARLIEST | EARLIEST_LOCAL) => Ok((bounds.start_offset, -1)),
+                    (Ok(_), ..EARLIEST_LOCAL) => Ok(NOT_FOUND),
+                    (Ok((shard, partition, _)), time) => {
+                        let seek =
+                            Seek { partition, offset: 0, timestamp: (time != MAX_TIMESTAMP).then_some(time) };
+                        self.search(shard, seek).await.map_err(Code::of_read)
+                    }
+                };
+                let (offset, timestamp) = position.unwrap_or(NOT_FOUND);
+                let leader_epoch = if offset < 0 { -1 } else { 0 };
+                let error = code_of(&position);
+                partitions.push(ResponsePartition {
+                    index: asked.index,
+                    error,
+                    timestamp,
+                    offset,
+                    leader_epoch,
+                });
+            }
+            response.topics.push(ResponseTopic { name: topic.name.clone(), partitions });
+        }
+        response
+    }
+
+    /// Returns the first record with at least the timestamp of `seek`, or with the greatest timestamp.
+    async fn search(&self, shard: u8, mut seek: Seek) -> Result<Position, Error> {
+        loop {
+            let fetched = self.service.streams.seek(shard, seek).await?;
+            let Some(last) = fetched.batches.last().and_then(|batch| Header::parse(batch)) else {
+                return Ok(NOT_FOUND);
+            };
+            let search = move || first_match(&fetched.batches, fetched.bounds.start_offset, seek.timestamp);
+            match self.decompressing(search).await? {
+                Some(position) => return Ok(position),
+                // The matching records of these batches were before the partition's start.
+                None => seek.offset = last.end_offset(),
+            }
+        }
+    }
+
+    pub(super) async fn offset_for_leader_epoch(
+        &self,
+        request: offset_for_leader_epoch::Request,
+    ) -> offset_for_leader_epoch::Response {
+        use offset_for_leader_epoch::{RequestPartition, Response, ResponsePartition, ResponseTopic};
+        let named = request
+            .topics
+            .iter()
+            .flat_map(|it| it.partitions.iter().map(|at| (Key::Name(&it.name), at.index)));
+        let mut found = self.bounds(named.collect()).await.into_iter();
+        let answer = |(asked, found): (&RequestPartition, Result<(u8, PartitionId, Bounds), Code>)| {
+            let (leader_epoch, end_offset) = match found {
+                Ok((.., bounds)) if asked.leader_epoch >= 0 => (0, bounds.end_offset),
+                _ => (-1, -1),
+            };
+            ResponsePartition { error: code_of(&found), index: asked.index, leader_epoch, end_offset }
+        };
+        let topics = request.topics.iter().map(|topic| ResponseTopic {
+            name: topic.name.clone(),
+            partitions: topic.partitions.iter().zip(&mut found).map(answer).collect(),
+        });
+        Response { topics: topics.collect(), ..Response::default() }
+    }
+
+    pub(super) async fn delete_records(&self, request: delete_records::Request) -> delete_records::Response {
+        use delete_records::{RequestPartition, Response, ResponsePartition, ResponseTopic};
+        let known = self.recent_topics().await;
+        let mut trims = Vec::new();
+        for topic in &request.topics {
+            let found = known.topic(Key::Name(&topic.name), Right::Manage);
+            trims.extend(topic.partitions.iter().map(|asked| {
+                let (shard, partition) = known.partition(found, asked.index)?;
+                match found?.settings.can_delete() {
+                    // Records are not deleted on the word of settings that may be stale.
+                    true if !known.is_confirmed => Err(Code::NOT_LEADER_OR_FOLLOWER),
+                    true => Ok((shard, (partition, asked.offset))),
+                    false => Err(Code::POLICY_VIOLATION),
+                }
+            }));
+        }
+        let trim = |trims| async { map_errors(self.service.streams.trim(trims).await, Code::of) };
+        let mut results = on_accepted(trims, trim).await.into_iter();
+        let answer = |(asked, result): (&RequestPartition, Result<i64, Code>)| ResponsePartition {
+            index: asked.index,
+            low_watermark: result.unwrap_or(-1),
+            error: code_of(&result),
+        };
+        let topics = request.topics.iter().map(|topic| ResponseTopic {
+            name: topic.name.clone(),
+            partitions: topic.partitions.iter().zip(&mut results).map(answer).collect(),
+        });
+        Response { topics: topics.collect(), ..Response::default() }
+    }
+}
+
+/// Returns the first record at or after `start_offset` whose timestamp is at least `timestamp`. `None` stands
+/// for the greatest timestamp of the batches. A batch that cannot be opened matches with its first offset, so
+/// that a consumer never skips it.
+fn first_match(batches: &[Bytes], start_offset: i64, timestamp: Option<i64>) -> Option<Position> {
+    let headers = || batches.iter().filter_map(|batch| Some((Header::parse(batch)?, batch)));
+    let timestamp = timestamp.or_else(|| headers().map(|(header, _)| header.max_timestamp).max())?;
+    headers().filter(|(header, _)| header.max_timestamp >= timestamp).find_map(|(header, batch)| {
+        let mut found = None;
+        let read = records::for_each(batch, |record| {
+            if found.is_none() && record.offset >= start_offset && record.timestamp >= timestamp {
+                found = Some((record.offset, record.timestamp));
+            }
+        });
+        if read.is_ok() { found } else { Some((header.base_offset.max(start_offset), header.max_timestamp)) }
+    })
+}

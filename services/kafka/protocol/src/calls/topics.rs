@@ -1,0 +1,178 @@
+//! `CreateTopics`, `DeleteTopics` and `CreatePartitions`.
+//!
+//! A topic has as many replicas as the shards have. Its replication factor and any assignment of replicas are
+//! accepted and ignored, because frameworks ask for 1 or 3 whatever the cluster's size.
+
+use std::collections::BTreeMap;
+
+use quorate_streams::settings::{self, Edit, Settings};
+use quorate_streams::{CatalogChange, Error, NewTopic, check_topic_name};
+
+use super::Call;
+use super::configs::source_of;
+use super::lookup::{Key, Topics, map_errors, on_accepted};
+use crate::code::{Code, Refusal, report};
+use crate::messages::{create_partitions, create_topics, delete_topics};
+use crate::rights::Right;
+
+/// The replication factor that is accepted even if the cluster has fewer members.
+const USUAL_REPLICAS: usize = 3;
+
+/// The number of topics for which a `CreateTopics` response lists all settings. That bounds its size.
+const MAX_DESCRIBED: usize = 2_000;
+
+/// Returns a function that refuses a key if it occurs more than once in `keys`.
+pub(super) fn refuse_duplicates<K: Ord>(keys: impl Iterator<Item = K>) -> impl Fn(K) -> Result<(), Refusal> {
+    let mut counts = BTreeMap::new();
+    keys.for_each(|key| *counts.entry(key).or_insert(0) += 1);
+    move |key| match counts.get(&key) {
+        Some(2..) => Err(Refusal::new(Code::INVALID_REQUEST, "the request names this more than once")),
+        _ => Ok(()),
+    }
+}
+
+impl Call<'_> {
+    /// Applies the changes that have not been refused, unless they are only to be validated.
+    pub(super) async fn change_catalog(
+        &self,
+        changes: Vec<Result<CatalogChange, Refusal>>,
+        only_validates: bool,
+    ) -> Vec<Result<(), Refusal>> {
+        let apply = |changes: Vec<CatalogChange>| async {
+            match only_validates {
+                true => changes.into_iter().map(|_| Ok(())).collect(),
+                false => map_errors(self.service.streams.change_catalog(changes).await, Refusal::from),
+            }
+        };
+        on_accepted(changes, apply).await
+    }
+
+    pub(super) async fn create_topics(&self, request: create_topics::Request) -> create_topics::Response {
+        use create_topics::{Response, ResponseConfig, ResponseTopic};
+        let streams = &self.service.streams;
+        let known = self.recent_topics().await;
+        let once = refuse_duplicates(request.topics.iter().map(|topic| &*topic.name));
+        let checked: Vec<_> =
+            request.topics.iter().map(|it| once(&it.name).and(self.new_topic(&known, it))).collect();
+        let create = |topics: Vec<NewTopic>| async {
+            match request.validate_only {
+                true => topics.into_iter().map(|_| Ok(())).collect(),
+                false => map_errors(streams.create_topics(topics).await, Refusal::from),
+            }
+        };
+        let results = on_accepted(checked.clone(), create).await;
+        let catalog = self.recent_topics().await.catalog;
+        let replicas = streams.volumes().host().directory().default_replicas() as usize;
+        let mut response = Response::default();
+        for ((asked, new), result) in request.topics.iter().zip(checked).zip(results) {
+            let (error, message) = report(result);
+            let mut answer = ResponseTopic { name: asked.name.clone(), error, message, ..Default::default() };
+            answer.configs = Some(Vec::new());
+            if let (Ok(new), Code::NONE) = (new, error) {
+                answer.topic_id = catalog.topic(&new.name).map_or(0, |topic| topic.uuid());
+                answer.num_partitions = new.partitions as i32;
+                answer.replication_factor = replicas.min(self.member_count()) as i16;
+                let listed = settings::ALL.iter().filter(|_| response.topics.len() < MAX_DESCRIBED);
+                let configs = listed.map(|setting| ResponseConfig {
+                    name: setting.name.into(),
+                    value: Some(new.settings.get(setting.name).into()),
+                    config_source: source_of(&new.settings, setting.name),
+                    ..ResponseConfig::default()
+                });
+                answer.configs = Some(configs.collect());
+            }
+            response.topics.push(answer);
+        }
+        response
+    }
+
+    fn member_count(&self) -> usize {
+        self.service.streams.volumes().host().members().len()
+    }
+
+    fn new_topic(
+        &self,
+        known: &Topics<'_>,
+        asked: &create_topics::RequestTopic,
+    ) -> Result<NewTopic, Refusal> {
+        if !self.rights.has(Right::Produce, &asked.name) && !self.rights.has(Right::Manage, &asked.name) {
+            return Err(Code::TOPIC_AUTHORIZATION_FAILED.into());
+        }
+        check_topic_name(&asked.name).map_err(|why| Refusal::new(Code::INVALID_TOPIC_EXCEPTION, why))?;
+        let partitions = match (asked.num_partitions, asked.assignments.len()) {
+            (-1, assigned) if assigned == 0 || asked.replication_factor == -1 => assigned.max(1) as u32,
+            (_, 1..) => {
+                let why = "with assignments, the number of partitions and the replication factor must be -1";
+                return Err(Refusal::new(Code::INVALID_REQUEST, why));
+            }
+            (count @ 1.., _) => count as u32,
+            _ => return Err(Refusal::new(Code::INVALID_PARTITIONS, "a topic needs at least one partition")),
+        };
+        let most = self.member_count().max(USUAL_REPLICAS);
+        if asked.replication_factor != -1 && !(1..=most as i16).contains(&asked.replication_factor) {
+            let why = format!("the replication factor must be -1, or from 1 to {most}");
+            return Err(Refusal::new(Code::INVALID_REPLICATION_FACTOR, why));
+        }
+        let mut settings = Settings::default();
+        for config in &asked.configs {
+            let value = config.value.as_deref().ok_or_else(|| format!("{:.100} has no value", config.name));
+            let checked = value.and_then(|value| settings::check(&config.name, value).map(|()| value));
+            let value = checked.map_err(|why| Refusal::new(Code::INVALID_CONFIG, why))?;
+            settings.edit(&config.name, &Edit::Set(value.into()));
+        }
+        let topic = NewTopic { name: asked.name.clone(), partitions, settings };
+        match known.catalog.check_create(&topic) {
+            Err(error) if known.is_confirmed => Err(error.into()),
+            _ => Ok(topic),
+        }
+    }
+
+    pub(super) async fn delete_topics(&self, request: delete_topics::Request) -> delete_topics::Response {
+        use delete_topics::{Response, ResponseTopic};
+        let known = self.recent_topics().await;
+        let later =
+            request.topics.iter().map(|it| Key::of(it.name.as_deref().unwrap_or_default(), it.topic_id));
+        let keys: Vec<Key<'_>> =
+            request.topic_names.iter().map(|name| Key::Name(name)).chain(later).collect();
+        let once = refuse_duplicates(keys.iter().copied());
+        let found: Vec<_> = keys.iter().map(|key| known.topic(*key, Right::Manage)).collect();
+        let ids = keys.iter().zip(&found).map(|(key, topic)| once(*key).and_then(|()| Ok((*topic)?.id)));
+        let delete = |ids: Vec<_>| async move {
+            map_errors(self.service.streams.delete_topics(&ids).await, Refusal::from)
+        };
+        let results = on_accepted(ids.collect(), delete).await;
+        let answer = |((key, topic), result): ((Key<'_>, Result<&std::sync::Arc<_>, _>), _)| {
+            let (error, message) = report(result);
+            let (name, topic_id) = match (topic.map(|it| -> &quorate_streams::Topic { it }), key) {
+                (Ok(topic), _) => (Some(topic.name.clone()), topic.uuid()),
+                (Err(_), Key::Name(name)) => (Some(name.into()), 0),
+                (Err(_), Key::Uuid(uuid)) => (None, uuid),
+            };
+            ResponseTopic { name, topic_id, error, message }
+        };
+        let topics = keys.iter().copied().zip(found).zip(results).map(answer).collect();
+        Response { topics, ..Response::default() }
+    }
+
+    pub(super) async fn create_partitions(
+        &self,
+        request: create_partitions::Request,
+    ) -> create_partitions::Response {
+        use create_partitions::{RequestTopic, Response, ResponseResult};
+        let known = self.recent_topics().await;
+        let once = refuse_duplicates(request.topics.iter().map(|topic| &*topic.name));
+        let changes = request.topics.iter().map(|asked| {
+            once(&asked.name)?;
+            let topic = known.topic(Key::Name(&asked.name), Right::Manage)?;
+            let partitions = u32::try_from(asked.count).map_err(|_| Error::PartitionsCannotShrink)?;
+            known.catalog.check_grow(topic, partitions)?;
+            Ok(CatalogChange::Grow { topic: topic.id, partitions })
+        });
+        let results = self.change_catalog(changes.collect(), request.validate_only).await;
+        let answer = |(asked, result): (&RequestTopic, _)| {
+            let (error, message) = report(result);
+            ResponseResult { name: asked.name.clone(), error, message }
+        };
+        Response { results: request.topics.iter().zip(results).map(answer).collect(), ..Response::default() }
+    }
+}

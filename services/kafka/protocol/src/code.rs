@@ -1,0 +1,160 @@
+//! Kafka's error codes, and which of them stands for each error of the topics.
+//!
+//! Clients decide by the code whether to retry and what to refresh, and some end on a code that they do not
+//! expect from a call. So a failure that passes has another code in each family of calls.
+
+use quorate_streams::Error;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Code(pub i16);
+
+macro_rules! codes {
+    ($($number:literal $NAME:ident,)*) => {
+        impl Code {
+            $(pub const $NAME: Code = Code($number);)*
+        }
+    };
+}
+
+codes! {
+    -1 UNKNOWN_SERVER_ERROR,
+    0 NONE,
+    1 OFFSET_OUT_OF_RANGE,
+    2 CORRUPT_MESSAGE,
+    3 UNKNOWN_TOPIC_OR_PARTITION,
+    5 LEADER_NOT_AVAILABLE,
+    6 NOT_LEADER_OR_FOLLOWER,
+    7 REQUEST_TIMED_OUT,
+    10 MESSAGE_TOO_LARGE,
+    12 OFFSET_METADATA_TOO_LARGE,
+    14 COORDINATOR_LOAD_IN_PROGRESS,
+    15 COORDINATOR_NOT_AVAILABLE,
+    16 NOT_COORDINATOR,
+    17 INVALID_TOPIC_EXCEPTION,
+    21 INVALID_REQUIRED_ACKS,
+    22 ILLEGAL_GENERATION,
+    23 INCONSISTENT_GROUP_PROTOCOL,
+    24 INVALID_GROUP_ID,
+    25 UNKNOWN_MEMBER_ID,
+    26 INVALID_SESSION_TIMEOUT,
+    27 REBALANCE_IN_PROGRESS,
+    28 INVALID_COMMIT_OFFSET_SIZE,
+    29 TOPIC_AUTHORIZATION_FAILED,
+    30 GROUP_AUTHORIZATION_FAILED,
+    31 CLUSTER_AUTHORIZATION_FAILED,
+    32 INVALID_TIMESTAMP,
+    33 UNSUPPORTED_SASL_MECHANISM,
+    34 ILLEGAL_SASL_STATE,
+    35 UNSUPPORTED_VERSION,
+    36 TOPIC_ALREADY_EXISTS,
+    37 INVALID_PARTITIONS,
+    38 INVALID_REPLICATION_FACTOR,
+    40 INVALID_CONFIG,
+    42 INVALID_REQUEST,
+    44 POLICY_VIOLATION,
+    45 OUT_OF_ORDER_SEQUENCE_NUMBER,
+    47 INVALID_PRODUCER_EPOCH,
+    54 SECURITY_DISABLED,
+    56 KAFKA_STORAGE_ERROR,
+    58 SASL_AUTHENTICATION_FAILED,
+    68 NON_EMPTY_GROUP,
+    69 GROUP_ID_NOT_FOUND,
+    70 FETCH_SESSION_ID_NOT_FOUND,
+    79 MEMBER_ID_REQUIRED,
+    81 GROUP_MAX_SIZE_REACHED,
+    82 FENCED_INSTANCE_ID,
+    86 GROUP_SUBSCRIBED_TO_TOPIC,
+    87 INVALID_RECORD,
+    100 UNKNOWN_TOPIC_ID,
+    114 MISMATCHED_ENDPOINT_TYPE,
+}
+
+impl Code {
+    /// Returns the code for a call that changes something: records or topics.
+    pub(crate) fn of(error: Error) -> Code {
+        match error {
+            Error::NoSuchTopic => Code::UNKNOWN_TOPIC_OR_PARTITION,
+            Error::TopicExists | Error::TopicIsBeingDeleted => Code::TOPIC_ALREADY_EXISTS,
+            Error::TooManyPartitions | Error::TooManyGroups | Error::NoRoomForShards => {
+                Code::POLICY_VIOLATION
+            }
+            Error::PartitionsCannotShrink => Code::INVALID_PARTITIONS,
+            Error::OffsetOutOfRange => Code::OFFSET_OUT_OF_RANGE,
+            Error::MalformedBatch => Code::CORRUPT_MESSAGE,
+            Error::OutOfOrderSequence => Code::OUT_OF_ORDER_SEQUENCE_NUMBER,
+            Error::ProducerFenced => Code::INVALID_PRODUCER_EPOCH,
+            Error::NoSuchGroup => Code::GROUP_ID_NOT_FOUND,
+            Error::GroupNotEmpty => Code::NON_EMPTY_GROUP,
+            Error::GroupSubscribed => Code::GROUP_SUBSCRIBED_TO_TOPIC,
+            Error::GroupTooLarge => Code::GROUP_MAX_SIZE_REACHED,
+            Error::UnknownMember => Code::UNKNOWN_MEMBER_ID,
+            Error::IllegalGeneration => Code::ILLEGAL_GENERATION,
+            Error::RebalanceInProgress => Code::REBALANCE_IN_PROGRESS,
+            Error::InconsistentProtocol => Code::INCONSISTENT_GROUP_PROTOCOL,
+            Error::FencedInstance => Code::FENCED_INSTANCE_ID,
+            Error::Full | Error::Unreadable | Error::Overloaded => Code::KAFKA_STORAGE_ERROR,
+            Error::NotHere | Error::Unavailable | Error::NotAllUpgraded => Code::NOT_LEADER_OR_FOLLOWER,
+            Error::OutcomeUnknown => Code::REQUEST_TIMED_OUT,
+            Error::StaleOffload | Error::Internal => Code::UNKNOWN_SERVER_ERROR,
+        }
+    }
+
+    /// Returns the code for a call that reads records or their offsets.
+    pub(crate) fn of_read(error: Error) -> Code {
+        if error == Error::OutcomeUnknown { Code::NOT_LEADER_OR_FOLLOWER } else { Code::of(error) }
+    }
+
+    /// Returns the code for a call to a coordinator.
+    pub(crate) fn of_group(error: Error) -> Code {
+        match Code::of(error) {
+            Code::NOT_LEADER_OR_FOLLOWER => Code::COORDINATOR_NOT_AVAILABLE,
+            Code::REQUEST_TIMED_OUT => Code::NOT_COORDINATOR,
+            Code::KAFKA_STORAGE_ERROR => Code::COORDINATOR_LOAD_IN_PROGRESS,
+            code => code,
+        }
+    }
+}
+
+/// An error code with a message that names the cause. Not every call has room for the message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub code: Code,
+    pub message: String,
+}
+
+impl Refusal {
+    pub(crate) fn new(code: Code, message: impl Into<String>) -> Self {
+        Refusal { code, message: message.into() }
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        Refusal::new(Code::of(error), error.to_string())
+    }
+}
+
+impl From<Code> for Refusal {
+    fn from(code: Code) -> Self {
+        match code {
+            Code::UNKNOWN_TOPIC_OR_PARTITION | Code::UNKNOWN_TOPIC_ID => {
+                Refusal::new(code, Error::NoSuchTopic.to_string())
+            }
+            Code::NOT_LEADER_OR_FOLLOWER => Error::Unavailable.into(),
+            Code::TOPIC_AUTHORIZATION_FAILED
+            | Code::GROUP_AUTHORIZATION_FAILED
+            | Code::CLUSTER_AUTHORIZATION_FAILED => {
+                Refusal::new(code, "the caller has not logged in, or its user lacks the right")
+            }
+            _ => Refusal::new(code, ""),
+        }
+    }
+}
+
+/// Returns the code and the message with which a result is reported.
+pub(crate) fn report<T>(result: Result<T, Refusal>) -> (Code, Option<String>) {
+    match result {
+        Ok(_) => (Code::NONE, None),
+        Err(Refusal { code, message }) => (code, Some(message).filter(|message| !message.is_empty())),
+    }
+}

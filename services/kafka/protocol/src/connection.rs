@@ -1,0 +1,241 @@
+//! Serves one connection: reads its requests, and answers them in their order.
+//!
+//! Requests are read ahead while an earlier one is served. All `Produce` requests that have gathered meanwhile
+//! are then served together, with one command for each shard. That keeps a producer's order, and makes the
+//! commands grow with the load.
+
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::net::IpAddr;
+use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_budget::{Busy, Client, Direction, Lease, Pace, Standing};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf};
+use tokio::sync::{mpsc, watch};
+
+use crate::calls::{self, Reply, Sasl};
+use crate::rights::{Login, Rights};
+use crate::service::Service;
+
+/// The maximum size of a request, and (`MAX_STRANGER_BYTES`) of one from a client that has yet to log in.
+pub const MAX_REQUEST_BYTES: usize = 16 << 20;
+const MAX_STRANGER_BYTES: usize = 64 << 10;
+
+/// The maximum number of requests that are read ahead.
+const MAX_QUEUED: usize = 64;
+
+/// How much of the budget for bodies a connection's queued requests may take, unless there is only one.
+const MAX_QUEUED_BYTES: usize = 8 << 20;
+
+/// How long the request in progress may take once the member is stopping.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What is known of a client from its connection.
+#[derive(Clone, Debug, Default)]
+pub struct Peer {
+    /// The position of the listener that has accepted the connection.
+    pub listener: usize,
+    pub ip: Option<IpAddr>,
+    /// The user that the client's certificate names.
+    pub certificate_name: Option<String>,
+    pub client: Client,
+}
+
+/// The state of a connection.
+pub(crate) struct Connection<'a> {
+    pub service: &'a Service,
+    pub peer: Peer,
+    pub login: Mutex<Option<Login>>,
+    pub sasl: Mutex<Sasl>,
+    /// The size of the requests that have been read but not answered.
+    queued_bytes: watch::Sender<usize>,
+    /// True once the client has closed the connection.
+    is_closed: watch::Sender<bool>,
+}
+
+/// A request, with its share of the budgets.
+struct Received {
+    data: Bytes,
+    _lease: Lease,
+    _busy: Busy,
+}
+
+impl Service {
+    /// Serves a connection until it ends, or until shortly after `stopping` has ended.
+    ///
+    /// # Errors
+    /// Fails if the connection breaks, or if the client sends what cannot be answered.
+    pub async fn serve(
+        &self,
+        socket: impl AsyncRead + AsyncWrite,
+        peer: Peer,
+        stopping: impl Future<Output = ()>,
+    ) -> io::Result<()> {
+        let login = peer.certificate_name.clone().map(|name| Login { name, password_revision: None });
+        let connection = Connection {
+            service: self,
+            peer,
+            login: login.into(),
+            sasl: Mutex::default(),
+            queued_bytes: watch::Sender::new(0),
+            is_closed: watch::Sender::new(false),
+        };
+        let (input, output) = tokio::io::split(socket);
+        let (queue, queued) = mpsc::channel(MAX_QUEUED);
+        let mut answering = pin!(connection.answer_all(queued, output));
+        let ended = tokio::select! {
+            result = &mut answering => return result,
+            () = stopping => None,
+            result = connection.read_all(BufReader::new(input), queue) => Some(result),
+        };
+        // The requests that have arrived are still served: a producer with `acks=0` closes right after them.
+        connection.is_closed.send_replace(true);
+        match ended {
+            Some(result) => answering.await.and(result),
+            None => tokio::time::timeout(DRAIN_TIMEOUT, answering).await.unwrap_or(Ok(())),
+        }
+    }
+}
+
+impl Connection<'_> {
+    pub fn rights(&self) -> Rights {
+        Rights::new(&*self.service.users, self.login.lock().as_ref())
+    }
+
+    /// Runs a future that may wait for long. Returns `None` if the connection is closed first.
+    pub async fn while_open<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        let mut is_closed = self.is_closed.subscribe();
+        tokio::select! {
+            biased;
+            result = future => Some(result),
+            _ = is_closed.wait_for(|is_closed| *is_closed) => None,
+        }
+    }
+
+    async fn read_all(
+        &self,
+        mut input: impl AsyncRead + Unpin,
+        queue: mpsc::Sender<Received>,
+    ) -> io::Result<()> {
+        let client = &self.peer.client;
+        let mut pace = Pace::new(client, Direction::FromClient);
+        loop {
+            // Between requests a client may be idle. From a request's first byte on, it must keep up.
+            let mut length = [0; 4];
+            if input.read(&mut length[..1]).await? == 0 {
+                return Ok(());
+            }
+            let busy = client.begin_request();
+            read_exact(&mut input, &mut length[1..], &mut pace).await?;
+            let length = self.check_length(length)?;
+            let has_room = |queued: &usize| *queued == 0 || queued + length <= MAX_QUEUED_BYTES;
+            _ = self.queued_bytes.subscribe().wait_for(has_room).await;
+            let lease = self.service.memory.bodies.acquire(client, length).await.map_err(io::Error::other)?;
+            let mut data = vec![0; length];
+            read_exact(&mut input, &mut data, &mut pace).await?;
+            self.service.received_bytes.fetch_add(length as u64, Ordering::Relaxed);
+            self.queued_bytes.send_modify(|queued| *queued += length);
+            if queue.send(Received { data: data.into(), _lease: lease, _busy: busy }).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+
+    fn check_length(&self, length: [u8; 4]) -> io::Result<usize> {
+        let is_known = self.rights().is_known();
+        let why = match u32::from_be_bytes(length) as usize {
+            length if length <= if is_known { MAX_REQUEST_BYTES } else { MAX_STRANGER_BYTES } => {
+                self.peer.client.set_standing(if is_known { Standing::Known } else { Standing::Stranger });
+                return Ok(length);
+            }
+            _ if length.starts_with(&[0x16, 3]) => "the client uses TLS, but the listener's URL has http://",
+            _ if length.iter().all(|byte| byte.is_ascii_graphic() || *byte == b' ') => {
+                "the client does not speak Kafka's protocol"
+            }
+            _ if is_known => "a request exceeds 16 MiB",
+            _ => "a request exceeds 64 KiB, which is the limit until the client has logged in",
+        };
+        Err(io::Error::new(io::ErrorKind::InvalidData, why))
+    }
+
+    async fn answer_all(
+        &self,
+        mut queued: mpsc::Receiver<Received>,
+        mut output: impl AsyncWrite + Unpin,
+    ) -> io::Result<()> {
+        let mut received = Vec::new();
+        while queued.recv_many(&mut received, MAX_QUEUED).await > 0 {
+            while !received.is_empty() {
+                let produces = received.iter().take_while(|it| calls::is_produce(self, &it.data)).count();
+                let requests: Vec<Received> = received.drain(..produces.max(1)).collect();
+                let reply = calls::serve(self, requests.iter().map(|it| it.data.clone()).collect()).await?;
+                let bytes: usize = requests.iter().map(|request| request.data.len()).sum();
+                let _busy = self.peer.client.begin_request();
+                drop(requests);
+                self.queued_bytes.send_modify(|queued| *queued -= bytes);
+                let is_last = reply.is_last;
+                self.write(&mut output, reply).await?;
+                if is_last {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn write(&self, output: &mut (impl AsyncWrite + Unpin), reply: Reply) -> io::Result<()> {
+        let bytes: usize = reply.pieces.iter().map(Bytes::len).sum();
+        // A large response counts against the budget until a slow client has read it.
+        let _lease = match reply.lease {
+            None if bytes > MAX_STRANGER_BYTES => Some(
+                self.service
+                    .memory
+                    .bodies
+                    .acquire(&self.peer.client, bytes)
+                    .await
+                    .map_err(io::Error::other)?,
+            ),
+            lease => lease,
+        };
+        let mut slices: Vec<IoSlice<'_>> = reply.pieces.iter().map(|piece| IoSlice::new(piece)).collect();
+        let mut rest = &mut slices[..];
+        IoSlice::advance_slices(&mut rest, 0);
+        while !rest.is_empty() {
+            match output.write_vectored(rest).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => IoSlice::advance_slices(&mut rest, written),
+            }
+        }
+        self.service.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        output.flush().await
+    }
+}
+
+/// Fills `buffer`, unless the client is too slow.
+async fn read_exact(
+    input: &mut (impl AsyncRead + Unpin),
+    buffer: &mut [u8],
+    pace: &mut Pace,
+) -> io::Result<()> {
+    let mut buffer = ReadBuf::new(buffer);
+    poll_fn(|context| {
+        while let left @ 1.. = buffer.remaining() {
+            if Pin::new(&mut *input).poll_read(context, &mut buffer)?.is_pending() {
+                return pace
+                    .poll_wait(context)
+                    .map(|slow| Err(io::Error::new(io::ErrorKind::TimedOut, slow)));
+            }
+            if buffer.remaining() == left {
+                return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+            }
+            pace.advance(left - buffer.remaining());
+        }
+        Poll::Ready(Ok(()))
+    })
+    .await
+}

@@ -1,0 +1,82 @@
+//! The calls that are served, with their versions, and the layouts of their messages.
+//!
+//! The versions are those of Kafka 4.4, so a client sends both systems the same bytes. Tagged fields are left
+//! out: those of requests are skipped, and responses have none.
+
+mod cluster;
+mod groups;
+mod offsets;
+mod records;
+mod topics;
+
+use std::ops::RangeInclusive;
+
+use crate::wire::Field;
+
+/// A call of Kafka's protocol.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Api {
+    pub key: i16,
+    pub name: &'static str,
+    pub versions: RangeInclusive<i16>,
+    /// The first version with compact lengths and tagged fields (KIP-482).
+    pub first_flexible: i16,
+}
+
+/// The request of a call.
+pub trait Request: Field {
+    const API: &'static Api;
+
+    type Response: Field;
+}
+
+macro_rules! apis {
+    ($($key:literal $name:ident $file:ident::$module:ident $versions:expr, flexible $flexible:expr;)*) => {
+        $(
+            pub use $file::$module;
+
+            impl Request for $module::Request {
+                const API: &'static Api =
+                    &Api { key: $key, name: stringify!($name), versions: $versions, first_flexible: $flexible };
+
+                type Response = $module::Response;
+            }
+        )*
+
+        /// All calls, ordered by key.
+        pub const APIS: &[&Api] = &[$(<$module::Request as Request>::API),*];
+    };
+}
+
+apis! {
+    0 Produce records::produce 3..=13, flexible 9;
+    1 Fetch records::fetch 4..=18, flexible 12;
+    2 ListOffsets records::list_offsets 1..=11, flexible 6;
+    3 Metadata cluster::metadata 0..=13, flexible 9;
+    8 OffsetCommit offsets::offset_commit 2..=10, flexible 8;
+    9 OffsetFetch offsets::offset_fetch 1..=10, flexible 6;
+    10 FindCoordinator groups::find_coordinator 0..=6, flexible 3;
+    11 JoinGroup groups::join_group 0..=9, flexible 6;
+    12 Heartbeat groups::heartbeat 0..=4, flexible 4;
+    13 LeaveGroup groups::leave_group 0..=5, flexible 4;
+    14 SyncGroup groups::sync_group 0..=5, flexible 4;
+    15 DescribeGroups groups::describe_groups 0..=6, flexible 5;
+    16 ListGroups groups::list_groups 0..=5, flexible 3;
+    17 SaslHandshake cluster::sasl_handshake 0..=1, flexible i16::MAX;
+    18 ApiVersions cluster::api_versions 0..=5, flexible 3;
+    19 CreateTopics topics::create_topics 2..=7, flexible 5;
+    20 DeleteTopics topics::delete_topics 1..=6, flexible 4;
+    21 DeleteRecords records::delete_records 0..=2, flexible 2;
+    22 InitProducerId cluster::init_producer_id 0..=5, flexible 2;
+    23 OffsetForLeaderEpoch records::offset_for_leader_epoch 2..=4, flexible 4;
+    29 DescribeAcls cluster::describe_acls 1..=3, flexible 2;
+    32 DescribeConfigs topics::describe_configs 1..=4, flexible 4;
+    33 AlterConfigs topics::alter_configs 0..=2, flexible 2;
+    35 DescribeLogDirs cluster::describe_log_dirs 1..=5, flexible 2;
+    36 SaslAuthenticate cluster::sasl_authenticate 0..=2, flexible 2;
+    37 CreatePartitions topics::create_partitions 0..=3, flexible 2;
+    42 DeleteGroups groups::delete_groups 0..=3, flexible 2;
+    44 IncrementalAlterConfigs topics::incremental_alter_configs 0..=1, flexible 1;
+    47 OffsetDelete offsets::offset_delete 0..=0, flexible i16::MAX;
+    60 DescribeCluster cluster::describe_cluster 0..=2, flexible 0;
+}

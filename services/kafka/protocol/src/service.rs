@@ -1,0 +1,89 @@
+//! What all Kafka connections of a member share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use base64::Engine;
+use quorate_budget::Memory;
+use quorate_streams::{Address, Streams};
+
+use crate::messages::{APIS, Api};
+use crate::rights::Users;
+
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The advertised address of each listener of this member.
+    pub addresses: Vec<Address>,
+    /// `Metadata` creates a topic that a client asks for, if the client allows that.
+    pub creates_topics: bool,
+    pub cluster_id: u64,
+}
+
+/// The requests of one call since the member started.
+#[derive(Debug, Default)]
+pub struct CallCounts {
+    pub requests: AtomicU64,
+    /// The responses with an error code at any level.
+    pub errors: AtomicU64,
+}
+
+pub struct Service {
+    pub(crate) streams: Streams,
+    pub(crate) users: Arc<dyn Users>,
+    pub(crate) options: Options,
+    pub(crate) memory: Memory,
+    /// The counts of each call, in the order of [`APIS`].
+    counts: Vec<CallCounts>,
+    pub received_bytes: AtomicU64,
+    pub sent_bytes: AtomicU64,
+    /// These warnings are logged only once, because clients repeat the requests that cause them.
+    pub(crate) has_warned_of_loopback: AtomicBool,
+    pub(crate) has_warned_of_shards: AtomicBool,
+}
+
+impl Service {
+    pub fn new(streams: Streams, users: Arc<dyn Users>, options: Options, memory: Memory) -> Self {
+        Service {
+            streams,
+            users,
+            options,
+            memory,
+            counts: APIS.iter().map(|_| CallCounts::default()).collect(),
+            received_bytes: 0.into(),
+            sent_bytes: 0.into(),
+            has_warned_of_loopback: false.into(),
+            has_warned_of_shards: false.into(),
+        }
+    }
+
+    /// Returns the name and the counts of each call.
+    pub fn counts(&self) -> impl Iterator<Item = (&'static str, &CallCounts)> {
+        APIS.iter().map(|api| api.name).zip(&self.counts)
+    }
+
+    pub(crate) fn count(&self, api: &Api, has_error: bool) {
+        if let Ok(at) = APIS.binary_search_by_key(&api.key, |other| other.key) {
+            self.counts[at].requests.fetch_add(1, Ordering::Relaxed);
+            self.counts[at].errors.fetch_add(has_error.into(), Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the cluster's id in the form that Kafka's tools expect: 16 bytes in Base64.
+    pub(crate) fn cluster_id(&self) -> String {
+        let bytes = [*b"quorate\0", self.options.cluster_id.to_be_bytes()].concat();
+        base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes)
+    }
+
+    /// Records this member's addresses in the catalog if that exists and lacks them.
+    ///
+    /// # Errors
+    /// Fails if no majority of the voters answers.
+    pub async fn announce(&self) -> Result<(), quorate_streams::Error> {
+        let Service { streams, options, .. } = self;
+        let member = streams.volumes().host().member();
+        let is_listed = streams.known_catalog().is_some_and(|catalog| {
+            catalog.brokers.get(&member).map_or(&[][..], |broker| &broker.addresses) == options.addresses
+        });
+        if is_listed || !streams.has_shards() { Ok(()) } else { streams.announce(&options.addresses).await }
+    }
+}

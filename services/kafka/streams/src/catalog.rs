@@ -1,0 +1,262 @@
+//! The catalog: all topics and brokers of the cluster, and the changes to them.
+//!
+//! Deleting a topic takes three steps. [`CatalogChange::Delete`] hides it, each shard
+//! [closes](crate::Command::CloseTopics) its id, and [`CatalogChange::Forget`] frees its name. So a member
+//! with a stale catalog cannot get a batch acknowledged for the old topic once there is a new one.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+use quorate_protocol::layout;
+
+use crate::error::Error;
+use crate::limits::MAX_PARTITIONS;
+use crate::settings::{Edit, Settings};
+use crate::topic::{SHARDS, Topic, TopicId};
+
+/// Where clients reach a broker.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Address {
+    pub host: String,
+    pub port: u32,
+}
+
+/// A member as Kafka's clients see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Broker {
+    /// Brokers are numbered from 1, because Kafka's ids have only 32 bits.
+    pub number: u32,
+    /// The advertised address of each of the member's listeners.
+    pub addresses: Vec<Address>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewTopic {
+    pub name: String,
+    pub partitions: u32,
+    pub settings: Settings,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CatalogChange {
+    /// `group` is the id of the catalog's group, and `salt` is random: see [`TopicId`] and [`Topic::salt`].
+    Create {
+        topic: NewTopic,
+        group: u32,
+        salt: u64,
+    },
+    /// Raises the number of partitions.
+    Grow {
+        topic: TopicId,
+        partitions: u32,
+    },
+    /// Edits settings. If `is_replacing`, all other settings return to their defaults.
+    Configure {
+        topic: TopicId,
+        edits: Vec<(String, Edit)>,
+        is_replacing: bool,
+    },
+    Delete(TopicId),
+    Forget(TopicId),
+    /// Records the addresses of a member. A member without addresses is not a broker.
+    Announce {
+        member: u64,
+        addresses: Vec<Address>,
+    },
+}
+
+/// The counters from which the catalog allocates ids and shards.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counters {
+    topics: u32,
+    brokers: u32,
+    next_shard: u8,
+    /// The value of `next_producer` when a topic was last deleted: see [`Topic::first_new_producer`].
+    first_new_producer: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Catalog {
+    /// All topics, including those that are being deleted.
+    topics: BTreeMap<TopicId, Entry>,
+    ids: BTreeMap<Arc<str>, TopicId>,
+    /// The number of partitions in `topics`.
+    partitions: u32,
+    /// The brokers by member id. Members that have left the cluster stay listed.
+    pub brokers: BTreeMap<u64, Broker>,
+    pub(crate) counters: Counters,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub topic: Arc<Topic>,
+    pub is_deleted: bool,
+}
+
+/// The record of the catalog that a change has touched.
+pub(crate) enum Touched {
+    Topic(TopicId),
+    Broker(u64),
+}
+
+impl Catalog {
+    pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.by_id(*self.ids.get(name)?)
+    }
+
+    pub fn by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topics.get(&id).filter(|entry| !entry.is_deleted).map(|entry| &entry.topic)
+    }
+
+    pub fn by_uuid(&self, uuid: u128) -> Option<&Arc<Topic>> {
+        self.by_id(TopicId(uuid as u64)).filter(|topic| topic.uuid() == uuid)
+    }
+
+    /// Returns all topics, ordered by name.
+    pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.ids.values().filter_map(|id| self.by_id(*id))
+    }
+
+    /// Returns the topics whose deletion has begun but not ended.
+    pub fn deleted(&self) -> impl Iterator<Item = TopicId> {
+        self.topics.iter().filter(|(_, entry)| entry.is_deleted).map(|(id, _)| *id)
+    }
+
+    /// Checks that a topic could be created now.
+    ///
+    /// # Errors
+    /// Fails if the name is taken, or if the cluster would have too many partitions.
+    pub fn check_create(&self, topic: &NewTopic) -> Result<(), Error> {
+        match self.ids.get(&*topic.name) {
+            Some(id) if self.by_id(*id).is_some() => Err(Error::TopicExists),
+            Some(_) => Err(Error::TopicIsBeingDeleted),
+            None => self.check_room(topic.partitions),
+        }
+    }
+
+    /// Checks that a topic could grow to this number of partitions now.
+    ///
+    /// # Errors
+    /// Fails if the topic has that many partitions already, or if the cluster would have too many.
+    pub fn check_grow(&self, topic: &Topic, partitions: u32) -> Result<(), Error> {
+        match partitions.saturating_sub(topic.partitions) {
+            0 => Err(Error::PartitionsCannotShrink),
+            more => self.check_room(more),
+        }
+    }
+
+    fn check_room(&self, more: u32) -> Result<(), Error> {
+        let has_room = self.partitions.saturating_add(more) <= MAX_PARTITIONS;
+        has_room.then_some(()).ok_or(Error::TooManyPartitions)
+    }
+
+    pub(crate) fn entry(&self, id: TopicId) -> Option<&Entry> {
+        self.topics.get(&id)
+    }
+
+    pub(crate) fn insert(&mut self, entry: Entry) {
+        self.remove(entry.topic.id);
+        self.partitions = self.partitions.saturating_add(entry.topic.partitions);
+        self.ids.insert(entry.topic.name[..].into(), entry.topic.id);
+        self.topics.insert(entry.topic.id, entry);
+    }
+
+    fn remove(&mut self, id: TopicId) {
+        if let Some(Entry { topic, .. }) = self.topics.remove(&id) {
+            self.partitions = self.partitions.saturating_sub(topic.partitions);
+            self.ids.remove(&*topic.name);
+        }
+    }
+
+    /// Applies a change. `next_producer` is greater than the id of every producer so far.
+    pub(crate) fn change(&mut self, change: CatalogChange, next_producer: i64) -> Result<Touched, Error> {
+        let copy = |id| self.by_id(id).map(|topic| Topic::clone(topic)).ok_or(Error::NoSuchTopic);
+        let is_deleted = matches!(change, CatalogChange::Delete(_));
+        let topic = match change {
+            CatalogChange::Create { topic, group, salt } => self.create(topic, group, salt)?,
+            CatalogChange::Grow { topic, partitions } => {
+                let topic = copy(topic)?;
+                self.check_grow(&topic, partitions)?;
+                Topic { partitions, ..topic }
+            }
+            CatalogChange::Configure { topic, edits, is_replacing } => {
+                let mut topic = copy(topic)?;
+                if is_replacing {
+                    topic.settings = Settings::default();
+                }
+                edits.iter().for_each(|(name, edit)| topic.settings.edit(name, edit));
+                topic
+            }
+            CatalogChange::Delete(id) => copy(id)?,
+            CatalogChange::Forget(id) => {
+                if self.entry(id).is_some_and(|entry| entry.is_deleted) {
+                    self.remove(id);
+                    self.counters.first_new_producer = next_producer;
+                }
+                return Ok(Touched::Topic(id));
+            }
+            CatalogChange::Announce { member, addresses } => {
+                self.announce(member, addresses);
+                return Ok(Touched::Broker(member));
+            }
+        };
+        let id = topic.id;
+        self.insert(Entry { topic: Arc::new(topic), is_deleted });
+        Ok(Touched::Topic(id))
+    }
+
+    fn create(&mut self, new: NewTopic, group: u32, salt: u64) -> Result<Topic, Error> {
+        self.check_create(&new)?;
+        let NewTopic { name, partitions, settings } = new;
+        let Counters { next_shard: first_shard, first_new_producer, .. } = self.counters;
+        self.counters.topics = self.counters.topics.checked_add(1).ok_or(Error::TooManyPartitions)?;
+        self.counters.next_shard = ((u32::from(first_shard) + partitions) % u32::from(SHARDS)) as u8;
+        let id = TopicId(u64::from(group) << 32 | u64::from(self.counters.topics));
+        Ok(Topic { id, name, salt, partitions, first_shard, first_new_producer, settings })
+    }
+
+    fn announce(&mut self, member: u64, addresses: Vec<Address>) {
+        let broker = self.brokers.entry(member).or_insert_with(|| {
+            self.counters.brokers += 1;
+            Broker { number: self.counters.brokers, addresses: Vec::new() }
+        });
+        broker.addresses = addresses;
+    }
+}
+
+impl Encode for Catalog {
+    fn encode(&self, out: &mut Writer) {
+        out.items(self.topics.values());
+        (&self.brokers, self.counters).encode(out);
+    }
+}
+
+impl Decode for Catalog {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        let mut catalog = Catalog::default();
+        input.list()?.into_iter().for_each(|entry| catalog.insert(entry));
+        (catalog.brokers, catalog.counters) = Decode::decode(input)?;
+        Ok(catalog)
+    }
+}
+
+pub(crate) fn take_shared<T: Decode>(input: &mut Reader) -> Result<Arc<T>, Malformed> {
+    T::decode(input).map(Arc::new)
+}
+
+layout!(struct Address { host, port });
+layout!(struct Broker { number, addresses });
+layout!(struct NewTopic { name, partitions, settings });
+layout!(struct Counters { topics, brokers, next_shard, first_new_producer });
+layout!(struct Entry { topic <- take_shared, is_deleted });
+layout!(enum CatalogChange "catalog: unknown change" {
+    1 => Create { topic, group, salt },
+    2 => Grow { topic, partitions },
+    3 => Configure { topic, edits, is_replacing },
+    4 => Delete(topic),
+    5 => Forget(topic),
+    6 => Announce { member, addresses },
+});

@@ -1,0 +1,127 @@
+//! The commands in the log of a shard or of the catalog, and their outcomes.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::layout;
+use quorate_volumes::Blob;
+
+use crate::catalog::CatalogChange;
+use crate::error::Error;
+use crate::group::{GroupRecord, Offset};
+use crate::topic::{PartitionId, TopicId};
+
+/// An entry of the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proposal {
+    /// The member that waits for the outcome, or 0 for a command of the group coordinator.
+    pub origin: u64,
+    /// The number by which that member or the coordinator knows the request.
+    pub request: u64,
+    /// The cluster's time when the command was proposed, in milliseconds since the Unix epoch. It is 0 in
+    /// commands that do not append.
+    pub time_ms: u64,
+    pub command: Command,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Append {
+    pub partition: PartitionId,
+    /// One batch. The proposer has checked its records and its checksum.
+    pub batch: Bytes,
+    /// See [`Topic::first_new_producer`](crate::Topic::first_new_producer).
+    pub first_new_producer: i64,
+}
+
+/// Says that the batches from `base_offset` up to `end_offset` are durable in a blob.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Offload {
+    pub partition: PartitionId,
+    pub base_offset: i64,
+    pub end_offset: i64,
+    pub blob: Blob,
+}
+
+/// Each item of a list succeeds or fails by itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Appends batches, in this order. The outcome is [`Outcome::Appended`].
+    Append(Vec<Append>),
+    /// Replaces the oldest batches of tails by segments. It is refused for a tail that no longer begins with
+    /// these batches, and for a blob that is fenced. The outcome is [`Outcome::Each`].
+    Offload(Vec<Offload>),
+    /// Raises the start offsets of partitions, and removes the records before them. An offset of -1 means the
+    /// end of the partition. The outcome is [`Outcome::Trimmed`].
+    Trim(Vec<(PartitionId, i64)>),
+    /// Begins the next epoch of the shard's blobs, and forgets the producers and consumer groups that have
+    /// been idle for too long. The clocks of a majority of the voters have reached `now_ms`.
+    Sweep { now_ms: u64 },
+    /// Removes the partitions of deleted topics and the offsets committed for them, and refuses their ids from
+    /// now on.
+    CloseTopics(Vec<TopicId>),
+    /// Changes the catalog. The outcome is [`Outcome::Each`].
+    Catalog(Vec<CatalogChange>),
+    /// Allocates the id of an idempotent producer. `group` is the id of the catalog's group, which becomes
+    /// part of the id. The outcome is [`Outcome::Producer`].
+    NewProducer { group: u32 },
+    /// Saves the members and the assignment of a consumer group.
+    StoreGroup { name: String, record: GroupRecord },
+    /// Sets a consumer group's offsets, or deletes those that are `None`.
+    SetOffsets { group: String, offsets: Vec<(PartitionId, Option<Offset>)> },
+    /// Deletes a consumer group with all its offsets.
+    DeleteGroup(String),
+}
+
+/// Where a batch is, after it was appended or recognized as a duplicate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Appended {
+    pub base_offset: i64,
+    /// The partition's start offset.
+    pub start_offset: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Done,
+    Appended(Vec<Result<Appended, Error>>),
+    /// The new start offset of each partition.
+    Trimmed(Vec<Result<i64, Error>>),
+    /// The error of each item, if it has failed.
+    Each(Vec<Option<Error>>),
+    Producer(i64),
+}
+
+impl Command {
+    /// Returns the size of the batches that the command appends.
+    pub fn appended_bytes(&self) -> usize {
+        match self {
+            Command::Append(appends) => appends.iter().map(|append| append.batch.len()).sum(),
+            _ => 0,
+        }
+    }
+}
+
+layout!(struct Proposal { origin, request, time_ms, command });
+layout!(struct Append { partition, batch, first_new_producer });
+layout!(struct Offload { partition, base_offset, end_offset, blob });
+layout!(struct Appended { base_offset, start_offset });
+layout!(enum Command "shard: unknown command" {
+    1 => Append(appends),
+    2 => Offload(offloads),
+    3 => Trim(offsets),
+    4 => Sweep { now_ms },
+    5 => CloseTopics(topics),
+    6 => Catalog(changes),
+    7 => NewProducer { group },
+    8 => StoreGroup { name, record },
+    9 => SetOffsets { group, offsets },
+    10 => DeleteGroup(name),
+});
+layout!(enum Outcome "shard: unknown outcome" {
+    1 => Done,
+    2 => Appended(results),
+    3 => Trimmed(results),
+    4 => Each(errors),
+    5 => Producer(id),
+});

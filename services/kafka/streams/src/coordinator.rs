@@ -1,0 +1,273 @@
+//! The group coordinator of a shard: the volatile state of consumer groups on the shard's leader.
+//!
+//! Heartbeats, timers and rebalances in progress are not replicated. A group's members and their assignment are
+//! stored when a rebalance ends, and the members learn their assignment only after that. So a new leader
+//! continues with a stable group, and gives each member a whole session timeout.
+//!
+//! The coordinator checks the generation of a commit, and then proposes the offsets as a command of the
+//! leader. The log orders that command before the record of any later generation, so the next owner of a
+//! partition finds the offset. A leader that has been deposed can commit nothing.
+
+mod membership;
+mod rebalance;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use quorate_group::{Context, Replicated};
+use quorate_kv::Storage;
+use quorate_protocol::codec::Writer;
+
+use crate::command::{Command, Proposal};
+use crate::error::Error;
+use crate::group::{GroupAnswer, GroupCall, GroupRequest, GroupState, Listed};
+use crate::limits::{MAX_GROUP_BYTES, MAX_GROUPS, MAX_MEMBERSHIP_BYTES};
+use crate::shard::{Output, ShardState};
+use crate::topic::PartitionId;
+use membership::{Answers, Group};
+
+/// The maximum number of commands that have been proposed but not applied.
+const MAX_IN_FLIGHT: usize = 10_000;
+
+/// A command that has been proposed but not applied.
+#[derive(Debug)]
+enum InFlight {
+    /// The request with this token gets this answer once the command is applied.
+    Request(u64, GroupAnswer),
+    /// The command stores the record of this group, as of this generation.
+    Record(String, i32),
+}
+
+#[derive(Debug)]
+pub(crate) struct Coordinator {
+    /// The groups that have members, or whose last record is not applied yet.
+    groups: BTreeMap<String, Group>,
+    in_flight: BTreeMap<u64, InFlight>,
+    /// The commands that the orderer has dropped since the last tick.
+    dropped: Vec<u64>,
+    next_request: u64,
+    /// An upper bound of the memory that the members of all groups take. Each tick makes it exact.
+    bytes: usize,
+}
+
+impl Coordinator {
+    pub fn new<S: Storage>(state: &ShardState<S>, now_ms: u64) -> Self {
+        let load = |name: String| {
+            let record = state.group(&name).filter(|record| !record.members.is_empty())?;
+            Some((name, Group::new(record, now_ms)))
+        };
+        let groups: BTreeMap<String, Group> = state.group_names().into_iter().filter_map(load).collect();
+        Coordinator {
+            bytes: groups.values().map(Group::bytes).sum(),
+            groups,
+            in_flight: BTreeMap::new(),
+            dropped: Vec::new(),
+            // All commands of earlier leaders are applied by now. The numbers differ from theirs all the same,
+            // so that a late notice of a dropped command is not taken for one of this leader.
+            next_request: state.store().meta().applied_index << 20,
+        }
+    }
+
+    pub fn is_active(&self) -> bool {
+        !self.groups.is_empty() || !self.in_flight.is_empty()
+    }
+
+    /// Fails all requests that wait, because this replica no longer leads.
+    pub fn resign(self, context: &mut Context<Output>) {
+        let mut answers = Answers::new();
+        self.groups.into_values().for_each(|mut group| group.answer_all(Error::NotHere, &mut answers));
+        for command in self.in_flight.into_values() {
+            if let InFlight::Request(token, _) = command {
+                answers.push((token, Err(Error::OutcomeUnknown)));
+            }
+        }
+        send(answers, context);
+    }
+
+    pub fn handle<S: Storage>(
+        &mut self,
+        state: &ShardState<S>,
+        token: u64,
+        GroupRequest { group: name, call }: GroupRequest,
+        context: &mut Context<Output>,
+    ) {
+        if matches!(call, GroupCall::List) {
+            return send([(token, Ok(GroupAnswer::Listed(self.list(state))))].into(), context);
+        }
+        let now_ms = context.now.monotonic_ms;
+        let mut answers = Answers::new();
+        let stored = || state.group(&name).map(|record| Group::new(record, now_ms));
+        let found = self.groups.remove(&name).or_else(stored);
+        let may_create = state.group_count().max(self.groups.len() as u64) < MAX_GROUPS;
+        let result = self.admit(found.as_ref(), may_create, &call);
+        let mut group = found.unwrap_or_default();
+        match result.and_then(|()| serve(&name, &mut group, token, call, now_ms, &mut answers)) {
+            Ok(None) => {}
+            Ok(Some((command, answer))) => self.propose(command, InFlight::Request(token, answer), context),
+            Err(error) => answers.push((token, Err(error))),
+        }
+        self.settle(name, group, &mut answers, context);
+        send(answers, context);
+    }
+
+    /// Checks that a call's group exists or may be created, and that the call exceeds no limit.
+    fn admit(&mut self, group: Option<&Group>, may_create: bool, call: &GroupCall) -> Result<(), Error> {
+        let (missing, more_bytes) = match call {
+            GroupCall::Join(join) if join.member.identity.id.is_empty() => (None, join.member.bytes()),
+            GroupCall::Join(join) => {
+                let known = group.map_or(0, |group| group.bytes_of(&join.member.identity.id));
+                (Some(Error::UnknownMember), join.member.bytes().saturating_sub(known))
+            }
+            GroupCall::Sync(sync) => {
+                (Some(Error::UnknownMember), sync.assignments.iter().map(|(_, data)| data.len()).sum())
+            }
+            GroupCall::Heartbeat { .. } => (Some(Error::UnknownMember), 0),
+            GroupCall::Commit { generation: ..0, .. } => (None, 0),
+            GroupCall::Commit { .. } => (Some(Error::UnknownMember), 0),
+            GroupCall::Leave(_) => (Some(Error::UnknownMember), 0),
+            _ => (Some(Error::NoSuchGroup), 0),
+        };
+        if group.is_none() {
+            missing.or((!may_create).then_some(Error::TooManyGroups)).map_or(Ok(()), Err)?;
+        }
+        if more_bytes > 0 {
+            if group.map_or(0, Group::bytes) + more_bytes > MAX_GROUP_BYTES
+                || self.bytes + more_bytes > MAX_MEMBERSHIP_BYTES
+            {
+                return Err(Error::GroupTooLarge);
+            }
+            self.bytes += more_bytes;
+        }
+        let is_heartbeat = matches!(call, GroupCall::Heartbeat { .. });
+        if self.in_flight.len() < MAX_IN_FLIGHT || is_heartbeat { Ok(()) } else { Err(Error::Overloaded) }
+    }
+
+    /// Advances a group's rebalance, stores its record if that has changed, and keeps it unless it is idle.
+    fn settle(
+        &mut self,
+        name: String,
+        mut group: Group,
+        answers: &mut Answers,
+        context: &mut Context<Output>,
+    ) {
+        group.advance(context.now.monotonic_ms, answers);
+        if let Some(record) = group.take_unsaved() {
+            let stored = InFlight::Record(name.clone(), record.generation);
+            self.propose(Command::StoreGroup { name: name.clone(), record }, stored, context);
+        }
+        if !group.is_idle() {
+            self.groups.insert(name, group);
+        }
+    }
+
+    fn propose(&mut self, command: Command, purpose: InFlight, context: &mut Context<Output>) {
+        self.next_request = self.next_request.wrapping_add(1);
+        self.in_flight.insert(self.next_request, purpose);
+        let proposal = Proposal { origin: 0, request: self.next_request, time_ms: 0, command };
+        context.proposals.push(Writer::whole(&proposal));
+    }
+
+    pub fn on_applied(&mut self, request: u64, context: &mut Context<Output>) {
+        self.finish(request, true, context);
+    }
+
+    pub fn on_dropped(&mut self, request: u64) {
+        self.dropped.push(request);
+    }
+
+    fn finish(&mut self, request: u64, is_applied: bool, context: &mut Context<Output>) {
+        let mut answers = Answers::new();
+        match self.in_flight.remove(&request) {
+            Some(InFlight::Request(token, answer)) => {
+                answers.push((token, is_applied.then_some(answer).ok_or(Error::Overloaded)));
+            }
+            Some(InFlight::Record(name, generation)) => {
+                if let Some(mut group) = self.groups.remove(&name) {
+                    group.on_stored(generation, is_applied, &mut answers);
+                    self.settle(name, group, &mut answers, context);
+                }
+            }
+            None => {}
+        }
+        send(answers, context);
+    }
+
+    pub fn tick(&mut self, context: &mut Context<Output>) {
+        for request in core::mem::take(&mut self.dropped) {
+            self.finish(request, false, context);
+        }
+        let mut answers = Answers::new();
+        for (name, mut group) in core::mem::take(&mut self.groups) {
+            group.expire(context.now.monotonic_ms, &mut answers);
+            self.settle(name, group, &mut answers, context);
+        }
+        self.bytes = self.groups.values().map(Group::bytes).sum();
+        send(answers, context);
+    }
+
+    fn list<S: Storage>(&self, state: &ShardState<S>) -> Vec<Listed> {
+        let names: BTreeSet<String> =
+            state.group_names().into_iter().chain(self.groups.keys().cloned()).collect();
+        let listed = |name: String| match self.groups.get(&name) {
+            Some(group) => Listed { protocol_type: group.protocol_type().into(), state: group.state(), name },
+            None => {
+                let protocol_type = state.group(&name).unwrap_or_default().protocol_type;
+                Listed { name, protocol_type, state: GroupState::Empty }
+            }
+        };
+        names.into_iter().map(listed).collect()
+    }
+}
+
+/// Serves a call. Returns a command if the call's answer must wait for one, together with that answer. In all
+/// other cases the answer is added to `answers`, now or when the group's rebalance has advanced.
+fn serve(
+    name: &str,
+    group: &mut Group,
+    token: u64,
+    call: GroupCall,
+    now_ms: u64,
+    answers: &mut Answers,
+) -> Result<Option<(Command, GroupAnswer)>, Error> {
+    let answer = match call {
+        GroupCall::Join(join) => return group.join(token, join, now_ms, answers).map(|()| None),
+        GroupCall::Sync(sync) => return group.sync(token, sync, now_ms, answers).map(|()| None),
+        GroupCall::Heartbeat { identity, generation } => {
+            group.heartbeat(&identity, generation, now_ms).map(|()| GroupAnswer::Done)?
+        }
+        GroupCall::Leave(members) => GroupAnswer::Each(
+            members.iter().map(|member| group.leave(member, now_ms, answers).err()).collect(),
+        ),
+        GroupCall::Commit { identity, generation, offsets } => {
+            group.check_commit(&identity, generation, now_ms)?;
+            let offsets = offsets.into_iter().map(|(id, offset)| (id, Some(offset))).collect();
+            return Ok(Some((Command::SetOffsets { group: name.into(), offsets }, GroupAnswer::Done)));
+        }
+        GroupCall::DeleteOffsets(partitions) => return delete_offsets(name, group, &partitions).map(Some),
+        GroupCall::Describe => GroupAnswer::Described { state: group.state(), group: group.record() },
+        GroupCall::Delete if group.state() != GroupState::Empty => return Err(Error::GroupNotEmpty),
+        GroupCall::Delete => return Ok(Some((Command::DeleteGroup(name.into()), GroupAnswer::Done))),
+        GroupCall::List => return Err(Error::Internal),
+    };
+    answers.push((token, Ok(answer)));
+    Ok(None)
+}
+
+fn delete_offsets(
+    name: &str,
+    group: &Group,
+    partitions: &[(String, PartitionId)],
+) -> Result<(Command, GroupAnswer), Error> {
+    let subscribed = group.subscriptions().ok_or(Error::GroupNotEmpty)?;
+    let is_subscribed = |topic: &String| subscribed.contains(topic.as_bytes());
+    let free = partitions.iter().filter(|(topic, _)| !is_subscribed(topic));
+    let command =
+        Command::SetOffsets { group: name.into(), offsets: free.map(|(_, id)| (*id, None)).collect() };
+    let errors = partitions.iter().map(|(topic, _)| is_subscribed(topic).then_some(Error::GroupSubscribed));
+    Ok((command, GroupAnswer::Each(errors.collect())))
+}
+
+fn send(answers: Answers, context: &mut Context<Output>) {
+    context.outputs.extend(answers.into_iter().map(|(token, answer)| Output::Group { token, answer }));
+}

@@ -1,0 +1,249 @@
+//! One consumer group on its coordinator: its members, their sessions, and the requests that they wait in.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::error::Error;
+use crate::group::{GroupAnswer, GroupRecord, GroupState, Identity, Member};
+
+/// How long a join or a sync waits before it is answered with [`GroupAnswer::Pending`].
+const MAX_WAIT_MS: u64 = 1_000;
+
+/// Answers to requests, each with the token of its request.
+pub(super) type Answers = Vec<(u64, Result<GroupAnswer, Error>)>;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Phase {
+    #[default]
+    Empty,
+    /// The members are joining. The phase ends when all have, but not before `not_before_ms`.
+    Joining {
+        not_before_ms: u64,
+        deadline_ms: u64,
+    },
+    /// The leader is computing the assignment.
+    Assigning {
+        deadline_ms: u64,
+    },
+    /// The assignment has been proposed, but is not applied yet.
+    Storing,
+    Stable,
+}
+
+#[derive(Debug)]
+pub(super) struct Session {
+    pub member: Member,
+    /// When the member was last heard from, or last answered.
+    pub seen_ms: u64,
+    /// The member has joined the rebalance in progress.
+    pub has_joined: bool,
+    /// The token of the join or sync in which the member waits. The phase tells which of the two it is.
+    pub waiting: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Group {
+    pub phase: Phase,
+    /// The group's record, without its members.
+    pub agreed: GroupRecord,
+    /// The members, by id.
+    pub sessions: BTreeMap<String, Session>,
+    /// The ids that members have been told but have not joined with yet, each with the time when it expires.
+    pub promised: BTreeMap<String, u64>,
+    /// The record must be proposed.
+    pub is_unsaved: bool,
+    /// The number of records that have been proposed but not applied.
+    saving: usize,
+}
+
+impl Session {
+    pub fn new(member: Member, now_ms: u64) -> Self {
+        Session { member, seen_ms: now_ms, has_joined: false, waiting: None }
+    }
+
+    /// Answers the request in which the member waits, if any.
+    pub fn answer(&mut self, answer: Result<GroupAnswer, Error>, answers: &mut Answers) {
+        answers.extend(self.waiting.take().map(|token| (token, answer)));
+    }
+
+    /// Makes the member wait in a new request. An earlier one is from a connection that it has given up.
+    pub fn wait(&mut self, token: u64, now_ms: u64, answers: &mut Answers) {
+        self.answer(Err(Error::RebalanceInProgress), answers);
+        self.waiting = Some(token);
+        self.seen_ms = now_ms;
+    }
+}
+
+impl Group {
+    pub fn new(mut record: GroupRecord, now_ms: u64) -> Self {
+        let session = |member: Member| (member.identity.id.clone(), Session::new(member, now_ms));
+        let sessions: BTreeMap<_, _> =
+            core::mem::take(&mut record.members).into_iter().map(session).collect();
+        let phase = if sessions.is_empty() { Phase::Empty } else { Phase::Stable };
+        Group { phase, agreed: record, sessions, ..Group::default() }
+    }
+
+    pub fn state(&self) -> GroupState {
+        match self.phase {
+            Phase::Empty => GroupState::Empty,
+            Phase::Joining { .. } => GroupState::PreparingRebalance,
+            Phase::Assigning { .. } | Phase::Storing => GroupState::CompletingRebalance,
+            Phase::Stable => GroupState::Stable,
+        }
+    }
+
+    pub fn protocol_type(&self) -> &str {
+        &self.agreed.protocol_type
+    }
+
+    pub fn members(&self) -> impl Iterator<Item = &Member> {
+        self.sessions.values().map(|session| &session.member)
+    }
+
+    pub fn record(&self) -> GroupRecord {
+        GroupRecord { members: self.members().cloned().collect(), ..self.agreed.clone() }
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.members().map(Member::bytes).sum::<usize>()
+            + self.promised.keys().map(|id| 256 + id.len()).sum::<usize>()
+    }
+
+    /// Returns the memory that a member takes without its assignment, or 0 if there is no such member.
+    pub fn bytes_of(&self, id: &str) -> usize {
+        self.sessions.get(id).map_or(0, |session| session.member.bytes() - session.member.assignment.len())
+    }
+
+    /// Returns true if the stored record says all there is to say about the group.
+    pub fn is_idle(&self) -> bool {
+        self.phase == Phase::Empty && self.promised.is_empty() && self.saving == 0
+    }
+
+    /// Returns the record if it must be proposed. The caller must then call `on_stored` once.
+    pub fn take_unsaved(&mut self) -> Option<GroupRecord> {
+        core::mem::take(&mut self.is_unsaved).then(|| {
+            self.saving += 1;
+            self.record()
+        })
+    }
+
+    /// Takes note that the record of a generation was applied, or was dropped by the orderer.
+    pub fn on_stored(&mut self, generation: i32, is_applied: bool, answers: &mut Answers) {
+        self.saving -= 1;
+        if !is_applied {
+            // During a rebalance there is no record to store. One is stored when the rebalance ends.
+            self.is_unsaved = matches!(self.phase, Phase::Empty | Phase::Storing | Phase::Stable);
+        } else if self.phase == Phase::Storing && self.agreed.generation == generation {
+            self.phase = Phase::Stable;
+            for session in self.sessions.values_mut() {
+                session.answer(Ok(synced(&self.agreed, &session.member)), answers);
+            }
+        }
+    }
+
+    pub fn answer_all(&mut self, error: Error, answers: &mut Answers) {
+        self.sessions.values_mut().for_each(|session| session.answer(Err(error), answers));
+    }
+
+    /// Returns the id of the static member with this instance id.
+    pub fn id_of(&self, instance: &str) -> Option<String> {
+        let is_instance = |member: &&Member| member.identity.instance.as_deref() == Some(instance);
+        self.members().find(is_instance).map(|member| member.identity.id.clone())
+    }
+
+    pub fn session(&mut self, identity: &Identity) -> Result<&mut Session, Error> {
+        let is_known = self.sessions.get(&identity.id).is_some_and(|it| it.member.identity == *identity);
+        if let Some(instance) = identity.instance.as_ref().filter(|_| !is_known) {
+            return Err(if self.id_of(instance).is_some() {
+                Error::FencedInstance
+            } else {
+                Error::UnknownMember
+            });
+        }
+        self.sessions.get_mut(&identity.id).ok_or(Error::UnknownMember)
+    }
+
+    /// Checks that a request comes from a member of the current generation, and renews its session.
+    pub fn renew(&mut self, identity: &Identity, generation: i32, now_ms: u64) -> Result<(), Error> {
+        let is_current = generation == self.agreed.generation;
+        let session = self.session(identity)?;
+        is_current.then(|| session.seen_ms = now_ms).ok_or(Error::IllegalGeneration)
+    }
+
+    pub fn heartbeat(&mut self, identity: &Identity, generation: i32, now_ms: u64) -> Result<(), Error> {
+        self.renew(identity, generation, now_ms)?;
+        if matches!(self.phase, Phase::Joining { .. }) { Err(Error::RebalanceInProgress) } else { Ok(()) }
+    }
+
+    pub fn check_commit(&mut self, identity: &Identity, generation: i32, now_ms: u64) -> Result<(), Error> {
+        if generation < 0 && self.phase == Phase::Empty {
+            return Ok(());
+        }
+        self.renew(identity, generation, now_ms)?;
+        // While the members are joining, they may still commit for the partitions that they give up.
+        if self.state() == GroupState::CompletingRebalance { Err(Error::RebalanceInProgress) } else { Ok(()) }
+    }
+
+    /// Removes a member. An operator can name a static member by its instance id alone.
+    pub fn leave(&mut self, identity: &Identity, now_ms: u64, answers: &mut Answers) -> Result<(), Error> {
+        if self.promised.remove(&identity.id).is_some() {
+            return Ok(());
+        }
+        let id = match &identity.instance {
+            Some(instance) if identity.id.is_empty() => self.id_of(instance).ok_or(Error::UnknownMember)?,
+            _ => self.session(identity)?.member.identity.id.clone(),
+        };
+        self.remove(&id, now_ms, answers);
+        Ok(())
+    }
+
+    pub fn remove(&mut self, id: &str, now_ms: u64, answers: &mut Answers) {
+        if let Some(mut session) = self.sessions.remove(id) {
+            session.answer(Err(Error::UnknownMember), answers);
+            self.begin_rebalance(now_ms, answers);
+        }
+    }
+
+    /// Ends the sessions that have timed out, and the requests that have waited long enough.
+    pub fn expire(&mut self, now_ms: u64, answers: &mut Answers) {
+        self.promised.retain(|_, expires_ms| now_ms < *expires_ms);
+        let mut expired = Vec::new();
+        for (id, session) in &mut self.sessions {
+            let silent_ms = now_ms.saturating_sub(session.seen_ms);
+            if session.waiting.is_some() && silent_ms >= MAX_WAIT_MS {
+                session.answer(Ok(GroupAnswer::Pending(id.clone())), answers);
+                session.seen_ms = now_ms;
+            } else if silent_ms > session.member.session_timeout_ms.into() {
+                expired.push(id.clone());
+            }
+        }
+        expired.iter().for_each(|id| self.remove(id, now_ms, answers));
+    }
+
+    /// Returns the names of the topics that the members subscribe to, or `None` if their metadata is not that
+    /// of consumers.
+    pub fn subscriptions(&self) -> Option<BTreeSet<&[u8]>> {
+        let mut topics = BTreeSet::new();
+        for (_, metadata) in self.members().flat_map(|member| &member.protocols) {
+            // Every version begins with its number in two bytes, and then has the list of topics.
+            let list = metadata.get(2..).filter(|_| self.agreed.protocol_type == "consumer")?;
+            let (count, mut rest) = list.split_first_chunk()?;
+            for _ in 0..u32::from_be_bytes(*count) {
+                let (length, after) = rest.split_first_chunk()?;
+                let (name, after) = after.split_at_checked(u16::from_be_bytes(*length).into())?;
+                topics.insert(name);
+                rest = after;
+            }
+        }
+        Some(topics)
+    }
+}
+
+pub(super) fn synced(group: &GroupRecord, member: &Member) -> GroupAnswer {
+    GroupAnswer::Synced {
+        protocol_type: group.protocol_type.clone(),
+        protocol: group.protocol.clone(),
+        assignment: member.assignment.clone(),
+    }
+}

@@ -1,0 +1,145 @@
+//! Why a request about topics or consumer groups has failed.
+
+use core::fmt;
+
+use quorate_protocol::layout;
+
+/// The error of a request. Nothing has changed, except perhaps after [`Error::OutcomeUnknown`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Error {
+    NoSuchTopic,
+    TopicExists,
+    /// The topic's name is still taken, because some shard has not yet deleted its partitions.
+    TopicIsBeingDeleted,
+    TooManyPartitions,
+    /// The topic already has at least as many partitions as the request asks for.
+    PartitionsCannotShrink,
+    OffsetOutOfRange,
+    MalformedBatch,
+    /// A batch does not continue the sequence numbers of its producer.
+    OutOfOrderSequence,
+    /// The partition has seen a newer epoch of this producer.
+    ProducerFenced,
+    /// The tail has changed, or the blob is too old, so an offload was not applied.
+    StaleOffload,
+    NoSuchGroup,
+    GroupNotEmpty,
+    /// An offset cannot be deleted, because a member of the group subscribes to its topic.
+    GroupSubscribed,
+    GroupTooLarge,
+    TooManyGroups,
+    UnknownMember,
+    IllegalGeneration,
+    RebalanceInProgress,
+    /// The member has no protocol in common with the other members of its group.
+    InconsistentProtocol,
+    /// Another member has taken over this `group.instance.id`.
+    FencedInstance,
+    /// The member that was asked has no replica of the shard, or does not lead it. Used only between members.
+    NotHere,
+    Full,
+    /// No replica of a segment's blocks could deliver them.
+    Unreadable,
+    Unavailable,
+    Overloaded,
+    /// The answer was lost: the change may have been made, or may still be.
+    OutcomeUnknown,
+    NotAllUpgraded,
+    /// The shards cannot be created, because the directory is full or a member lacks descriptors or threads.
+    NoRoomForShards,
+    /// An answer is of the wrong variant for its request, or a stored record cannot be decoded.
+    Internal,
+}
+
+impl From<quorate_volumes::Error> for Error {
+    fn from(error: quorate_volumes::Error) -> Self {
+        use quorate_volumes::Error as Volumes;
+        match error {
+            Volumes::Full => Error::Full,
+            Volumes::Unreadable | Volumes::Damaged => Error::Unreadable,
+            Volumes::Overloaded => Error::Overloaded,
+            Volumes::OutcomeUnknown => Error::OutcomeUnknown,
+            Volumes::NotAllUpgraded => Error::NotAllUpgraded,
+            Volumes::UploadExpired => Error::StaleOffload,
+            Volumes::TooManyGroups | Volumes::NoDescriptors | Volumes::NoThreads => Error::NoRoomForShards,
+            Volumes::TooLarge | Volumes::UnexpectedResponse => Error::Internal,
+            _ => Error::Unavailable,
+        }
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Error::NoSuchTopic => "the topic or the partition does not exist",
+            Error::TopicExists => "the topic exists already",
+            Error::TopicIsBeingDeleted => {
+                "a topic with this name is still being deleted: see `quorate status`"
+            }
+            Error::TooManyPartitions => "a cluster can have at most 20,000 partitions",
+            Error::PartitionsCannotShrink => "the number of partitions of a topic can only grow",
+            Error::OffsetOutOfRange => "the partition has no such offset",
+            Error::MalformedBatch => "a batch of records is malformed",
+            Error::OutOfOrderSequence => "the batch does not continue the producer's sequence numbers",
+            Error::ProducerFenced => "a newer epoch of this producer has written to the partition",
+            Error::StaleOffload => "the partition has changed while its records were moved to the volumes",
+            Error::NoSuchGroup => "the consumer group does not exist",
+            Error::GroupNotEmpty => "the consumer group has members: stop them first",
+            Error::GroupSubscribed => "a member of the consumer group subscribes to the topic",
+            Error::GroupTooLarge => {
+                "the consumer group has too many members, or their subscriptions are too large"
+            }
+            Error::TooManyGroups => "there are too many consumer groups: delete some",
+            Error::UnknownMember => "the consumer group has no such member",
+            Error::IllegalGeneration => "the consumer group has another generation",
+            Error::RebalanceInProgress => "the consumer group is rebalancing",
+            Error::InconsistentProtocol => "the member has no protocol in common with its consumer group",
+            Error::FencedInstance => "another member of the consumer group has the same instance id",
+            Error::Full => "the disks are full: delete topics or objects, or add members",
+            Error::Unreadable => "no member that answers has the records: see `quorate files status`",
+            Error::Unavailable | Error::NotHere => "too few members answer: try again",
+            Error::Overloaded => "too many requests are in progress: try again",
+            Error::OutcomeUnknown => "no answer came in time; the change may have been made",
+            Error::NotAllUpgraded => "topics need release 0.4 on all members: see `quorate upgrade`",
+            Error::NoRoomForShards => {
+                "the groups for topics cannot be created: the cluster has too many groups, or a member is at \
+                 its limit of open files or threads"
+            }
+            Error::Internal => "a member's answer does not match the request, or a record is damaged",
+        })
+    }
+}
+
+impl core::error::Error for Error {}
+
+layout!(enum Error "error: unknown kind" {
+    1 => NoSuchTopic,
+    2 => TopicExists,
+    3 => TopicIsBeingDeleted,
+    4 => TooManyPartitions,
+    5 => PartitionsCannotShrink,
+    6 => OffsetOutOfRange,
+    7 => MalformedBatch,
+    8 => OutOfOrderSequence,
+    9 => ProducerFenced,
+    10 => StaleOffload,
+    11 => NoSuchGroup,
+    12 => GroupNotEmpty,
+    13 => GroupSubscribed,
+    14 => GroupTooLarge,
+    15 => TooManyGroups,
+    16 => UnknownMember,
+    17 => IllegalGeneration,
+    18 => RebalanceInProgress,
+    19 => InconsistentProtocol,
+    20 => FencedInstance,
+    21 => NotHere,
+    22 => Full,
+    23 => Unreadable,
+    24 => Unavailable,
+    25 => Overloaded,
+    26 => OutcomeUnknown,
+    27 => NotAllUpgraded,
+    28 => NoRoomForShards,
+    29 => Internal,
+});

@@ -1,0 +1,216 @@
+//! Consumer groups in Kafka's classic protocol: what is stored of them, and the requests to their coordinator.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::layout;
+
+use crate::error::Error;
+use crate::topic::PartitionId;
+
+/// The position that a consumer group has committed in a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Offset {
+    pub offset: i64,
+    pub leader_epoch: i32,
+    pub metadata: String,
+}
+
+/// Names a member of a consumer group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Identity {
+    /// The id that the coordinator has given the member, or the empty string.
+    pub id: String,
+    /// The `group.instance.id` of a static member, which stays the same when the consumer restarts.
+    pub instance: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Member {
+    pub identity: Identity,
+    pub client_id: String,
+    pub client_host: String,
+    pub session_timeout_ms: u32,
+    pub rebalance_timeout_ms: u32,
+    /// The assignment protocols that the member supports, by preference, each with its opaque metadata.
+    pub protocols: Vec<(String, Bytes)>,
+    pub assignment: Bytes,
+}
+
+/// A consumer group as of its last complete rebalance. A new coordinator continues from this record.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupRecord {
+    pub generation: i32,
+    /// `consumer`, `connect` or the like; empty for a group that only commits offsets.
+    pub protocol_type: String,
+    /// The protocol that the members have agreed on; empty while there are none.
+    pub protocol: String,
+    /// The id of the member that computes the assignment.
+    pub leader: String,
+    pub members: Vec<Member>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupState {
+    Empty,
+    /// The coordinator waits for the members to join the next generation.
+    PreparingRebalance,
+    /// The coordinator waits for the leader's assignment, and then for that to be committed.
+    CompletingRebalance,
+    Stable,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Join {
+    pub member: Member,
+    pub protocol_type: String,
+    /// A random id, which the member gets if it has none yet.
+    pub new_id: String,
+    /// A dynamic member without an id is only told its id, and must join again (KIP-394).
+    pub needs_known_id: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sync {
+    pub identity: Identity,
+    pub generation: i32,
+    /// The protocol type and the protocol that the member takes for agreed, if it says so.
+    pub protocol_type: Option<String>,
+    pub protocol: Option<String>,
+    /// The assignment of each member, by id. Only the leader's list counts.
+    pub assignments: Vec<(String, Bytes)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupCall {
+    Join(Join),
+    Sync(Sync),
+    Heartbeat {
+        identity: Identity,
+        generation: i32,
+    },
+    Leave(Vec<Identity>),
+    /// A negative `generation` commits on behalf of no member, which only an empty group allows.
+    Commit {
+        identity: Identity,
+        generation: i32,
+        offsets: Vec<(PartitionId, Offset)>,
+    },
+    /// Deletes offsets. Each partition comes with the name of its topic, which no member may subscribe to.
+    DeleteOffsets(Vec<(String, PartitionId)>),
+    Describe,
+    Delete,
+    /// Lists all groups of the shard. The request's group name is ignored.
+    List,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupRequest {
+    pub group: String,
+    pub call: GroupCall,
+}
+
+/// The result of a rebalance for one member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Joined {
+    pub id: String,
+    /// The group. Its members are listed only for the leader.
+    pub group: GroupRecord,
+    /// A static member has returned to a stable group, so no new assignment is wanted.
+    pub keeps_assignment: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    pub name: String,
+    pub protocol_type: String,
+    pub state: GroupState,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupAnswer {
+    Done,
+    /// A join or a sync has not ended within a second. The caller repeats it, with this member id. So no call
+    /// between members stays open for the minutes that a rebalance can take.
+    Pending(String),
+    /// The member must join again with this id.
+    IdRequired(String),
+    Joined(Joined),
+    Synced {
+        protocol_type: String,
+        protocol: String,
+        assignment: Bytes,
+    },
+    /// The error of each item of the request, if it has failed.
+    Each(Vec<Option<Error>>),
+    Described {
+        state: GroupState,
+        group: GroupRecord,
+    },
+    Listed(Vec<Listed>),
+}
+
+impl Member {
+    /// Returns the member's metadata for a protocol, if it supports that protocol.
+    pub fn metadata(&self, protocol: &str) -> Option<&Bytes> {
+        self.protocols.iter().find(|(name, _)| name == protocol).map(|(_, metadata)| metadata)
+    }
+
+    /// Returns an estimate of the memory that the member takes.
+    pub(crate) fn bytes(&self) -> usize {
+        let texts = [&self.identity.id, &self.client_id, &self.client_host];
+        let texts: usize = texts.into_iter().chain(&self.identity.instance).map(String::len).sum();
+        let protocols: usize = self.protocols.iter().map(|(name, data)| 64 + name.len() + data.len()).sum();
+        512 + 2 * texts + protocols + self.assignment.len()
+    }
+}
+
+impl GroupState {
+    /// Returns the name that Kafka's tools show.
+    pub fn name(self) -> &'static str {
+        match self {
+            GroupState::Empty => "Empty",
+            GroupState::PreparingRebalance => "PreparingRebalance",
+            GroupState::CompletingRebalance => "CompletingRebalance",
+            GroupState::Stable => "Stable",
+        }
+    }
+}
+
+layout!(struct Offset { offset, leader_epoch, metadata });
+layout!(struct Identity { id, instance });
+layout!(struct Member { identity, client_id, client_host, session_timeout_ms, rebalance_timeout_ms, protocols, assignment });
+layout!(struct GroupRecord { generation, protocol_type, protocol, leader, members });
+layout!(struct Join { member, protocol_type, new_id, needs_known_id });
+layout!(struct Sync { identity, generation, protocol_type, protocol, assignments });
+layout!(struct GroupRequest { group, call });
+layout!(struct Joined { id, group, keeps_assignment });
+layout!(struct Listed { name, protocol_type, state });
+layout!(enum GroupState "group: unknown state" {
+    1 => Empty,
+    2 => PreparingRebalance,
+    3 => CompletingRebalance,
+    4 => Stable,
+});
+layout!(enum GroupCall "group: unknown call" {
+    1 => Join(join),
+    2 => Sync(sync),
+    3 => Heartbeat { identity, generation },
+    4 => Leave(members),
+    5 => Commit { identity, generation, offsets },
+    6 => DeleteOffsets(partitions),
+    7 => Describe,
+    8 => Delete,
+    9 => List,
+});
+layout!(enum GroupAnswer "group: unknown answer" {
+    1 => Done,
+    2 => Pending(id),
+    3 => IdRequired(id),
+    4 => Joined(joined),
+    5 => Synced { protocol_type, protocol, assignment },
+    6 => Each(errors),
+    7 => Described { state, group },
+    8 => Listed(groups),
+});

@@ -1,0 +1,49 @@
+//! The interface through which [`Streams`](crate::Streams) reaches a member's replicas and the other members.
+
+use alloc::vec::Vec;
+
+use quorate_volumes::Task;
+
+use crate::command::{Command, Outcome};
+use crate::error::Error;
+use crate::group::{GroupAnswer, GroupRequest};
+use crate::member::SegmentCache;
+use crate::message::{Request, Response};
+use crate::query::{Answer, Query};
+use crate::topic::PartitionId;
+
+/// A request in flight: see [`ShardHost::call`].
+pub type Call = Task<'static, Result<Response, Error>>;
+
+/// A member's replicas of the shards and of the catalog. `shard` is the id of such a group. A method that
+/// returns a `Result` fails with [`Error::NotHere`] if the member has no replica, and ends in bounded time.
+pub trait ShardHost: Send + Sync {
+    /// [Answers](crate::ShardState::query) a query. Unless `is_linearizable`, the answer may be stale by a few
+    /// seconds. It may not be staler, or a consumer would wait forever at a member that is cut off.
+    fn query(&self, shard: u32, query: Query, is_linearizable: bool) -> Task<'_, Result<Answer, Error>>;
+
+    /// Answers a query at once, however stale the replica is, and without waking its group.
+    fn query_local(&self, shard: u32, query: &Query) -> Result<Answer, Error>;
+
+    /// Proposes a command, without retries, and waits until it is applied here.
+    fn execute(&self, shard: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>>;
+
+    /// Gives a request to the replica's [kind](crate::ShardKind) with a token that is never used again, and
+    /// waits for the output with that token.
+    fn coordinate(&self, shard: u32, request: GroupRequest) -> Task<'_, Result<GroupAnswer, Error>>;
+
+    /// Returns the member that the local replica takes for the leader, if any.
+    fn leader(&self, shard: u32) -> Result<Option<u64>, Error>;
+
+    /// Returns a task that ends once one of these partitions has another end offset than the given one, or
+    /// earlier. Returns `None` if the member has no replica.
+    fn appended(&self, shard: u32, ends: Vec<(PartitionId, i64)>) -> Option<Task<'static, ()>>;
+
+    /// Asks another member to [serve](crate::Streams::serve) a request. The call starts at once, and continues
+    /// whether or not the task is polled. Fails with [`Error::Unavailable`] if the request was not sent, and
+    /// with [`Error::OutcomeUnknown`] if no answer came.
+    fn call(&self, member: u64, request: Request) -> Call;
+
+    /// Calls `change` on the member's cache, under a lock. `change` must not call the host.
+    fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache));
+}

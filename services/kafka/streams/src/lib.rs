@@ -1,0 +1,48 @@
+//! Topics, without the wire protocol: partitions of record batches, and consumer groups.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | shard | a consensus group that holds many partitions and consumer groups. A cluster has [`SHARDS`] of them |
+//! | catalog | one more group of the same kind, with a replica on every voter. It lists topics and brokers |
+//! | tail | the newest batches of a partition, which are in the state of its shard |
+//! | segment | older batches of one partition, in one blob of the volumes |
+//! | offload | moving the oldest part of a tail into a segment |
+//!
+//! [`ShardKind`] is the state machine of both groups. [`Streams`] is what a member does with them. It is
+//! written as futures that reach clock, disk and network only through a [`ShardHost`] and the volumes.
+//!
+//! Invariants:
+//! 1. A batch is acknowledged only after its command is committed. Its offsets never change or return.
+//! 2. A batch leaves the tail only in the command that lists its segment, or that trims the partition.
+//! 3. A batch of an idempotent producer is appended at most once, and in the order of its sequence numbers.
+//! 4. A topic's id is never used again, and its name is freed only after all shards refuse that id.
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+pub mod batch;
+mod catalog;
+mod command;
+mod coordinator;
+mod error;
+pub mod group;
+mod host;
+pub mod limits;
+mod member;
+mod message;
+mod query;
+pub mod settings;
+mod shard;
+mod topic;
+
+pub use catalog::{Address, Broker, Catalog, CatalogChange, NewTopic};
+pub use command::{Append, Appended, Command, Offload, Outcome, Proposal};
+pub use error::Error;
+pub use host::{Call, ShardHost};
+pub use member::{Fetched, Options, SegmentCache, Streams};
+pub use message::{Request, Response};
+pub use query::{Answer, Bounds, Data, Query, Read, Retention, Seek, Segment, Tail};
+pub use quorate_volumes::Task;
+pub use shard::{Output, ShardKind, ShardState};
+pub use topic::{CATALOG, PartitionId, SHARDS, Topic, TopicId, check_topic_name, shard_of_group};

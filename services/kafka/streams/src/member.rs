@@ -1,0 +1,110 @@
+//! A member's part in serving topics. Any member serves any request: it uses its own replica of a shard if it
+//! has one, and otherwise asks a member that does.
+//!
+//! | module | does |
+//! |---|---|
+//! | `routing` | creates the shards, and sends requests to their replicas |
+//! | `topics` | reads and changes the catalog |
+//! | `records` | appends, fetches and trims |
+//! | `cache` | keeps the segments that were written or read last |
+//! | `groups` | reaches the coordinators of consumer groups |
+//! | `offload` | moves tails into segments |
+//! | `upkeep` | runs retention and sweeps, and finishes deletions |
+//! | `owner` | tells the volumes which blobs a shard needs |
+
+/// Runs a linearizable query, and extracts the matching variant of the answer.
+macro_rules! ask {
+    ($shard:expr, $query:expr, $answer:pat => $value:expr) => {
+        match $shard.query($query, true).await {
+            Ok($answer) => Ok($value),
+            Ok(_) => Err(Error::Internal),
+            Err(error) => Err(error),
+        }
+    };
+}
+
+mod cache;
+mod groups;
+mod offload;
+mod owner;
+mod records;
+mod routing;
+mod topics;
+mod upkeep;
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use quorate_volumes::{Task, Volumes};
+
+use crate::host::ShardHost;
+pub use cache::SegmentCache;
+pub use records::Fetched;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// The size at which a tail is offloaded, and the maximum size of a segment with more than one batch.
+    pub segment_bytes: u64,
+    /// The size of all tails of a shard above which shorter tails are offloaded, too. Producers wait while the
+    /// tails have twice this size.
+    pub tails_bytes: u64,
+    pub cache_bytes: usize,
+    /// The interval at which a shard applies retention and begins a new epoch.
+    pub sweep_ms: u64,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Options { segment_bytes: 1 << 20, tails_bytes: 32 << 20, cache_bytes: 64 << 20, sweep_ms: 60_000 }
+    }
+}
+
+/// Topics and consumer groups, as one member serves them. The host must run the [`workers`](Self::workers) in
+/// the background.
+#[derive(Clone)]
+pub struct Streams {
+    volumes: Volumes,
+    host: Arc<dyn ShardHost>,
+    options: Options,
+}
+
+impl Streams {
+    pub fn new(volumes: Volumes, host: Arc<dyn ShardHost>, options: Options) -> Self {
+        Streams { volumes, host, options }
+    }
+
+    pub fn volumes(&self) -> &Volumes {
+        &self.volumes
+    }
+
+    /// Returns the background tasks, each with its name. They run forever, and have nothing to do until the
+    /// shards exist.
+    pub fn workers(&self) -> Vec<(&'static str, Task<'static, ()>)> {
+        alloc::vec![
+            ("offload", Box::pin(self.clone().run_offloads())),
+            ("retention", Box::pin(self.clone().run_sweeps())),
+            ("topic-deletion", Box::pin(self.clone().run_deletions())),
+        ]
+    }
+
+    async fn sleep(&self, ms: u64) {
+        self.volumes.host().sleep(ms).await;
+    }
+}
+
+/// Runs `act` for all items at once, and returns the results in the order of the items.
+async fn join_all<T, F: Future>(
+    items: impl IntoIterator<Item = T>,
+    mut act: impl FnMut(T) -> F,
+) -> Vec<F::Output> {
+    let items: Vec<(usize, T)> = items.into_iter().enumerate().collect();
+    let numbered = |(position, item)| {
+        let result = act(item);
+        async move { (position, result.await) }
+    };
+    let window = items.len().max(1);
+    let mut results = quorate_volumes::tasks::for_each_concurrent(items, window, numbered).await;
+    results.sort_unstable_by_key(|(position, _)| *position);
+    results.into_iter().map(|(_, result)| result).collect()
+}

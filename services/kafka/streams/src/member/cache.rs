@@ -1,0 +1,58 @@
+//! Keeps the segments that this member has written or read last. Large blocks bypass the page cache, and a
+//! consumer often fetches one segment in several steps.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_volumes::{Blob, BlobId};
+
+use super::Streams;
+use crate::error::Error;
+
+/// The id of a shard's group, and a blob of that shard.
+type Key = (u32, BlobId);
+
+/// The cached segments of a member. The oldest is evicted first. Blobs never change, so none is ever stale.
+#[derive(Debug, Default)]
+pub struct SegmentCache {
+    segments: BTreeMap<Key, Bytes>,
+    order: VecDeque<Key>,
+    bytes: usize,
+}
+
+impl SegmentCache {
+    fn insert(&mut self, key: Key, data: &Bytes, max_bytes: usize) {
+        if self.segments.insert(key, data.clone()).is_none() {
+            self.order.push_back(key);
+            self.bytes += data.len();
+        }
+        while self.bytes > max_bytes {
+            let Some(oldest) = self.order.pop_front() else { return };
+            self.bytes -= self.segments.remove(&oldest).map_or(0, |data| data.len());
+        }
+    }
+}
+
+impl Streams {
+    pub(super) fn cache(&self, shard: u32, blob: BlobId, data: &Bytes) {
+        self.host.with_cache(&mut |cache| cache.insert((shard, blob), data, self.options.cache_bytes));
+    }
+
+    /// Returns the batches of a segment.
+    pub(super) async fn read_segment(&self, shard: u32, blob: Blob) -> Result<Bytes, Error> {
+        let mut cached = None;
+        self.host.with_cache(&mut |cache| cached = cache.segments.get(&(shard, blob.id)).cloned());
+        if let Some(data) = cached {
+            return Ok(data);
+        }
+        let mut download = self.volumes.download(shard, &[blob], 0..blob.size);
+        let mut pieces = Vec::new();
+        while let Some(piece) = download.next().await? {
+            pieces.push(piece);
+        }
+        let data = if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() };
+        self.cache(shard, blob.id, &data);
+        Ok(data)
+    }
+}

@@ -1,0 +1,70 @@
+//! Reaches the coordinators of consumer groups, and reads their offsets.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::{Streams, join_all};
+use crate::error::Error;
+use crate::group::{GroupAnswer, GroupCall, GroupRequest, Listed, Offset};
+use crate::query::{Answer, Query};
+use crate::topic::{PartitionId, SHARDS, shard_of_group};
+
+impl Streams {
+    /// Makes a call to a consumer group's coordinator. A join or a sync is repeated until it ends, which can
+    /// take as long as the group's rebalance timeout. So the answer is never [`GroupAnswer::Pending`].
+    ///
+    /// # Errors
+    /// Fails if the coordinator refuses the call or cannot be reached.
+    pub async fn coordinate(&self, group: &str, call: GroupCall) -> Result<GroupAnswer, Error> {
+        self.create_shards().await?;
+        let shard = self.shard(shard_of_group(group))?;
+        let mut request = GroupRequest { group: group.into(), call };
+        loop {
+            match (shard.coordinate(request.clone()).await?, &mut request.call) {
+                (GroupAnswer::Pending(id), GroupCall::Join(join)) => join.member.identity.id = id,
+                (GroupAnswer::Pending(_), _) => {}
+                (answer, _) => return Ok(answer),
+            }
+        }
+    }
+
+    /// Returns the consumer groups of all shards, ordered by name.
+    ///
+    /// # Errors
+    /// Fails if any shard does not answer.
+    pub async fn groups(&self) -> Result<Vec<Listed>, Error> {
+        self.groups_of((0..SHARDS).collect()).await
+    }
+
+    /// Like [`groups`](Self::groups), for the shards with these numbers.
+    pub async fn groups_of(&self, shards: Vec<u8>) -> Result<Vec<Listed>, Error> {
+        let list = |number| async move {
+            let request = GroupRequest { group: String::new(), call: GroupCall::List };
+            match self.shard(number)?.coordinate(request).await? {
+                GroupAnswer::Listed(groups) => Ok(groups),
+                _ => Err(Error::Internal),
+            }
+        };
+        let mut groups = Vec::new();
+        for listed in join_all(shards.into_iter().filter(|_| self.has_shards()), list).await {
+            groups.extend(listed?);
+        }
+        groups.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(groups)
+    }
+
+    /// Reads a consumer group's committed offsets linearizably: those of these partitions, or else all.
+    /// Partitions without an offset are left out.
+    ///
+    /// # Errors
+    /// Fails if the group's shard does not answer.
+    pub async fn offsets(
+        &self,
+        group: &str,
+        partitions: Option<Vec<PartitionId>>,
+    ) -> Result<Vec<(PartitionId, Offset)>, Error> {
+        self.create_shards().await?;
+        let shard = self.shard(shard_of_group(group))?;
+        ask!(shard, Query::Offsets { group: group.into(), partitions }, Answer::Offsets(offsets) => offsets)
+    }
+}

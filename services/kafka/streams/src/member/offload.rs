@@ -1,0 +1,110 @@
+//! Moves the oldest batches of tails into segments. The leader of each shard does this.
+//!
+//! A blob is written first and listed afterwards. If the leader fails in between, or the tail has changed, the
+//! blob is never listed, and the volumes remove it as garbage.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_volumes::{Hints, Severity};
+
+use super::routing::Shard;
+use super::{Streams, join_all};
+use crate::command::{Command, Offload};
+use crate::error::Error;
+use crate::query::{Answer, Query, Tail};
+use crate::topic::SHARDS;
+
+/// The number of segments that one shard writes at a time.
+const SEGMENTS_AT_ONCE: u32 = 4;
+
+/// The pause before a shard looks for tails again. It doubles from the minimum to the maximum while none is due.
+const MIN_PAUSE_MS: u64 = 10;
+const MAX_PAUSE_MS: u64 = 1_000;
+
+/// How long an append waits while the tails of its shard are too large.
+const BACK_PRESSURE_MS: u64 = 5_000;
+
+impl Streams {
+    pub(super) async fn run_offloads(self) {
+        while !self.has_shards() {
+            self.sleep(MAX_PAUSE_MS).await;
+        }
+        join_all(0..SHARDS, |number| self.run_offloads_of(number)).await;
+    }
+
+    async fn run_offloads_of(&self, number: u8) {
+        let host = self.volumes.host();
+        let mut pause_ms = MIN_PAUSE_MS;
+        let mut last_failure = None;
+        loop {
+            let result = match self.shard(number) {
+                Ok(shard) if host.leads(shard.id) => shard.offload().await,
+                _ => Ok(0),
+            };
+            // A stale offload is no failure: retention has trimmed the tail, or another member leads by now.
+            let failure =
+                result.err().filter(|error| ![Error::StaleOffload, Error::NoSuchTopic].contains(error));
+            if let Some(error) = failure.filter(|_| failure != last_failure) {
+                let message = format_args!("shard {number} cannot move records to the volumes: {error}");
+                host.log(Severity::Warning, message);
+            }
+            last_failure = failure;
+            if result.is_ok_and(|segments| segments > 0) {
+                pause_ms = MIN_PAUSE_MS;
+            } else {
+                self.sleep(pause_ms).await;
+                pause_ms = MAX_PAUSE_MS.min(2 * pause_ms);
+            }
+        }
+    }
+
+    /// Waits until the tails in this member's replica of a shard leave room for more batches.
+    pub(super) async fn wait_for_offloads(&self, shard: u32) -> Result<(), Error> {
+        let deadline_ms = self.volumes.now_ms() + BACK_PRESSURE_MS;
+        while let Answer::Summary { tail_bytes, .. } = self.host.query_local(shard, &Query::Summary)? {
+            if tail_bytes < 2 * self.options.tails_bytes {
+                break;
+            }
+            if self.volumes.now_ms() >= deadline_ms {
+                return Err(Error::Overloaded);
+            }
+            self.sleep(MIN_PAUSE_MS).await;
+        }
+        Ok(())
+    }
+}
+
+impl Shard {
+    /// Offloads some of the tails that are due. Returns the number of new segments.
+    async fn offload(&self) -> Result<usize, Error> {
+        let options = &self.streams.options;
+        let due = Query::Tails {
+            count: SEGMENTS_AT_ONCE,
+            segment_bytes: options.segment_bytes,
+            total_bytes: options.tails_bytes,
+        };
+        let Answer::Tails(tails) = self.streams.host.query_local(self.id, &due)? else {
+            return Err(Error::Internal);
+        };
+        let written = join_all(tails, |tail| self.write_segment(tail)).await;
+        let mut failure = written.iter().find_map(|result| result.as_ref().err().copied());
+        let (offloads, hints): (Vec<Offload>, Vec<Hints>) = written.into_iter().flatten().unzip();
+        if !offloads.is_empty() {
+            let errors = self.execute_each(Command::Offload(offloads)).await;
+            hints.iter().for_each(|hints| self.streams.volumes.send_hints(self.id, hints));
+            failure = failure.or(errors?.into_iter().flatten().next());
+        }
+        failure.map_or(Ok(hints.len()), Err)
+    }
+
+    async fn write_segment(&self, tail: Tail) -> Result<(Offload, Hints), Error> {
+        let Tail { partition, base_offset, end_offset, batches } = tail;
+        let data = Bytes::from(batches.concat());
+        let mut writer = self.streams.volumes.writer(self.clone(), data.len() as u64);
+        writer.write(&data).await?;
+        let (_, blob, hints) = writer.finish().await?;
+        self.streams.cache(self.id, blob.id, &data);
+        Ok((Offload { partition, base_offset, end_offset, blob }, hints))
+    }
+}

@@ -1,0 +1,75 @@
+//! Implements [`Owner`] for a shard, through which the volumes learn which blobs are segments.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use quorate_volumes::{BlobId, Error as VolumesError, Owner, Task};
+
+use super::Streams;
+use super::routing::Shard;
+use crate::error::Error;
+use crate::query::{Answer, Query};
+
+impl Streams {
+    /// Returns the shard with this name and id as an `Owner`, for [`quorate_volumes::Host::owner`].
+    pub fn owner(&self, name: &str, id: u32) -> Box<dyn Owner> {
+        Box::new(self.bound(name, id))
+    }
+}
+
+/// No failure of a query means that the shard is deleted, so none permits the removal of a block.
+fn unavailable(_: Error) -> VolumesError {
+    VolumesError::Unavailable
+}
+
+impl Owner for Shard {
+    fn id(&self) -> u32 {
+        self.id
+    }
+
+    fn epoch(&mut self) -> Task<'_, Result<u32, VolumesError>> {
+        Box::pin(async {
+            // A stale epoch is safe for a new blob: it only makes the blob fenced sooner.
+            match self.streams.host.query_local(self.id, &Query::Summary) {
+                Ok(Answer::Summary { epoch, .. }) => Ok(epoch),
+                _ => Ok(self.changes().await?.1),
+            }
+        })
+    }
+
+    /// A segment is written in moments. One that takes so long that it needs a reservation is written anew.
+    fn reserve(&mut self, _: BlobId) -> Task<'_, Result<(), VolumesError>> {
+        Box::pin(async { Err(VolumesError::UploadExpired) })
+    }
+
+    fn changes(&mut self) -> Task<'_, Result<(u64, u32), VolumesError>> {
+        Box::pin(async {
+            ask!(self, Query::Summary, Answer::Summary { changes, epoch, .. } => (changes, epoch))
+                .map_err(unavailable)
+        })
+    }
+
+    fn local_changes(&self) -> Option<u64> {
+        match self.streams.host.query_local(self.id, &Query::Summary) {
+            Ok(Answer::Summary { changes, .. }) => Some(changes),
+            _ => None,
+        }
+    }
+
+    fn blobs(
+        &mut self,
+        volumes: Vec<u32>,
+        after: Option<BlobId>,
+    ) -> Task<'_, Result<Vec<(BlobId, u32)>, VolumesError>> {
+        Box::pin(async move {
+            ask!(self, Query::Blobs { volumes, after }, Answer::Blobs(blobs) => blobs).map_err(unavailable)
+        })
+    }
+
+    fn unlisted(&mut self, blobs: Vec<BlobId>) -> Task<'_, Result<(Vec<BlobId>, u32), VolumesError>> {
+        Box::pin(async {
+            ask!(self, Query::Unlisted(blobs), Answer::Unlisted { blobs, epoch } => (blobs, epoch))
+                .map_err(unavailable)
+        })
+    }
+}

@@ -1,0 +1,255 @@
+//! Appends, fetches and trims records. Each method takes items for many shards, each item with the number of
+//! its shard, and returns one result for each item, in the same order.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::future::poll_fn;
+use core::task::Poll;
+
+use bytes::Bytes;
+use quorate_volumes::tasks::race;
+
+use super::routing::Shard;
+use super::{Streams, join_all};
+use crate::batch;
+use crate::command::{Append, Appended, Command, Outcome};
+use crate::error::Error;
+use crate::limits::MAX_APPEND_BYTES;
+use crate::query::{Answer, Bounds, Data, Query, Read, Seek};
+use crate::topic::PartitionId;
+
+/// How often a fetch that waits for records asks a shard of which this member has no replica.
+const POLL_MS: u64 = 50;
+
+/// Consecutive whole batches of a partition. The first may begin before the offset that was asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fetched {
+    pub bounds: Bounds,
+    /// Each item is one batch.
+    pub batches: Vec<Bytes>,
+}
+
+impl Fetched {
+    pub fn bytes(&self) -> usize {
+        self.batches.iter().map(Bytes::len).sum()
+    }
+}
+
+/// The items for one shard, and the position of each among the items of the whole request.
+type Share<T> = (Vec<usize>, Vec<T>);
+
+/// Divides items by shard. The shards are in the order of their first items.
+fn divide<T>(items: Vec<(u8, T)>) -> Vec<(u8, Share<T>)> {
+    let mut shares: BTreeMap<u8, Share<T>> = BTreeMap::new();
+    for (position, (number, item)) in items.into_iter().enumerate() {
+        let (positions, items) = shares.entry(number).or_default();
+        positions.push(position);
+        items.push(item);
+    }
+    let mut shares = Vec::from_iter(shares);
+    shares.sort_by_key(|(_, (positions, _))| positions[0]);
+    shares
+}
+
+/// Moves the results of a shard's items to their positions in `all`. If the shard has failed as a whole, all
+/// its items get that error.
+fn scatter<R>(
+    positions: &[usize],
+    results: Result<Vec<Result<R, Error>>, Error>,
+    all: &mut [Result<R, Error>],
+) {
+    match results {
+        Ok(results) => positions.iter().zip(results).for_each(|(at, result)| all[*at] = result),
+        Err(error) => positions.iter().for_each(|at| all[*at] = Err(error)),
+    }
+}
+
+fn unanswered<R>(count: usize) -> Vec<Result<R, Error>> {
+    (0..count).map(|_| Err(Error::Unavailable)).collect()
+}
+
+impl Streams {
+    /// Runs `act` for all shards at once, each with its items.
+    async fn on_shards<T, R, F>(
+        &self,
+        items: Vec<(u8, T)>,
+        act: impl Fn(Shard, Vec<T>) -> F,
+    ) -> Vec<Result<R, Error>>
+    where
+        F: Future<Output = Result<Vec<Result<R, Error>>, Error>>,
+    {
+        let mut all = unanswered(items.len());
+        let run = |(number, (positions, items)): (u8, Share<T>)| {
+            let results = self.shard(number).map(|shard| act(shard, items));
+            async move { (positions, async { results?.await }.await) }
+        };
+        for (positions, results) in join_all(divide(items), run).await {
+            scatter(&positions, results, &mut all);
+        }
+        all
+    }
+
+    /// Appends batches. Those for one shard are appended in their order.
+    pub async fn append(&self, appends: Vec<(u8, Append)>) -> Vec<Result<Appended, Error>> {
+        self.on_shards(appends, |shard, appends| async move { shard.append(appends).await }).await
+    }
+
+    /// Returns the offsets of partitions, linearizably.
+    pub async fn bounds(&self, partitions: Vec<(u8, PartitionId)>) -> Vec<Result<Bounds, Error>> {
+        self.on_shards(partitions, |shard, ids| async move {
+            ask!(shard, Query::Bounds(ids), Answer::Bounds(results) => results)
+        })
+        .await
+    }
+
+    /// Executes [`Command::Trim`], and returns the new start offsets.
+    pub async fn trim(&self, offsets: Vec<(u8, (PartitionId, i64))>) -> Vec<Result<i64, Error>> {
+        self.on_shards(offsets, |shard, offsets| async move {
+            match shard.execute(Command::Trim(offsets)).await? {
+                Outcome::Trimmed(results) => Ok(results),
+                _ => Err(Error::OutcomeUnknown),
+            }
+        })
+        .await
+    }
+
+    /// Reads at most `max_bytes` of batches, but at least one batch if there is any. The newest batches may be
+    /// missing, but [`Error::OffsetOutOfRange`] is linearizable: a wrong one would make a consumer skip records.
+    pub async fn fetch(&self, reads: Vec<(u8, Read)>, max_bytes: u32) -> Vec<Result<Fetched, Error>> {
+        let mut all = unanswered(reads.len());
+        let mut limit = Limit { bytes: max_bytes as usize, has_minimum: true };
+        // One shard after the other, because they share the limit.
+        for (number, (positions, reads)) in divide(reads) {
+            let results = async { self.shard(number)?.fetch(reads, &mut limit).await }.await;
+            scatter(&positions, results, &mut all);
+        }
+        all
+    }
+
+    /// Waits until one of these partitions may have another end offset than the given one, for at most `ms`.
+    pub async fn wait_for_records(&self, ends: Vec<(u8, (PartitionId, i64))>, mut ms: u64) {
+        let mut appends = Vec::new();
+        for (number, (_, ends)) in divide(ends) {
+            match self.shard(number).ok().and_then(|shard| self.host.appended(shard.id, ends)) {
+                Some(appended) => appends.push(appended),
+                None => ms = ms.min(POLL_MS),
+            }
+        }
+        let any =
+            poll_fn(|context| match appends.iter_mut().any(|it| it.as_mut().poll(context).is_ready()) {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            });
+        race(any, self.sleep(ms)).await;
+    }
+
+    /// Returns the batches that [`Seek`] describes, linearizably: one batch of the tail, the rest of one
+    /// segment, or none.
+    ///
+    /// # Errors
+    /// Fails if the shard does not answer, or if the segment cannot be read.
+    pub async fn seek(&self, number: u8, seek: Seek) -> Result<Fetched, Error> {
+        let shard = self.shard(number)?;
+        let mut found = ask!(shard, Query::Seek(seek), Answer::Data(results) => results)?;
+        let (bounds, data) = found.pop().ok_or(Error::Internal)??;
+        Ok(Fetched { bounds, batches: shard.load(data, seek.offset.max(bounds.start_offset)).await? })
+    }
+}
+
+impl Shard {
+    async fn append(&self, appends: Vec<Append>) -> Result<Vec<Result<Appended, Error>>, Error> {
+        if self.entry().is_some_and(|entry| !self.streams.volumes.has_space_in(&entry)) {
+            return Err(Error::Full);
+        }
+        let count = appends.len();
+        let mut appends = appends.into_iter().peekable();
+        let mut results = Vec::new();
+        while let Some(first) = appends.next() {
+            let mut bytes = first.batch.len();
+            let mut chunk = Vec::from([first]);
+            while let Some(next) = appends.next_if(|next| bytes + next.batch.len() <= MAX_APPEND_BYTES) {
+                bytes += next.batch.len();
+                chunk.push(next);
+            }
+            match self.execute(Command::Append(chunk)).await {
+                Ok(Outcome::Appended(appended)) => results.extend(appended),
+                failed => {
+                    // The remaining batches are not tried, because they would overtake the failed ones.
+                    results.resize(count, Err(failed.err().unwrap_or(Error::OutcomeUnknown)));
+                    break;
+                }
+            }
+        }
+        Ok(results)
+    }
+
+    async fn fetch(&self, reads: Vec<Read>, limit: &mut Limit) -> Result<Vec<Result<Fetched, Error>>, Error> {
+        let query = Query::Read {
+            reads: reads.clone(),
+            max_bytes: limit.bytes as u32,
+            has_minimum: limit.has_minimum,
+        };
+        let found = match self.query(query.clone(), false).await? {
+            Answer::Data(found) if !found.contains(&Err(Error::OffsetOutOfRange)) => found,
+            _ => ask!(self, query, Answer::Data(found) => found)?,
+        };
+        let loaded_bytes: usize = found.iter().flatten().map(|(_, data)| data.bytes()).sum();
+        let left = limit.bytes.saturating_sub(loaded_bytes);
+        let load = |(offset, found): (i64, Result<(Bounds, Data), Error>)| async move {
+            let (bounds, data) = found?;
+            Ok(Fetched { bounds, batches: self.load(data, offset).await? })
+        };
+        let found: Vec<_> = reads.iter().map(|read| read.offset).zip(found).collect();
+        let mut results: Vec<Result<Fetched, Error>> = join_all(found, load).await;
+        for (result, read) in results.iter_mut().zip(&reads) {
+            result.iter_mut().for_each(|fetched| limit.truncate(fetched, read.max_bytes as usize));
+        }
+        // The batches keep their whole segments in memory, so the next shard gets only what those have left.
+        limit.bytes = limit.bytes.min(left);
+        Ok(results)
+    }
+
+    /// Returns the batches in `data` that have records at or after `offset`.
+    async fn load(&self, data: Data, offset: i64) -> Result<Vec<Bytes>, Error> {
+        let segments = match data {
+            Data::Batches(batches) => return Ok(batches),
+            Data::Segments(segments) => segments,
+        };
+        let mut batches = Vec::new();
+        for segment in segments {
+            match self.streams.read_segment(self.id, segment.blob).await {
+                Ok(data) => {
+                    let wanted = batch::split(data).filter(|(header, _)| header.end_offset() > offset);
+                    batches.extend(wanted.map(|(_, batch)| batch));
+                }
+                // The consumer gets the records before an unreadable segment, and the error when it is there.
+                Err(error) if batches.is_empty() => return Err(error),
+                Err(_) => break,
+            }
+        }
+        Ok(batches)
+    }
+}
+
+/// What a fetch may still return.
+struct Limit {
+    bytes: usize,
+    /// Nothing has been returned yet, and the first batch may exceed the limits.
+    has_minimum: bool,
+}
+
+impl Limit {
+    /// Drops the batches of a partition that exceed this limit or the partition's own, `max_bytes`.
+    fn truncate(&mut self, fetched: &mut Fetched, mut max_bytes: usize) {
+        let fits = |batch: &&Bytes| {
+            let fits = core::mem::take(&mut self.has_minimum) || batch.len() <= self.bytes.min(max_bytes);
+            if fits {
+                self.bytes = self.bytes.saturating_sub(batch.len());
+                max_bytes = max_bytes.saturating_sub(batch.len());
+            }
+            fits
+        };
+        let count = fetched.batches.iter().take_while(fits).count();
+        fetched.batches.truncate(count);
+    }
+}

@@ -1,0 +1,222 @@
+//! Creates the shards, finds them in the directory, and sends requests to their replicas.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use quorate_kv::{DirectoryEntry, GroupKind};
+use quorate_volumes::tasks::within;
+
+use super::{Streams, join_all};
+use crate::command::{Command, Outcome};
+use crate::error::Error;
+use crate::group::{GroupAnswer, GroupRequest};
+use crate::message::{Request, Response};
+use crate::query::{Answer, Query};
+use crate::topic::{CATALOG, SHARDS};
+
+/// How long a request keeps trying replicas, and (`RETRY_MS`) how long it pauses after trying all of them.
+const TIMEOUT_MS: u64 = 5_000;
+const RETRY_MS: u64 = 20;
+
+/// How long a member waits for another to say who leads a shard.
+const LEADER_TIMEOUT_MS: u64 = 300;
+
+/// A handle to a shard or to the catalog.
+#[derive(Clone)]
+pub(super) struct Shard {
+    pub streams: Streams,
+    /// The name in the directory.
+    pub name: String,
+    pub id: u32,
+}
+
+impl Streams {
+    /// Returns true if the cluster has the groups for topics, as far as this member knows.
+    pub fn has_shards(&self) -> bool {
+        self.named(CATALOG).is_ok()
+    }
+
+    /// Creates the volumes, the shards and the catalog, unless they exist. This also replaces a shard that an
+    /// operator has given up, by an empty one.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be changed, or the cluster's level is below 6.
+    pub async fn create_shards(&self) -> Result<(), Error> {
+        let host = self.volumes.host();
+        let missing = || (0..SHARDS).filter(|number| self.shard(*number).is_err()).map(|it| it.to_string());
+        let unless_created = |result| match result {
+            Err(quorate_volumes::Error::NameTaken) => Ok(()),
+            result => result,
+        };
+        if missing().next().is_some() {
+            // The shards come before the volumes, so that a cluster below level 6 is left as it is.
+            unless_created(self.volumes.create_groups(GroupKind::Shard, missing().collect()).await)?;
+        }
+        if !self.has_shards() {
+            self.volumes.create_volumes().await?;
+            let voters = host.members().voters().count() as u32;
+            unless_created(self.volumes.create_group(GroupKind::Shard, CATALOG.into(), voters).await)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn named(&self, name: &str) -> Result<Shard, Error> {
+        let name = GroupKind::Shard.name(name);
+        let id = self.volumes.host().directory().get(&name).ok_or(Error::Unavailable)?.id;
+        Ok(Shard { streams: self.clone(), name, id })
+    }
+
+    pub(super) fn shard(&self, number: u8) -> Result<Shard, Error> {
+        self.named(&number.to_string())
+    }
+
+    /// Returns the shards and the catalog that this member believes it leads.
+    pub(super) fn led_shards(&self) -> Vec<Shard> {
+        let host = self.volumes.host();
+        let handle =
+            |(name, entry): (&str, &DirectoryEntry)| host.leads(entry.id).then(|| self.bound(name, entry.id));
+        host.directory().of_kind(GroupKind::Shard).filter_map(handle).collect()
+    }
+
+    pub(super) fn bound(&self, name: &str, id: u32) -> Shard {
+        Shard { streams: self.clone(), name: GroupKind::Shard.name(name), id }
+    }
+
+    /// Returns, for each shard by number, its replicas and the member to which clients should send its
+    /// requests. That is the leader, or else any replica that is up, or `None` if no majority is up.
+    pub async fn placements(&self) -> Vec<(Vec<u64>, Option<u64>)> {
+        join_all(0..SHARDS, |number| async move {
+            let Ok(shard) = self.shard(number) else { return (Vec::new(), None) };
+            let replicas: Vec<u64> = shard.entry().iter().flat_map(DirectoryEntry::serving).collect();
+            let mut up = replicas.iter().copied().filter(|member| self.is_alive(*member));
+            let best = match up.clone().count() > replicas.len() / 2 {
+                true => shard.leader().await.or_else(|| up.next()),
+                false => shard.leader().await,
+            };
+            (replicas, best)
+        })
+        .await
+    }
+
+    /// Returns true if a member is connected and does not seem to hang.
+    pub fn is_alive(&self, member: u64) -> bool {
+        member == self.volumes.host().member()
+            || self.volumes.is_up(member) && !self.volumes.is_suspected(member)
+    }
+
+    /// Serves a request with this member's replica.
+    ///
+    /// # Errors
+    /// Returns [`Error::NotHere`] if there is none, for example.
+    pub async fn serve(&self, request: Request) -> Result<Response, Error> {
+        match request {
+            Request::Query { shard, query, is_linearizable } => {
+                self.host.query(shard, query, is_linearizable).await.map(Response::Answer)
+            }
+            Request::Execute { shard, command } => {
+                let mut time_ms = 0;
+                if command.appended_bytes() > 0 {
+                    self.wait_for_offloads(shard).await?;
+                    time_ms = self.volumes.stamp_ms().await?;
+                }
+                self.host.execute(shard, command, time_ms).await.map(Response::Outcome)
+            }
+            Request::Coordinate { shard, request } => {
+                self.host.coordinate(shard, request).await.map(Response::Group)
+            }
+            Request::Leader { shard } => self.host.leader(shard).map(Response::Leader),
+        }
+    }
+}
+
+impl Shard {
+    pub fn entry(&self) -> Option<DirectoryEntry> {
+        self.streams.volumes.host().directory().get(&self.name).filter(|entry| entry.id == self.id).cloned()
+    }
+
+    pub async fn query(&self, query: Query, is_linearizable: bool) -> Result<Answer, Error> {
+        match self.request(Request::Query { shard: self.id, query, is_linearizable }).await? {
+            Response::Answer(answer) => Ok(answer),
+            _ => Err(Error::Internal),
+        }
+    }
+
+    pub async fn execute(&self, command: Command) -> Result<Outcome, Error> {
+        match self.request(Request::Execute { shard: self.id, command }).await? {
+            Response::Outcome(outcome) => Ok(outcome),
+            _ => Err(Error::OutcomeUnknown),
+        }
+    }
+
+    /// Executes a command whose outcome is the error of each of its items.
+    pub async fn execute_each(&self, command: Command) -> Result<Vec<Option<Error>>, Error> {
+        match self.execute(command).await? {
+            Outcome::Each(errors) => Ok(errors),
+            _ => Err(Error::OutcomeUnknown),
+        }
+    }
+
+    pub async fn coordinate(&self, request: GroupRequest) -> Result<GroupAnswer, Error> {
+        match self.request(Request::Coordinate { shard: self.id, request }).await? {
+            Response::Group(answer) => Ok(answer),
+            _ => Err(Error::OutcomeUnknown),
+        }
+    }
+
+    /// Returns the member that leads the shard, if one is known and alive.
+    async fn leader(&self) -> Option<u64> {
+        let streams = &self.streams;
+        let leader = match streams.host.leader(self.id) {
+            Ok(leader) => leader,
+            Err(_) => {
+                let member = self.replicas().into_iter().find(|member| streams.is_alive(*member))?;
+                let call = self.send(member, Request::Leader { shard: self.id });
+                match within(call, streams.sleep(LEADER_TIMEOUT_MS)).await? {
+                    Ok(Response::Leader(leader)) => leader,
+                    _ => None,
+                }
+            }
+        };
+        leader.filter(|member| streams.is_alive(*member))
+    }
+
+    /// Returns the members to try: this member first, then the leader, and those that seem to hang last.
+    fn replicas(&self) -> Vec<u64> {
+        let own = self.streams.volumes.host().member();
+        let leader = self.streams.host.leader(self.id).ok().flatten();
+        let mut replicas: Vec<u64> = self.entry().iter().flat_map(DirectoryEntry::serving).collect();
+        replicas.retain(|member| self.streams.volumes.is_up(*member));
+        replicas.sort_by_cached_key(|&member| {
+            (member != own, !self.streams.is_alive(member), Some(member) != leader, member ^ own)
+        });
+        replicas
+    }
+
+    async fn send(&self, member: u64, request: Request) -> Result<Response, Error> {
+        let Streams { volumes, host, .. } = &self.streams;
+        match request {
+            _ if member == volumes.host().member() => self.streams.serve(request).await,
+            Request::Execute { .. } => host.call(member, request).await,
+            _ => volumes.unless_suspected(member, host.call(member, request)).await,
+        }
+    }
+
+    /// Sends a request to the replicas in turn until one serves it. Only a query is sent again after it may
+    /// have been served.
+    async fn request(&self, request: Request) -> Result<Response, Error> {
+        let volumes = &self.streams.volumes;
+        let deadline_ms = volumes.now_ms() + TIMEOUT_MS;
+        while volumes.now_ms() < deadline_ms {
+            for member in self.replicas().into_iter().take_while(|_| volumes.now_ms() < deadline_ms) {
+                match self.send(member, request.clone()).await {
+                    Err(Error::NotHere | Error::Unavailable) => {}
+                    Err(Error::OutcomeUnknown) if matches!(request, Request::Query { .. }) => {}
+                    result => return result,
+                }
+            }
+            // The shard may be new, may have moved to other members, or may be electing a leader.
+            self.streams.sleep(RETRY_MS).await;
+        }
+        Err(Error::Unavailable)
+    }
+}

@@ -1,0 +1,141 @@
+//! Reads and changes the catalog.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use quorate_volumes::tasks::within;
+
+use super::{Streams, join_all};
+use crate::catalog::{Address, Catalog, CatalogChange, NewTopic};
+use crate::command::{Command, Outcome};
+use crate::error::Error;
+use crate::query::{Answer, Query};
+use crate::topic::{CATALOG, SHARDS, TopicId};
+
+/// The maximum number of changes in one command.
+const MAX_CHANGES: usize = 1_000;
+
+/// How long [`Streams::recent_catalog`] waits for a linearizable read.
+const CONFIRM_TIMEOUT_MS: u64 = 1_000;
+
+impl Streams {
+    /// Returns the catalog as this member's replica has it, without waiting. It may be stale, so a topic that
+    /// it lacks may exist all the same.
+    pub fn known_catalog(&self) -> Option<Arc<Catalog>> {
+        match self.host.query_local(self.named(CATALOG).ok()?.id, &Query::Catalog) {
+            Ok(Answer::Catalog(catalog)) => Some(catalog),
+            _ => None,
+        }
+    }
+
+    /// Reads the catalog linearizably. It is empty in a cluster that has no shards.
+    ///
+    /// # Errors
+    /// Returns [`Error::Unavailable`] if no majority of the voters answers.
+    pub async fn catalog(&self) -> Result<Arc<Catalog>, Error> {
+        if !self.has_shards() {
+            self.volumes.host().confirm_directory().await?;
+        }
+        match self.named(CATALOG) {
+            Ok(group) => ask!(group, Query::Catalog, Answer::Catalog(catalog) => catalog),
+            Err(_) => Ok(Arc::default()),
+        }
+    }
+
+    /// Returns the catalog, and true if it was read linearizably. If that read takes long, the
+    /// [known](Self::known_catalog) catalog is returned, so that shards with a majority stay in use.
+    ///
+    /// # Errors
+    /// Fails if the linearizable read fails and this member has no replica.
+    pub async fn recent_catalog(&self) -> Result<(Arc<Catalog>, bool), Error> {
+        if self.known_catalog().is_none() {
+            return Ok((self.catalog().await?, true));
+        }
+        match within(self.catalog(), self.sleep(CONFIRM_TIMEOUT_MS)).await {
+            Some(Ok(catalog)) => Ok((catalog, true)),
+            _ => Ok((self.known_catalog().ok_or(Error::Unavailable)?, false)),
+        }
+    }
+
+    /// Applies changes to the catalog, and returns the result of each.
+    pub async fn change_catalog(&self, changes: Vec<CatalogChange>) -> Vec<Result<(), Error>> {
+        let mut results = Vec::new();
+        let mut failure = None;
+        for chunk in changes.chunks(MAX_CHANGES) {
+            let applied = match failure {
+                Some(_) => Err(Error::Unavailable),
+                None => {
+                    async { self.named(CATALOG)?.execute_each(Command::Catalog(chunk.into())).await }.await
+                }
+            };
+            failure = applied.as_ref().err().copied();
+            let errors = applied.unwrap_or_default();
+            let error_at = |at| errors.get(at).copied().unwrap_or(failure.or(Some(Error::Internal)));
+            results.extend((0..chunk.len()).map(|at| error_at(at).map_or(Ok(()), Err)));
+        }
+        results
+    }
+
+    /// Creates topics, and the shards if there are none. Returns the result for each topic. Names and settings
+    /// must have been checked.
+    pub async fn create_topics(&self, topics: Vec<NewTopic>) -> Vec<Result<(), Error>> {
+        match self.create_shards().await.and_then(|()| self.named(CATALOG)) {
+            Ok(catalog) => {
+                let salt = || self.volumes.host().nonce().wrapping_mul(0x9e37_79b9_7f4a_7c15);
+                let create = |topic| CatalogChange::Create { topic, group: catalog.id, salt: salt() };
+                self.change_catalog(topics.into_iter().map(create).collect()).await
+            }
+            Err(error) => topics.iter().map(|_| Err(error)).collect(),
+        }
+    }
+
+    /// Deletes topics, and returns the result for each. If a shard does not answer, a topic is gone all the
+    /// same, but its name stays taken until a background task has reached that shard.
+    pub async fn delete_topics(&self, topics: &[TopicId]) -> Vec<Result<(), Error>> {
+        let results = self.change_catalog(topics.iter().copied().map(CatalogChange::Delete).collect()).await;
+        let deleted = topics.iter().zip(&results).filter(|(_, result)| result.is_ok());
+        _ = self.finish_deletions(deleted.map(|(id, _)| *id).collect()).await;
+        results
+    }
+
+    /// Closes topics in all shards, and then frees their names. The catalog must have marked them as deleted.
+    pub(super) async fn finish_deletions(&self, topics: Vec<TopicId>) -> Result<(), Error> {
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let command = &Command::CloseTopics(topics.clone());
+        let close = |number| async move { self.shard(number)?.execute(command.clone()).await.map(drop) };
+        join_all(0..SHARDS, close).await.into_iter().collect::<Result<(), Error>>()?;
+        self.change_catalog(topics.into_iter().map(CatalogChange::Forget).collect())
+            .await
+            .into_iter()
+            .collect()
+    }
+
+    /// Records this member's addresses in the catalog, unless they are there.
+    ///
+    /// # Errors
+    /// Fails if there are no shards, or if no majority of the voters answers.
+    pub async fn announce(&self, addresses: &[Address]) -> Result<(), Error> {
+        let member = self.volumes.host().member();
+        let catalog = self.catalog().await?;
+        if catalog.brokers.get(&member).map_or(&[][..], |broker| &broker.addresses) == addresses {
+            return Ok(());
+        }
+        let change = CatalogChange::Announce { member, addresses: addresses.into() };
+        self.change_catalog([change].into()).await.into_iter().collect()
+    }
+
+    /// Allocates the id of an idempotent producer.
+    ///
+    /// # Errors
+    /// Fails if no majority of the voters answers.
+    pub async fn new_producer(&self) -> Result<i64, Error> {
+        self.create_shards().await?;
+        let catalog = self.named(CATALOG)?;
+        match catalog.execute(Command::NewProducer { group: catalog.id }).await? {
+            Outcome::Producer(id) => Ok(id),
+            _ => Err(Error::Internal),
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! The queries that a replica answers from its state, and their answers.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::layout;
+use quorate_volumes::{Blob, BlobId};
+
+use crate::catalog::{Catalog, take_shared};
+use crate::error::Error;
+use crate::group::Offset;
+use crate::topic::{PartitionId, TopicId};
+
+/// Asks for the batches of a partition, beginning with the one that holds `offset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Read {
+    pub partition: PartitionId,
+    pub offset: i64,
+    pub max_bytes: u32,
+}
+
+/// Asks for the first batches that may hold a record at or after `offset` with a timestamp of at least
+/// `timestamp`. `None` stands for the greatest timestamp in the partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Seek {
+    pub partition: PartitionId,
+    pub offset: i64,
+    pub timestamp: Option<i64>,
+}
+
+/// What a topic keeps of each partition: the records appended from `since_ms` on, and at most `max_bytes`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    pub topic: TopicId,
+    pub since_ms: u64,
+    pub max_bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Query {
+    Catalog,
+    /// Reads at most `max_bytes` in all. If `has_minimum`, the first batch is returned even if it is larger
+    /// than the limits, so that a consumer always makes progress. The answer is [`Answer::Data`].
+    Read {
+        reads: Vec<Read>,
+        max_bytes: u32,
+        has_minimum: bool,
+    },
+    /// The answer is [`Answer::Data`].
+    Seek(Seek),
+    Bounds(Vec<PartitionId>),
+    /// Asks for the start offsets to which retention would raise partitions. The answer is [`Answer::Expired`].
+    Expired(Vec<Retention>),
+    /// Asks for at most `count` prefixes of tails that should be offloaded, each of at most `segment_bytes`.
+    /// A tail is due when it has that size. While all tails together exceed `total_bytes`, the largest are.
+    Tails {
+        count: u32,
+        segment_bytes: u64,
+        total_bytes: u64,
+    },
+    /// Asks for the memory that all tails take, the shard's epoch, and its count of changes to segments.
+    Summary,
+    /// Asks for the committed offsets of a consumer group: of these partitions, or else all.
+    Offsets {
+        group: String,
+        partitions: Option<Vec<PartitionId>>,
+    },
+    /// See [`Owner::blobs`](quorate_volumes::Owner::blobs).
+    Blobs {
+        volumes: Vec<u32>,
+        after: Option<BlobId>,
+    },
+    /// See [`Owner::unlisted`](quorate_volumes::Owner::unlisted).
+    Unlisted(Vec<BlobId>),
+}
+
+/// The offsets and the size of a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Bounds {
+    pub start_offset: i64,
+    /// The offset that the next record gets.
+    pub end_offset: i64,
+    pub bytes: u64,
+}
+
+/// Consecutive batches of one partition in one blob.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Segment {
+    pub blob: Blob,
+    /// The offset after the last record.
+    pub end_offset: i64,
+    /// The greatest timestamp of a record.
+    pub max_timestamp: i64,
+    /// The time at which the last batch was appended.
+    pub appended_ms: u64,
+}
+
+/// Batches of a partition, or the place where they are.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Data {
+    Batches(Vec<Bytes>),
+    Segments(Vec<Segment>),
+}
+
+impl Data {
+    pub fn bytes(&self) -> usize {
+        match self {
+            Data::Batches(batches) => batches.iter().map(Bytes::len).sum(),
+            Data::Segments(segments) => segments.iter().map(|segment| segment.blob.size as usize).sum(),
+        }
+    }
+}
+
+/// The oldest batches of a tail.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tail {
+    pub partition: PartitionId,
+    pub base_offset: i64,
+    pub end_offset: i64,
+    pub batches: Vec<Bytes>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    Catalog(Arc<Catalog>),
+    Data(Vec<Result<(Bounds, Data), Error>>),
+    Bounds(Vec<Result<Bounds, Error>>),
+    Expired(Vec<(PartitionId, i64)>),
+    Tails(Vec<Tail>),
+    Summary { tail_bytes: u64, epoch: u32, changes: u64 },
+    Offsets(Vec<(PartitionId, Offset)>),
+    Blobs(Vec<(BlobId, u32)>),
+    Unlisted { blobs: Vec<BlobId>, epoch: u32 },
+}
+
+layout!(struct Read { partition, offset, max_bytes });
+layout!(struct Seek { partition, offset, timestamp });
+layout!(struct Retention { topic, since_ms, max_bytes });
+layout!(struct Bounds { start_offset, end_offset, bytes });
+layout!(struct Segment { blob, end_offset, max_timestamp, appended_ms });
+layout!(struct Tail { partition, base_offset, end_offset, batches });
+layout!(enum Data "shard: unknown data" { 1 => Batches(batches), 2 => Segments(segments) });
+layout!(enum Query "shard: unknown query" {
+    1 => Catalog,
+    2 => Read { reads, max_bytes, has_minimum },
+    3 => Seek(seek),
+    4 => Bounds(partitions),
+    5 => Expired(rules),
+    6 => Tails { count, segment_bytes, total_bytes },
+    7 => Summary,
+    8 => Offsets { group, partitions },
+    9 => Blobs { volumes, after },
+    10 => Unlisted(blobs),
+});
+layout!(enum Answer "shard: unknown answer" {
+    1 => Catalog(catalog <- take_shared),
+    2 => Data(results),
+    3 => Bounds(results),
+    4 => Expired(offsets),
+    5 => Tails(tails),
+    6 => Summary { tail_bytes, epoch, changes },
+    7 => Offsets(offsets),
+    8 => Blobs(blobs),
+    9 => Unlisted { blobs, epoch },
+});

@@ -1,0 +1,243 @@
+//! The settings of a topic, under Kafka's names.
+//!
+//! All of Kafka's settings are accepted, checked and reported, because frameworks set them unasked. Only
+//! those that [`Settings`] has a method for have an effect.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+
+use quorate_protocol::layout;
+
+use crate::limits::MAX_BATCH_BYTES;
+
+const MAX_VALUE_BYTES: usize = 256;
+
+/// The values that a setting accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Values {
+    Boolean,
+    /// An integer of 32 bits, with this minimum.
+    Int(i32),
+    /// An integer of 64 bits, with this minimum.
+    Long(i64),
+    /// A number from 0 to 1.
+    Ratio,
+    OneOf(&'static [&'static str]),
+    /// Some of these words, separated by commas. If no words are given, all are accepted.
+    ListOf(&'static [&'static str]),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Setting {
+    pub name: &'static str,
+    pub default: &'static str,
+    pub values: Values,
+}
+
+const fn setting(name: &'static str, default: &'static str, values: Values) -> Setting {
+    Setting { name, default, values }
+}
+
+const NEVER: &str = "9223372036854775807";
+
+/// All settings, ordered by name.
+pub const ALL: &[Setting] = {
+    use Values::{Boolean, Int, ListOf, Long, OneOf, Ratio};
+    &[
+        setting("cleanup.policy", "delete", ListOf(&["compact", "delete"])),
+        setting("compression.gzip.level", "-1", Int(-1)),
+        setting("compression.lz4.level", "9", Int(1)),
+        setting("compression.type", "producer", OneOf(&["producer"])),
+        setting("compression.zstd.level", "3", Int(-131_072)),
+        setting("delete.retention.ms", "86400000", Long(0)),
+        setting("file.delete.delay.ms", "60000", Long(0)),
+        setting("flush.messages", NEVER, Long(1)),
+        setting("flush.ms", NEVER, Long(0)),
+        setting("follower.replication.throttled.replicas", "", ListOf(&[])),
+        setting("index.interval.bytes", "4096", Int(0)),
+        setting("leader.replication.throttled.replicas", "", ListOf(&[])),
+        setting("local.retention.bytes", "-2", Long(-2)),
+        setting("local.retention.ms", "-2", Long(-2)),
+        setting("max.compaction.lag.ms", NEVER, Long(1)),
+        setting("max.message.bytes", "1048588", Int(0)),
+        setting("message.timestamp.after.max.ms", "3600000", Long(0)),
+        setting("message.timestamp.before.max.ms", NEVER, Long(0)),
+        setting("message.timestamp.type", "CreateTime", OneOf(&["CreateTime", "LogAppendTime"])),
+        setting("min.cleanable.dirty.ratio", "0.5", Ratio),
+        setting("min.compaction.lag.ms", "0", Long(0)),
+        setting("min.insync.replicas", "1", Int(1)),
+        setting("preallocate", "false", Boolean),
+        setting("remote.log.copy.disable", "false", Boolean),
+        setting("remote.log.delete.on.disable", "false", Boolean),
+        setting("remote.storage.enable", "false", Boolean),
+        setting("retention.bytes", "-1", Long(i64::MIN)),
+        setting("retention.ms", "604800000", Long(-1)),
+        setting("segment.bytes", "1073741824", Int(1 << 20)),
+        setting("segment.index.bytes", "10485760", Int(4)),
+        setting("segment.jitter.ms", "0", Long(0)),
+        setting("segment.ms", "604800000", Long(1)),
+        setting("unclean.leader.election.enable", "false", Boolean),
+    ]
+};
+
+pub fn find(name: &str) -> Option<&'static Setting> {
+    ALL.binary_search_by_key(&name, |setting| setting.name).ok().map(|at| &ALL[at])
+}
+
+/// Returns the words of a list.
+pub fn words(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|word| !word.is_empty())
+}
+
+/// Checks that `name` is a setting and that it accepts `value`.
+///
+/// # Errors
+/// Returns a message that names the setting and what it accepts.
+pub fn check(name: &str, value: &str) -> Result<(), String> {
+    let setting = find(name).ok_or_else(|| format!("a topic has no setting `{name:.100}`"))?;
+    let value = value.trim();
+    let (is_valid, expected) = match setting.values {
+        Values::Boolean => {
+            (["true", "false"].contains(&&*value.to_ascii_lowercase()), "true or false".into())
+        }
+        Values::Int(least) => (
+            value.parse::<i32>().is_ok_and(|number| number >= least),
+            format!("an integer from {least} to {}", i32::MAX),
+        ),
+        Values::Long(least) => (
+            value.parse::<i64>().is_ok_and(|number| number >= least),
+            format!("an integer from {least} to {}", i64::MAX),
+        ),
+        Values::Ratio => {
+            (value.parse().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio)), "a number from 0 to 1".into())
+        }
+        Values::OneOf(allowed) => (allowed.contains(&value), allowed.join(" or ")),
+        Values::ListOf([]) => (true, "a list".into()),
+        Values::ListOf(allowed) => {
+            (words(value).all(|word| allowed.contains(&word)), format!("a list of {}", allowed.join(" and ")))
+        }
+    };
+    match is_valid {
+        true if value.len() > MAX_VALUE_BYTES => {
+            Err(format!("{name} can have at most {MAX_VALUE_BYTES} bytes"))
+        }
+        true => Ok(()),
+        false => Err(format!("{name} must be {expected}, not `{value:.100}`")),
+    }
+}
+
+/// A change of one setting. It is applied to the value that the setting has when the command is applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Edit {
+    Set(String),
+    /// Restores the default.
+    Reset,
+    /// Adds these words to a list.
+    Append(String),
+    /// Removes these words from a list.
+    Subtract(String),
+}
+
+impl Edit {
+    /// Checks that the setting `name` accepts this edit.
+    ///
+    /// # Errors
+    /// Returns a message that names the setting and what it accepts.
+    pub fn check(&self, name: &str) -> Result<(), String> {
+        match (self, find(name)) {
+            (Edit::Reset, setting) => check(name, setting.map_or("", |setting| setting.default)),
+            (Edit::Set(value), _) | (Edit::Append(value) | Edit::Subtract(value), None) => check(name, value),
+            (Edit::Append(words) | Edit::Subtract(words), Some(setting)) => match setting.values {
+                Values::ListOf(_) => check(name, words),
+                _ => Err(format!("{name} is not a list")),
+            },
+        }
+    }
+}
+
+/// The settings of a topic that do not have their default. Each value has passed [`check`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings(BTreeMap<String, String>);
+
+impl Settings {
+    /// Changes a setting. An edit whose result does not pass [`check`] is ignored.
+    pub fn edit(&mut self, name: &str, edit: &Edit) {
+        let old = || words(self.get(name));
+        let value = match edit {
+            Edit::Reset => return drop(self.0.remove(name)),
+            Edit::Set(value) => value.trim().into(),
+            Edit::Append(more) => {
+                join(old().chain(words(more).filter(|word| !old().any(|other| other == *word))))
+            }
+            Edit::Subtract(less) => join(old().filter(|word| !words(less).any(|other| other == *word))),
+        };
+        if check(name, &value).is_ok() {
+            self.0.insert(name.into(), value);
+        }
+    }
+
+    /// Returns the settings that have been set, with their values.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (&name[..], &value[..]))
+    }
+
+    pub fn is_set(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
+    /// Returns the value of a setting or its default, or the empty string for an unknown name.
+    pub fn get(&self, name: &str) -> &str {
+        self.0.get(name).map_or_else(|| find(name).map_or("", |setting| setting.default), String::as_str)
+    }
+
+    /// Returns a limit, or `None` if its value is negative, which means that there is no limit.
+    fn limit(&self, name: &str) -> Option<u64> {
+        self.get(name).parse().ok()
+    }
+
+    fn has_policy(&self, policy: &str) -> bool {
+        words(self.get("cleanup.policy")).any(|word| word == policy)
+    }
+
+    /// Returns true if records must have keys.
+    pub fn is_compacted(&self) -> bool {
+        self.has_policy("compact")
+    }
+
+    /// Returns true if retention and `DeleteRecords` may remove records.
+    pub fn can_delete(&self) -> bool {
+        self.has_policy("delete")
+    }
+
+    pub fn retention_ms(&self) -> Option<u64> {
+        self.limit("retention.ms").filter(|_| self.can_delete())
+    }
+
+    pub fn retention_bytes(&self) -> Option<u64> {
+        self.limit("retention.bytes").filter(|_| self.can_delete())
+    }
+
+    pub fn max_batch_bytes(&self) -> usize {
+        self.limit("max.message.bytes").unwrap_or(0).min(MAX_BATCH_BYTES as u64) as usize
+    }
+
+    /// Returns true if records get the time at which they are appended, instead of the producer's time.
+    pub fn has_append_time(&self) -> bool {
+        self.get("message.timestamp.type") == "LogAppendTime"
+    }
+
+    /// Returns the timestamps that producers may give their records at the time `now_ms`.
+    pub fn allowed_timestamps(&self, now_ms: i64) -> core::ops::RangeInclusive<i64> {
+        let margin = |name| self.limit(name).unwrap_or(0);
+        now_ms.saturating_sub_unsigned(margin("message.timestamp.before.max.ms"))
+            ..=now_ms.saturating_add_unsigned(margin("message.timestamp.after.max.ms"))
+    }
+}
+
+fn join<'a>(words: impl Iterator<Item = &'a str>) -> String {
+    words.collect::<alloc::vec::Vec<_>>().join(",")
+}
+
+layout!(struct Settings { 0 });
+layout!(enum Edit "setting: unknown edit" { 1 => Set(value), 2 => Reset, 3 => Append(words), 4 => Subtract(words) });

@@ -1,0 +1,197 @@
+//! Applies the commands of a shard or of the catalog.
+//!
+//! Records are removed by three commands only: an offload, which lists their segment in the same revision; a
+//! trim; and the closing of a deleted topic.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytes::BytesMut;
+use quorate_kv::Storage;
+
+use super::keys;
+use super::partition::{PAGE_SEGMENTS, Partition, TailBatch};
+use super::state::{ShardState, TIME_BYTES, Writes};
+use crate::batch::{self, Header};
+use crate::catalog::{CatalogChange, Touched};
+use crate::command::{Append, Appended, Command, Offload, Outcome};
+use crate::error::Error;
+use crate::query::Segment;
+use crate::topic::{PartitionId, TopicId};
+
+/// The number of bits of a producer's id that count producers. The bits above hold the catalog's group id.
+const PRODUCER_BITS: u32 = 40;
+
+impl<S: Storage> ShardState<S> {
+    /// Executes the command of the log entry with this index.
+    pub fn apply(&mut self, index: u64, time_ms: u64, command: Command) -> Outcome {
+        let mut all_writes = Writes::default();
+        let writes = &mut all_writes;
+        let counters = self.counters;
+        let tail_weight = self.tail_weight;
+        let mut outcome = Outcome::Done;
+        match command {
+            Command::Append(all) => {
+                outcome = Outcome::Appended(all.iter().map(|it| self.append(it, time_ms, writes)).collect());
+            }
+            Command::Offload(all) => {
+                outcome = Outcome::Each(all.iter().map(|it| self.offload(it, writes).err()).collect());
+            }
+            Command::Trim(all) => {
+                outcome = Outcome::Trimmed(all.iter().map(|&(id, to)| self.trim(id, to, writes)).collect());
+            }
+            Command::Sweep { now_ms } => self.sweep(now_ms, writes),
+            Command::CloseTopics(topics) => self.close(&topics, writes),
+            Command::Catalog(all) => {
+                outcome = Outcome::Each(all.into_iter().map(|it| self.change(it, writes).err()).collect());
+            }
+            Command::NewProducer { group } => {
+                let id = self.counters.next_producer.max(i64::from(group) << PRODUCER_BITS & i64::MAX);
+                self.counters.next_producer = id.saturating_add(1);
+                outcome = Outcome::Producer(id);
+            }
+            Command::StoreGroup { name, record } => self.store_group(&name, record, writes),
+            Command::SetOffsets { group, offsets } => self.set_offsets(&group, offsets, writes),
+            Command::DeleteGroup(name) => self.delete_group(&name, writes),
+        }
+        if self.counters != counters {
+            writes.put([keys::COUNTERS], &self.counters);
+        }
+        self.commit(index, all_writes, self.tail_weight < tail_weight);
+        outcome
+    }
+
+    fn append(&mut self, append: &Append, time_ms: u64, writes: &mut Writes) -> Result<Appended, Error> {
+        let Append { partition: id, batch, first_new_producer } = append;
+        let header =
+            Header::parse(batch).filter(|it| it.bytes == batch.len()).ok_or(Error::MalformedBatch)?;
+        let head = &self.partition(*id)?.head;
+        let start_offset = head.start_offset;
+        if let Some(base_offset) = head.producers.check(&header, *first_new_producer)? {
+            return Ok(Appended { base_offset, start_offset });
+        }
+        let base_offset = head.end_offset;
+        let mut value = BytesMut::with_capacity(TIME_BYTES + batch.len());
+        value.extend_from_slice(&time_ms.to_le_bytes());
+        batch::place(batch, base_offset, &mut value);
+        writes.put_bytes(keys::batch(*id, base_offset), value.freeze());
+        let partition = self.partitions.entry(*id).or_default();
+        self.tail_weight += partition.push_batch(&Header { base_offset, ..header }, time_ms);
+        Ok(Appended { base_offset, start_offset })
+    }
+
+    fn offload(&mut self, offload: &Offload, writes: &mut Writes) -> Result<(), Error> {
+        let &Offload { partition: id, base_offset, end_offset, blob } = offload;
+        let batches = self.partition(id)?.tail_from(0).take_while(|batch| batch.end_offset <= end_offset);
+        let is_current = batches.clone().next().is_some_and(|first| first.base_offset == base_offset)
+            && batches.clone().last().is_some_and(|last| last.end_offset == end_offset)
+            && batches.clone().map(|batch| batch.bytes).sum::<u64>() == blob.size;
+        if !is_current || blob.id.is_fenced(self.counters.epoch) {
+            return Err(Error::StaleOffload);
+        }
+        let segment = Segment {
+            blob,
+            end_offset,
+            max_timestamp: batches.clone().map(|batch| batch.max_timestamp).max().unwrap_or(-1),
+            appended_ms: batches.map(|batch| batch.appended_ms).max().unwrap_or(0),
+        };
+        self.remove_batches(id, end_offset, writes);
+        let partition = self.partitions.entry(id).or_default();
+        let page = partition.push_segment(segment);
+        writes.put(keys::page(id, page), &partition.page(page));
+        writes.put(keys::head(id), &partition.head);
+        self.blobs.insert(blob.id, blob.block_count());
+        self.counters.changes += 1;
+        Ok(())
+    }
+
+    fn trim(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) -> Result<i64, Error> {
+        let bounds = self.partition(id)?.bounds();
+        let offset = if offset == -1 { bounds.end_offset } else { offset };
+        if !(0..=bounds.end_offset).contains(&offset) {
+            return Err(Error::OffsetOutOfRange);
+        }
+        if offset <= bounds.start_offset {
+            return Ok(bounds.start_offset);
+        }
+        self.remove_segments(id, offset, writes);
+        self.remove_batches(id, offset, writes);
+        let head = &mut self.partitions.entry(id).or_default().head;
+        head.start_offset = offset;
+        writes.put(keys::head(id), head);
+        Ok(offset)
+    }
+
+    /// Removes the batches that end at or before `offset` from a tail. The caller must then write the head.
+    fn remove_batches(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) {
+        let removed = self.partitions.entry(id).or_default().pop_batches(offset);
+        self.tail_weight -= removed.iter().map(TailBatch::weight).sum::<u64>();
+        removed.iter().for_each(|batch| writes.remove(keys::batch(id, batch.base_offset)));
+    }
+
+    /// Unlists the segments that end at or before `offset`. The caller must then write the head.
+    fn remove_segments(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) {
+        let partition = self.partitions.entry(id).or_default();
+        let first_page = partition.head.first_segment / PAGE_SEGMENTS;
+        let removed = partition.pop_segments(offset);
+        if removed.is_empty() {
+            return;
+        }
+        for number in first_page..=partition.head.first_segment / PAGE_SEGMENTS {
+            match partition.page(number) {
+                page if page.is_empty() => writes.remove(keys::page(id, number)),
+                page => writes.put(keys::page(id, number), &page),
+            }
+        }
+        removed.iter().for_each(|segment| _ = self.blobs.remove(&segment.blob.id));
+        self.counters.changes += 1;
+    }
+
+    fn sweep(&mut self, now_ms: u64, writes: &mut Writes) {
+        self.counters.epoch = self.counters.epoch.saturating_add(1);
+        for (id, Partition { head, .. }) in &mut self.partitions {
+            if head.producers.expire(now_ms) {
+                writes.put(keys::head(*id), head);
+            }
+        }
+        self.expire_groups(now_ms, writes);
+    }
+
+    fn close(&mut self, topics: &[TopicId], writes: &mut Writes) {
+        for &topic in topics {
+            if self.is_closed(topic) {
+                continue;
+            }
+            // Join the id with the ranges that end just before it and begin just after it.
+            let before = self.closed.range(..topic.0).next_back().filter(|(_, last)| **last + 1 == topic.0);
+            let first = before.map_or(topic.0, |(first, _)| *first);
+            let last = topic.0.checked_add(1).and_then(|next| self.closed.remove(&next)).unwrap_or(topic.0);
+            self.closed.insert(first, last);
+            let all = PartitionId { topic, index: 0 }..=PartitionId { topic, index: u32::MAX };
+            for id in self.partitions.range(all).map(|(id, _)| *id).collect::<Vec<_>>() {
+                self.remove_segments(id, i64::MAX, writes);
+                self.remove_batches(id, i64::MAX, writes);
+                self.partitions.remove(&id);
+                writes.remove(keys::head(id));
+            }
+        }
+        writes.put([keys::CLOSED], &self.closed);
+        let is_closed = |key: &[u8]| keys::partition_in(key).is_some_and(|id| self.is_closed(id.topic));
+        self.keys(&[keys::OFFSET], is_closed).into_iter().for_each(|key| writes.remove(key));
+    }
+
+    fn change(&mut self, change: CatalogChange, writes: &mut Writes) -> Result<(), Error> {
+        let catalog = Arc::make_mut(&mut self.catalog);
+        match catalog.change(change, self.counters.next_producer)? {
+            Touched::Topic(id) => match catalog.entry(id) {
+                Some(entry) => writes.put(keys::numbered(keys::TOPIC, id.0), entry),
+                None => writes.remove(keys::numbered(keys::TOPIC, id.0)),
+            },
+            Touched::Broker(member) => {
+                writes.put(keys::numbered(keys::BROKER, member), &catalog.brokers[&member])
+            }
+        }
+        writes.put([keys::CATALOG_COUNTERS], &catalog.counters);
+        Ok(())
+    }
+}

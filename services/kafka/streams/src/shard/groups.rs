@@ -1,0 +1,106 @@
+//! The stored part of consumer groups: their records and their committed offsets.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use quorate_kv::{KeyRange, Storage};
+use quorate_protocol::layout;
+
+use super::keys;
+use super::state::{ShardState, Writes};
+use crate::group::{GroupRecord, Offset};
+use crate::limits::OFFSET_EXPIRY_MS;
+use crate::topic::PartitionId;
+
+#[derive(Debug, Default)]
+pub(super) struct StoredGroup {
+    record: GroupRecord,
+    /// The time of the first sweep that found the group without members after its last change, or 0. So only
+    /// the time of sweeps, on which a majority of the clocks agree, decides when a group expires.
+    idle_since_ms: u64,
+}
+
+impl<S: Storage> ShardState<S> {
+    pub(crate) fn group(&self, name: &str) -> Option<GroupRecord> {
+        self.get::<StoredGroup>(&keys::group(name)).map(|stored| stored.record)
+    }
+
+    pub(crate) fn group_names(&self) -> Vec<String> {
+        let name = |key: Vec<u8>| String::from_utf8_lossy(&key[1..]).into_owned();
+        self.keys(&[keys::GROUP], |_| true).into_iter().map(name).collect()
+    }
+
+    pub(crate) fn group_count(&self) -> u64 {
+        let [key, end] = [keys::GROUP, keys::GROUP + 1].map(|byte| Vec::from([byte]).into());
+        self.store.count(&KeyRange { key, end })
+    }
+
+    pub(super) fn offsets(
+        &self,
+        group: &str,
+        partitions: Option<&[PartitionId]>,
+    ) -> Vec<(PartitionId, Offset)> {
+        let keys = match partitions {
+            Some(partitions) => partitions.iter().map(|id| keys::offset(group, *id)).collect(),
+            None => self.keys(&keys::offsets(group), |_| true),
+        };
+        keys.iter().filter_map(|key| Some((keys::partition_in(key)?, self.get(key)?))).collect()
+    }
+
+    pub(super) fn store_group(&self, name: &str, record: GroupRecord, writes: &mut Writes) {
+        writes.put(keys::group(name), &StoredGroup { record, idle_since_ms: 0 });
+    }
+
+    pub(super) fn set_offsets(
+        &self,
+        group: &str,
+        offsets: Vec<(PartitionId, Option<Offset>)>,
+        writes: &mut Writes,
+    ) {
+        for (id, offset) in offsets.into_iter().filter(|(id, _)| !self.is_closed(id.topic)) {
+            match offset {
+                Some(offset) => writes.put(keys::offset(group, id), &offset),
+                None => writes.remove(keys::offset(group, id)),
+            }
+        }
+        // The idle time comes last in the value, so the members need not be decoded for each commit.
+        let value = self.value(&keys::group(group));
+        if value.is_none_or(|value| keys::number_in(&value) != Some(0)) {
+            self.store_group(group, self.group(group).unwrap_or_default(), writes);
+        }
+    }
+
+    pub(super) fn delete_group(&self, name: &str, writes: &mut Writes) {
+        self.keys(&keys::offsets(name), |_| true).into_iter().for_each(|key| writes.remove(key));
+        writes.remove(keys::group(name));
+    }
+
+    /// Deletes the groups that have had no members and no commits for too long, or that have nothing to keep.
+    pub(super) fn expire_groups(&self, now_ms: u64, writes: &mut Writes) {
+        for name in self.group_names() {
+            let key = keys::group(&name);
+            let Some(stored) = self.get::<StoredGroup>(&key).filter(|it| it.record.members.is_empty()) else {
+                continue;
+            };
+            if stored.idle_since_ms == 0 {
+                writes.put(key, &StoredGroup { idle_since_ms: now_ms, ..stored });
+            } else if now_ms.saturating_sub(stored.idle_since_ms) > OFFSET_EXPIRY_MS
+                || !self.has_offsets(&name)
+            {
+                self.delete_group(&name, writes);
+            }
+        }
+    }
+
+    fn has_offsets(&self, group: &str) -> bool {
+        let prefix = keys::offsets(group);
+        let mut is_found = false;
+        self.store.scan_keys(&prefix, &prefix, self.store.revision(), &mut |_| {
+            is_found = true;
+            false
+        });
+        is_found
+    }
+}
+
+layout!(struct StoredGroup { record, idle_since_ms });

@@ -1,0 +1,81 @@
+//! The keys under which a shard or the catalog keeps its data in the store. Numbers in keys are big-endian, so
+//! that keys sort like them.
+//!
+//! | first byte | then | value |
+//! |---|---|---|
+//! | `s` | | the shard's counters |
+//! | `x` | | the ranges of the ids of closed topics |
+//! | `p` | partition | its start and end offsets and its producers, as of the last offload, trim or expiry |
+//! | `i` | partition, page number | up to 64 segments |
+//! | `r` | partition, base offset | the time of the append, and a batch of the tail |
+//! | `g` | name | a consumer group |
+//! | `o` | length of the name, name, partition | an offset of a consumer group |
+//! | `c` | | the catalog's counters |
+//! | `t` | topic id | a topic |
+//! | `b` | member id | a broker |
+
+use alloc::vec::Vec;
+
+use crate::topic::{PartitionId, TopicId};
+
+pub const COUNTERS: u8 = b's';
+pub const CLOSED: u8 = b'x';
+pub const HEAD: u8 = b'p';
+pub const PAGE: u8 = b'i';
+pub const BATCH: u8 = b'r';
+pub const GROUP: u8 = b'g';
+pub const OFFSET: u8 = b'o';
+pub const CATALOG_COUNTERS: u8 = b'c';
+pub const TOPIC: u8 = b't';
+pub const BROKER: u8 = b'b';
+
+const PARTITION_BYTES: usize = 12;
+
+fn with_partition(prefix: &[u8], id: PartitionId, suffix: &[u8]) -> Vec<u8> {
+    [prefix, &id.topic.0.to_be_bytes(), &id.index.to_be_bytes(), suffix].concat()
+}
+
+pub fn head(id: PartitionId) -> Vec<u8> {
+    with_partition(&[HEAD], id, &[])
+}
+
+pub fn page(id: PartitionId, number: u64) -> Vec<u8> {
+    with_partition(&[PAGE], id, &number.to_be_bytes())
+}
+
+pub fn batch(id: PartitionId, base_offset: i64) -> Vec<u8> {
+    with_partition(&[BATCH], id, &base_offset.to_be_bytes())
+}
+
+pub fn group(name: &str) -> Vec<u8> {
+    [&[GROUP], name.as_bytes()].concat()
+}
+
+/// Returns the prefix of the keys of a consumer group's offsets.
+pub fn offsets(group: &str) -> Vec<u8> {
+    [&[OFFSET], &(group.len() as u32).to_be_bytes()[..], group.as_bytes()].concat()
+}
+
+pub fn offset(group: &str, id: PartitionId) -> Vec<u8> {
+    with_partition(&offsets(group), id, &[])
+}
+
+/// Returns the key of a topic or a broker.
+pub fn numbered(prefix: u8, number: u64) -> Vec<u8> {
+    [&[prefix], &number.to_be_bytes()[..]].concat()
+}
+
+/// Returns the number at the end of the key of a page, a batch, a topic or a broker.
+pub fn number_in(key: &[u8]) -> Option<u64> {
+    key.last_chunk().copied().map(u64::from_be_bytes)
+}
+
+/// Returns the partition in the key of a head, a page, a batch or an offset.
+pub fn partition_in(key: &[u8]) -> Option<PartitionId> {
+    let at = if key.first() == Some(&OFFSET) { key.len().checked_sub(PARTITION_BYTES)? } else { 1 };
+    let (topic, rest) = key.get(at..)?.split_first_chunk()?;
+    Some(PartitionId {
+        topic: TopicId(u64::from_be_bytes(*topic)),
+        index: u32::from_be_bytes(*rest.first_chunk()?),
+    })
+}

@@ -1,0 +1,188 @@
+//! The replicated state of a shard or of the catalog, and how it is rebuilt from the store.
+//!
+//! Every command writes its changes to the store. The other fields of [`ShardState`] are derived from the
+//! store's [keys](super::keys), so that appending and fetching need not decode any record.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_group::Replicated;
+use quorate_kv::{self as kv, DeleteRange, KeyRange, Op, Principal, Put, State, Storage, Txn};
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+use quorate_protocol::layout;
+use quorate_volumes::BlobId;
+
+use super::groups::StoredGroup;
+use super::keys;
+use super::partition::Partition;
+use crate::batch::Header;
+use crate::catalog::Catalog;
+use crate::group::Offset;
+use crate::query::Segment;
+use crate::topic::{PartitionId, TopicId};
+
+/// A shard needs no history, so the store is compacted whenever it has this many revisions.
+const COMPACTION_REVISIONS: i64 = 1_000;
+
+/// The size of the time that precedes a batch in its value.
+pub(super) const TIME_BYTES: usize = 8;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Counters {
+    /// The epoch of the shard's blobs.
+    pub epoch: u32,
+    /// The number of commands that have listed or unlisted blobs.
+    pub changes: u64,
+    /// Greater than the id of every producer so far. Only the catalog allocates these ids.
+    pub next_producer: i64,
+}
+
+/// See the [module](self).
+#[derive(Debug)]
+pub struct ShardState<S> {
+    pub(super) store: State<S>,
+    pub(super) counters: Counters,
+    pub(super) catalog: Arc<Catalog>,
+    /// The ids of closed topics, as ranges: the last id of each range by its first.
+    pub(super) closed: BTreeMap<u64, u64>,
+    /// The partitions that have been written to. All others are empty.
+    pub(super) partitions: BTreeMap<PartitionId, Partition>,
+    /// The blob of every segment, with its number of blocks.
+    pub(super) blobs: BTreeMap<BlobId, u32>,
+    /// The memory that all tails take.
+    pub(super) tail_weight: u64,
+}
+
+/// The writes of one command; `None` removes a key.
+#[derive(Default)]
+pub(super) struct Writes(BTreeMap<Vec<u8>, Option<Bytes>>);
+
+impl Writes {
+    pub fn put(&mut self, key: impl Into<Vec<u8>>, value: &impl Encode) {
+        self.put_bytes(key.into(), Writer::whole(value));
+    }
+
+    pub fn put_bytes(&mut self, key: Vec<u8>, value: Bytes) {
+        self.0.insert(key, Some(value));
+    }
+
+    pub fn remove(&mut self, key: Vec<u8>) {
+        self.0.insert(key, None);
+    }
+}
+
+impl<S: Storage> ShardState<S> {
+    pub(super) fn value(&self, key: &[u8]) -> Option<Bytes> {
+        self.store.at(key, self.store.revision()).map(|record| record.value)
+    }
+
+    /// Returns the decoded value of a key. All values can be decoded: `restore` has checked that.
+    pub(super) fn get<T: Decode>(&self, key: &[u8]) -> Option<T> {
+        Reader::whole(self.value(key)?).ok()
+    }
+
+    /// Returns the keys with a prefix for which `is_wanted` holds, in ascending order.
+    pub(super) fn keys(&self, prefix: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
+        let mut found = Vec::new();
+        self.store.scan_keys(prefix, prefix, self.store.revision(), &mut |key| {
+            found.extend(is_wanted(key).then(|| key.to_vec()));
+            true
+        });
+        found
+    }
+
+    pub(super) fn is_closed(&self, topic: TopicId) -> bool {
+        self.closed.range(..=topic.0).next_back().is_some_and(|(_, last)| topic.0 <= *last)
+    }
+
+    /// Applies the writes to the store as one revision. If `frees_batches`, the store is compacted at once:
+    /// batches that are compacted before the next checkpoint never reach the state's file.
+    pub(super) fn commit(&mut self, index: u64, writes: Writes, frees_batches: bool) {
+        let write = |(key, value): (Vec<u8>, Option<Bytes>)| match value {
+            Some(value) => Op::Put(Put { key: key.into(), value, ..Put::default() }),
+            None => Op::DeleteRange(DeleteRange { range: KeyRange::single(key), prev_kv: false }),
+        };
+        let txn = Txn { success: writes.0.into_iter().map(write).collect(), ..Txn::default() };
+        self.store.execute_by(&Principal::Node, index, &kv::Command::Txn(Box::new(txn)));
+        let revision = self.store.revision();
+        if frees_batches || revision - self.store.compact_revision() >= COMPACTION_REVISIONS {
+            // This fails only if there is nothing to compact.
+            self.store.execute_by(&Principal::Node, index, &kv::Command::Compact { revision });
+        }
+    }
+
+    /// Adds a key of the store to the derived fields, or only checks that its value can be decoded.
+    fn load(&mut self, key: &[u8]) -> Result<(), Malformed> {
+        const KEY: Malformed = Malformed("shard: key");
+        let value = self.value(key).ok_or(KEY)?;
+        let partition = || keys::partition_in(key).ok_or(KEY);
+        match key[0] {
+            keys::COUNTERS => self.counters = Reader::whole(value)?,
+            keys::CLOSED => self.closed = Reader::whole(value)?,
+            keys::HEAD => self.partitions.entry(partition()?).or_default().head = Reader::whole(value)?,
+            keys::PAGE => {
+                for segment in Reader::whole::<Vec<Segment>>(value)? {
+                    self.blobs.insert(segment.blob.id, segment.blob.block_count());
+                    self.partitions.entry(partition()?).or_default().push_segment(segment);
+                }
+            }
+            keys::BATCH => {
+                let (time, batch) = value.split_first_chunk::<TIME_BYTES>().ok_or(KEY)?;
+                let header = Header::parse(batch).ok_or(Malformed("shard: batch"))?;
+                let partition = self.partitions.entry(partition()?).or_default();
+                self.tail_weight += partition.push_batch(&header, u64::from_le_bytes(*time));
+            }
+            keys::GROUP => drop(Reader::whole::<StoredGroup>(value)?),
+            keys::OFFSET => drop(Reader::whole::<Offset>(value)?),
+            keys::CATALOG_COUNTERS => Arc::make_mut(&mut self.catalog).counters = Reader::whole(value)?,
+            keys::TOPIC => Arc::make_mut(&mut self.catalog).insert(Reader::whole(value)?),
+            keys::BROKER => {
+                let member = keys::number_in(key).ok_or(KEY)?;
+                Arc::make_mut(&mut self.catalog).brokers.insert(member, Reader::whole(value)?);
+            }
+            _ => return Err(KEY),
+        }
+        Ok(())
+    }
+}
+
+impl<S: Storage> Replicated for ShardState<S> {
+    type Storage = S;
+
+    /// Loads the keys in ascending order, in which a partition's head precedes the batches of its tail.
+    fn restore(store: State<S>) -> Result<Self, Malformed> {
+        let mut state = ShardState {
+            store,
+            counters: Counters::default(),
+            catalog: Arc::default(),
+            closed: BTreeMap::new(),
+            partitions: BTreeMap::new(),
+            blobs: BTreeMap::new(),
+            tail_weight: 0,
+        };
+        state.keys(&[], |key| !key.is_empty()).iter().try_for_each(|key| state.load(key))?;
+        Ok(state)
+    }
+
+    fn store(&self) -> &State<S> {
+        &self.store
+    }
+
+    fn store_mut(&mut self) -> &mut State<S> {
+        &mut self.store
+    }
+}
+
+/// Compares everything but the stores. A state must equal what [`Replicated::restore`] makes of its store.
+impl<S> PartialEq for ShardState<S> {
+    fn eq(&self, other: &Self) -> bool {
+        (self.counters, &self.catalog, &self.closed) == (other.counters, &other.catalog, &other.closed)
+            && (&self.partitions, &self.blobs) == (&other.partitions, &other.blobs)
+            && self.tail_weight == other.tail_weight
+    }
+}
+
+layout!(struct Counters { epoch, changes, next_producer });
