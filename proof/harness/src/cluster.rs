@@ -2,6 +2,7 @@
 
 mod files;
 mod operator;
+mod topics;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -32,6 +33,8 @@ pub struct Setup {
     pub peer_scheme: &'static str,
     /// The scheme of the S3 ports; `None` if the members have none.
     pub s3_scheme: Option<&'static str>,
+    /// The scheme of the Kafka ports; `None` if the members have none.
+    pub kafka_scheme: Option<&'static str>,
 }
 
 impl Setup {
@@ -47,6 +50,7 @@ impl Setup {
             client_scheme: "http",
             peer_scheme: "http",
             s3_scheme: None,
+            kafka_scheme: None,
         }
     }
 
@@ -169,6 +173,7 @@ impl Cluster {
             self.initial_cluster(&self.all()),
         ];
         words.extend(self.setup.s3_scheme.map(|_| format!("--listen-s3-urls={}", self.s3_url(at))));
+        words.extend(self.setup.kafka_scheme.map(|_| self.kafka_flag(at)));
         words.extend(self.setup.flags.iter().cloned());
         words
     }

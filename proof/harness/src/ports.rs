@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::net::TcpSocket;
 
-/// Finds free ports for `pairs` members, and returns the first port, `p`. Member `i` gets four consecutive
-/// ports, starting at `p + 10 * i`: for clients, for peers, for a proxy, and for S3.
+/// Finds free ports for `pairs` members, and returns the first port, `p`. Member `i` gets five consecutive
+/// ports, starting at `p + 10 * i`: for clients, for peers, for a proxy, for S3, and for Kafka.
 ///
 /// The ports are below the ephemeral range. Test processes that run at the same time begin their search
 /// at different ports.
@@ -15,7 +15,7 @@ pub fn free_pairs(pairs: u16) -> u16 {
         // Processes with consecutive ids begin their search at ports that are far apart.
         let block = (std::process::id() % 200 * 77 + NEXT.fetch_add(1, Ordering::Relaxed)) % 200;
         let base = 10_000 + 100 * block as u16;
-        if (0..pairs).all(|at| (0..4).all(|offset| is_free(base + at * 10 + offset))) {
+        if (0..pairs).all(|at| (0..5).all(|offset| is_free(base + at * 10 + offset))) {
             return base;
         }
     }

@@ -55,6 +55,7 @@ mod serve;
 mod snapshot_saves;
 mod snapshots;
 mod tls;
+mod topics;
 mod transactions;
 mod watch_start;
 mod websocket;
