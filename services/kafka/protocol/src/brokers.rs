@@ -30,12 +30,14 @@ pub(crate) struct Placement {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Brokers {
-    /// The brokers with a member that is alive, by id.
+    /// The brokers with a member that is alive, by id; or all brokers if this member is cut off.
     pub alive: BTreeMap<i32, Address>,
     /// The id of this member's broker.
     pub own: i32,
     /// The placement of each shard, by number.
     pub shards: Vec<Placement>,
+    /// This member reaches the majority of no shard, so other brokers probably know better.
+    pub is_cut_off: bool,
 }
 
 impl Brokers {
@@ -83,12 +85,19 @@ impl Call<'_> {
         let own = id_at(own_address).unwrap_or(UNLISTED);
         let mut alive = BTreeMap::from([(own, own_address.clone())]);
         if !self.rights.is_known() {
-            return Brokers { alive, own, shards: vec![Placement::default(); SHARDS.into()] };
+            return Brokers {
+                alive,
+                own,
+                shards: vec![Placement::default(); SHARDS.into()],
+                is_cut_off: false,
+            };
         }
+        let placements = streams.placements().await;
+        let is_cut_off = streams.has_shards() && placements.iter().all(|(_, leader)| leader.is_none());
         let mut ids = BTreeMap::from([(host.member(), own)]);
         for &(member, number, address) in &listed {
             let id = *ids.entry(member).or_insert(id_at(address).unwrap_or(number));
-            alive.extend(streams.is_alive(member).then(|| (id, address.clone())));
+            alive.extend((is_cut_off || streams.is_alive(member)).then(|| (id, address.clone())));
         }
         let place = |(members, leader): (Vec<u64>, Option<u64>)| {
             let mut replicas: Vec<i32> =
@@ -102,8 +111,8 @@ impl Call<'_> {
             let offline = replicas.iter().copied().filter(|id| !alive.contains_key(id)).collect();
             Placement { leader, replicas, offline }
         };
-        let shards = streams.placements().await.into_iter().map(place).collect();
-        Brokers { alive, own, shards }
+        let shards = placements.into_iter().map(place).collect();
+        Brokers { alive, own, shards, is_cut_off }
     }
 
     fn warn_of_loopback(&self, address: &Address) {

@@ -66,8 +66,7 @@ impl<'a> Call<'a> {
             return Err(invalid(format_args!("version {} of {} is not served", header.version, api.name)));
         }
         let rights = connection.rights();
-        if !rights.is_decided() {
-            // A refusal for lack of rights would end the client, where a closed connection makes it retry.
+        if rights.needs_new_login() {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         Ok((Call { service: connection.service, peer: &connection.peer, connection, rights, header }, reader))
@@ -101,9 +100,21 @@ pub(crate) async fn serve(connection: &Connection<'_>, mut requests: Vec<Bytes>)
         return Ok(connection.take_bare_token(&requests[0]).await);
     }
     if is_produce(connection, &requests[0]) {
-        let begin =
-            |request| Call::begin(connection, request).and_then(|(call, rest)| Ok((call, decode(rest)?)));
-        return Ok(produce::serve(requests.into_iter().map(begin).collect::<io::Result<_>>()?).await);
+        let mut valid = Vec::new();
+        let mut is_last = false;
+        for request in requests {
+            match Call::begin(connection, request).and_then(|(call, rest)| Ok((call, decode(rest)?))) {
+                Ok(begun) => valid.push(begun),
+                Err(error) if valid.is_empty() => return Err(error),
+                // The requests before one that ends the connection are still served.
+                Err(_) => {
+                    is_last = true;
+                    break;
+                }
+            }
+        }
+        let reply = produce::serve(valid).await;
+        return Ok(Reply { is_last: is_last || reply.is_last, ..reply });
     }
     let (call, reader) = Call::begin(connection, requests.remove(0))?;
     // Each method has the name of its call. The `custom` ones build their own reply. The future of a call is
@@ -121,8 +132,8 @@ pub(crate) async fn serve(connection: &Connection<'_>, mut requests: Vec<Bytes>)
         };
     }
     dispatch! {
-        custom: api_versions, fetch, join_group, sync_group, sasl_authenticate;
-        metadata, describe_cluster, describe_log_dirs, describe_acls, init_producer_id, sasl_handshake,
+        custom: api_versions, metadata, fetch, join_group, sync_group, sasl_authenticate;
+        describe_cluster, describe_log_dirs, describe_acls, init_producer_id, sasl_handshake,
         list_offsets, offset_for_leader_epoch, delete_records,
         create_topics, delete_topics, create_partitions,
         describe_configs, alter_configs, incremental_alter_configs,

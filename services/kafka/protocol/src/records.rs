@@ -1,7 +1,7 @@
 //! Record batches: checks those of producers, reads their records, and builds them.
 //!
-//! A batch is stored as it comes. A compressed one is opened only if its records are needed: to check the keys
-//! for a compacted topic, to correct a header without the greatest timestamp, to search by time, or to be shown.
+//! A batch is stored as it comes, but its records are checked first, also if they are compressed. Otherwise one
+//! producer could stop all consumers at a malformed batch, or give its records the offsets of later ones.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_protocol::codec::Malformed;
@@ -133,14 +133,9 @@ pub fn seal(mut batch: BytesMut) -> Bytes {
     batch.freeze()
 }
 
-/// Returns true if [`admit`] would decompress this batch.
-pub fn needs_decompression(batch: &[u8], settings: &Settings) -> bool {
-    Header::parse(batch)
-        .is_some_and(|header| header.attributes & CODEC != 0 && needs_records(&header, settings))
-}
-
-fn needs_records(header: &Header, settings: &Settings) -> bool {
-    header.attributes & CODEC == 0 || settings.is_compacted() || header.max_timestamp < header.first_timestamp
+/// Returns true if reading the batch's records decompresses them, which can take long.
+pub fn is_compressed(batch: &[u8]) -> bool {
+    Header::parse(batch).is_some_and(|header| header.attributes & CODEC != 0)
 }
 
 /// Checks a producer's batch for a topic with these settings, and returns the batch that is to be appended.
@@ -149,10 +144,7 @@ fn needs_records(header: &Header, settings: &Settings) -> bool {
 /// Returns the code with which Kafka refuses such a batch.
 pub fn admit(batch: Bytes, settings: &Settings, now_ms: i64) -> Result<Bytes, Refusal> {
     let header = check_header(&batch, settings)?;
-    let (earliest, latest) = match needs_records(&header, settings) {
-        true => check_records(&batch, &header, settings)?,
-        false => (header.first_timestamp, header.max_timestamp),
-    };
+    let (earliest, latest) = check_records(&batch, &header, settings)?;
     let (attributes, max_timestamp) = match settings.has_append_time() {
         true => (header.attributes | APPEND_TIME, now_ms),
         false => (header.attributes, latest),

@@ -64,6 +64,7 @@ pub(crate) struct Login {
 pub(crate) struct Rights {
     auth: Option<Arc<Auth>>,
     principal: Principal,
+    has_given_password: bool,
 }
 
 impl Rights {
@@ -75,12 +76,15 @@ impl Rights {
             let is_current = login.password_revision.is_none_or(|given| given == user.password_revision);
             is_current.then(|| Principal::User { name, revision: auth.revision() })
         });
-        Rights { auth, principal: principal.unwrap_or_default() }
+        let has_given_password = login.is_some_and(|login| login.password_revision.is_some());
+        Rights { auth, principal: principal.unwrap_or_default(), has_given_password }
     }
 
-    /// Returns true if the member knows the users, and so can tell who has which right.
-    pub fn is_decided(&self) -> bool {
-        self.auth.is_some()
+    /// Returns true if the connection should be closed, so that the client connects and logs in again: its
+    /// password was not checked or has changed, or the member does not know the users. A refusal for lack of
+    /// rights would end the client instead.
+    pub fn needs_new_login(&self) -> bool {
+        self.auth.is_none() || self.has_given_password && !self.is_known()
     }
 
     /// Returns true if the caller is a user, or if the cluster needs none.

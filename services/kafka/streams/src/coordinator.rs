@@ -22,7 +22,7 @@ use quorate_protocol::codec::Writer;
 use crate::command::{Command, Proposal};
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupCall, GroupRequest, GroupState, Listed};
-use crate::limits::{MAX_GROUP_BYTES, MAX_GROUPS, MAX_MEMBERSHIP_BYTES};
+use crate::limits::{MAX_GROUP_BYTES, MAX_GROUPS, MAX_MEMBERSHIP_BYTES, MAX_OFFSETS};
 use crate::shard::{Output, ShardState};
 use crate::topic::PartitionId;
 use membership::{Answers, Group};
@@ -100,19 +100,21 @@ impl Coordinator {
         let stored = || state.group(&name).map(|record| Group::new(record, now_ms));
         let found = self.groups.remove(&name).or_else(stored);
         let may_create = state.group_count().max(self.groups.len() as u64) < MAX_GROUPS;
-        let result = self.admit(found.as_ref(), may_create, &call);
+        let result = self.admit(found.as_ref(), may_create, &call).and(check_offsets(state, &name, &call));
         let mut group = found.unwrap_or_default();
+        let bytes_before = matches!(call, GroupCall::Join(_) | GroupCall::Sync(_)).then(|| group.bytes());
         match result.and_then(|()| serve(&name, &mut group, token, call, now_ms, &mut answers)) {
             Ok(None) => {}
             Ok(Some((command, answer))) => self.propose(command, InFlight::Request(token, answer), context),
             Err(error) => answers.push((token, Err(error))),
         }
+        self.bytes += bytes_before.map_or(0, |before| group.bytes().saturating_sub(before));
         self.settle(name, group, &mut answers, context);
         send(answers, context);
     }
 
     /// Checks that a call's group exists or may be created, and that the call exceeds no limit.
-    fn admit(&mut self, group: Option<&Group>, may_create: bool, call: &GroupCall) -> Result<(), Error> {
+    fn admit(&self, group: Option<&Group>, may_create: bool, call: &GroupCall) -> Result<(), Error> {
         let (missing, more_bytes) = match call {
             GroupCall::Join(join) if join.member.identity.id.is_empty() => (None, join.member.bytes()),
             GroupCall::Join(join) => {
@@ -131,13 +133,13 @@ impl Coordinator {
         if group.is_none() {
             missing.or((!may_create).then_some(Error::TooManyGroups)).map_or(Ok(()), Err)?;
         }
-        if more_bytes > 0 {
-            if group.map_or(0, Group::bytes) + more_bytes > MAX_GROUP_BYTES
-                || self.bytes + more_bytes > MAX_MEMBERSHIP_BYTES
-            {
-                return Err(Error::GroupTooLarge);
-            }
-            self.bytes += more_bytes;
+        // While the coordinator has no groups it gets no ticks, and `bytes` may still count former ones.
+        let all_bytes = if self.groups.is_empty() { 0 } else { self.bytes };
+        if more_bytes > 0
+            && (group.map_or(0, Group::bytes) + more_bytes > MAX_GROUP_BYTES
+                || all_bytes + more_bytes > MAX_MEMBERSHIP_BYTES)
+        {
+            return Err(Error::GroupTooLarge);
         }
         let is_heartbeat = matches!(call, GroupCall::Heartbeat { .. });
         if self.in_flight.len() < MAX_IN_FLIGHT || is_heartbeat { Ok(()) } else { Err(Error::Overloaded) }
@@ -217,6 +219,18 @@ impl Coordinator {
             }
         };
         names.into_iter().map(listed).collect()
+    }
+}
+
+/// Refuses a commit that adds offsets to a shard that has as many as it may have.
+fn check_offsets<S: Storage>(state: &ShardState<S>, group: &str, call: &GroupCall) -> Result<(), Error> {
+    match call {
+        GroupCall::Commit { offsets, .. } if state.offset_count() >= MAX_OFFSETS => offsets
+            .iter()
+            .all(|(id, _)| state.has_offset(group, *id))
+            .then_some(())
+            .ok_or(Error::TooManyGroups),
+        _ => Ok(()),
     }
 }
 

@@ -21,6 +21,9 @@ pub const OFFSET_EXPIRY_MS: u64 = 7 * DAY_MS;
 /// The maximum number of consumer groups in one shard.
 pub const MAX_GROUPS: u64 = 10_000;
 
+/// The number of committed offsets in one shard from which on no new ones are accepted.
+pub const MAX_OFFSETS: u64 = 200_000;
+
 /// The maximum number of members of one consumer group.
 pub const MAX_MEMBERS: usize = 2_000;
 

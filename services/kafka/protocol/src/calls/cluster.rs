@@ -52,7 +52,14 @@ impl Call<'_> {
         Ok(self.reply::<Request>(&response))
     }
 
-    pub(super) async fn metadata(&self, request: metadata::Request) -> metadata::Response {
+    pub(super) async fn metadata(self, reader: Reader) -> io::Result<Reply> {
+        let (response, is_cut_off) = self.describe_all(decode(reader)?).await;
+        // Clients keep asking on an open connection. Closing it makes them ask another broker.
+        Ok(Reply { is_last: is_cut_off, ..self.reply::<metadata::Request>(&response) })
+    }
+
+    /// Returns the response to `Metadata`, and [`Brokers::is_cut_off`].
+    async fn describe_all(&self, request: metadata::Request) -> (metadata::Response, bool) {
         self.prepare().await;
         let mut known = self.recent_topics().await;
         // In version 0, the empty list asks for all topics.
@@ -87,13 +94,14 @@ impl Call<'_> {
             port: address.port as i32,
             rack: None,
         };
-        metadata::Response {
+        let response = metadata::Response {
             brokers: brokers.alive.iter().map(broker).collect(),
             cluster_id: Some(self.service.cluster_id()),
             controller_id: brokers.controller(),
             topics,
             ..Default::default()
-        }
+        };
+        (response, brokers.is_cut_off)
     }
 
     /// Creates those of these topics that do not exist and that the caller may create. Returns true if there

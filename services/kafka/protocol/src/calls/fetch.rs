@@ -69,10 +69,11 @@ impl Call<'_> {
                     .wait_for_records(ends, (left - pause).min(CHECK_INTERVAL).as_millis() as u64 + 1)
                     .await;
             };
-            if self.connection.while_open(wait).await.is_none() {
+            let is_open = self.connection.while_open(wait).await.is_some();
+            self.rights = self.connection.rights();
+            if !is_open || self.rights.needs_new_login() {
                 return Ok(Reply::last());
             }
-            self.rights = self.connection.rights();
         }
     }
 

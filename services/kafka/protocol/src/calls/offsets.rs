@@ -19,6 +19,9 @@ use crate::rights::Right;
 /// The maximum size of the metadata in one commit.
 const MAX_COMMIT_BYTES: usize = 1 << 20;
 
+/// Once the offsets in a response have this size, no further group is read for it.
+const MAX_FETCHED_BYTES: usize = 8 << 20;
+
 /// Converts the code for a catalog that cannot be read into the one that clients expect from a coordinator.
 fn for_coordinator(code: Code) -> Code {
     if code == Code::NOT_LEADER_OR_FOLLOWER { Code::COORDINATOR_LOAD_IN_PROGRESS } else { code }
@@ -78,8 +81,20 @@ impl Call<'_> {
         let known = self.recent_topics().await;
         let mut response = Response::default();
         let mut seen = BTreeSet::new();
+        let mut bytes = 0;
         for asked in request.groups.iter().filter(|asked| seen.insert(&asked.group)) {
-            response.groups.push(self.offsets_of(&known, &asked.group, asked.topics.as_deref()).await);
+            if bytes > MAX_FETCHED_BYTES {
+                // The client asks again for the groups that get this error.
+                let error = Code::COORDINATOR_LOAD_IN_PROGRESS;
+                response.groups.push(ResponseGroup { group: asked.group.clone(), error, topics: Vec::new() });
+                continue;
+            }
+            let group = self.offsets_of(&known, &asked.group, asked.topics.as_deref()).await;
+            let offsets = group.topics.iter().flat_map(|topic| &topic.partitions);
+            bytes += offsets
+                .map(|it| size_of_val(it) + it.metadata.as_ref().map_or(0, String::len))
+                .sum::<usize>();
+            response.groups.push(group);
         }
         if self.version() >= 8 {
             return response;

@@ -7,6 +7,7 @@ use quorate_streams::{Bounds, Error, PartitionId, Seek};
 
 use super::Call;
 use super::lookup::{Key, code_of, map_errors, on_accepted};
+use super::topics::refuse_duplicates;
 use crate::code::Code;
 use crate::messages::{delete_records, list_offsets, offset_for_leader_epoch};
 use crate::records;
@@ -41,12 +42,15 @@ impl Call<'_> {
             .topics
             .iter()
             .flat_map(|it| it.partitions.iter().map(|at| (Key::Name(&it.name), at.index)));
-        let mut found = self.bounds(named.collect()).await.into_iter();
+        let named: Vec<(Key<'_>, i32)> = named.collect();
+        let once = refuse_duplicates(named.clone().into_iter());
+        let mut found = self.bounds(named).await.into_iter();
         let mut response = Response::default();
         for topic in &request.topics {
             let mut partitions = Vec::new();
             for (asked, found) in topic.partitions.iter().zip(&mut found) {
                 let position = match (found, asked.timestamp) {
+                    _ if once((Key::Name(&topic.name), asked.index)).is_err() => Err(Code::INVALID_REQUEST),
                     (Err(code), _) => Err(code),
                     (Ok((.., bounds)), LATEST) => Ok((bounds.end_offset, -1)),
                     (Ok((.., bounds)), EARLIEST | EARLIEST_LOCAL) => Ok((bounds.start_offset, -1)),
@@ -54,7 +58,8 @@ impl Call<'_> {
                     (Ok((shard, partition, _)), time) => {
                         let seek =
                             Seek { partition, offset: 0, timestamp: (time != MAX_TIMESTAMP).then_some(time) };
-                        self.search(shard, seek).await.map_err(Code::of_read)
+                        let found = self.connection.while_open(self.search(shard, seek)).await;
+                        found.unwrap_or(Err(Error::Unavailable)).map_err(Code::of_read)
                     }
                 };
                 let (offset, timestamp) = position.unwrap_or(NOT_FOUND);

@@ -100,7 +100,7 @@ impl Call<'_> {
         let topic = topic?;
         let now_ms = now_ms?;
         let batch: Bytes = requested.records.0.first().cloned().unwrap_or_default();
-        let batch = match records::needs_decompression(&batch, &topic.settings) {
+        let batch = match records::is_compressed(&batch) {
             true => {
                 let topic = Arc::clone(topic);
                 self.decompressing(move || records::admit(batch, &topic.settings, now_ms)).await??

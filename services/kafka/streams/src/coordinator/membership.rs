@@ -38,6 +38,8 @@ pub(super) struct Session {
     pub seen_ms: u64,
     /// The member has joined the rebalance in progress.
     pub has_joined: bool,
+    /// The member comes from the stored record, and this coordinator has not heard from it yet.
+    is_inherited: bool,
     /// The token of the join or sync in which the member waits. The phase tells which of the two it is.
     pub waiting: Option<u64>,
 }
@@ -59,7 +61,7 @@ pub(super) struct Group {
 
 impl Session {
     pub fn new(member: Member, now_ms: u64) -> Self {
-        Session { member, seen_ms: now_ms, has_joined: false, waiting: None }
+        Session { member, seen_ms: now_ms, has_joined: false, is_inherited: false, waiting: None }
     }
 
     /// Answers the request in which the member waits, if any.
@@ -77,7 +79,9 @@ impl Session {
 
 impl Group {
     pub fn new(mut record: GroupRecord, now_ms: u64) -> Self {
-        let session = |member: Member| (member.identity.id.clone(), Session::new(member, now_ms));
+        let session = |member: Member| {
+            (member.identity.id.clone(), Session { is_inherited: true, ..Session::new(member, now_ms) })
+        };
         let sessions: BTreeMap<_, _> =
             core::mem::take(&mut record.members).into_iter().map(session).collect();
         let phase = if sessions.is_empty() { Phase::Empty } else { Phase::Stable };
@@ -139,6 +143,13 @@ impl Group {
             for session in self.sessions.values_mut() {
                 session.answer(Ok(synced(&self.agreed, &session.member)), answers);
             }
+        } else if self.phase == Phase::Stable && self.saving == 0 {
+            // Only static members that have replaced their predecessors wait in a stable group.
+            let waiting =
+                self.sessions.iter_mut().filter_map(|(id, it)| Some((it.waiting.take()?, id.clone())));
+            for (token, id) in waiting.collect::<Vec<_>>() {
+                answers.push((token, Ok(self.joined(&id, true))));
+            }
         }
     }
 
@@ -155,13 +166,15 @@ impl Group {
     pub fn session(&mut self, identity: &Identity) -> Result<&mut Session, Error> {
         let is_known = self.sessions.get(&identity.id).is_some_and(|it| it.member.identity == *identity);
         if let Some(instance) = identity.instance.as_ref().filter(|_| !is_known) {
-            return Err(if self.id_of(instance).is_some() {
-                Error::FencedInstance
-            } else {
-                Error::UnknownMember
-            });
+            // An id that was given out during a rebalance is lost with its coordinator, so the stored member may
+            // be the caller's predecessor. Being fenced ends a consumer, whereas an unknown one joins again.
+            let holder = self.id_of(instance).and_then(|id| self.sessions.get(&id));
+            let is_fenced = holder.is_some_and(|holder| !holder.is_inherited);
+            return Err(if is_fenced { Error::FencedInstance } else { Error::UnknownMember });
         }
-        self.sessions.get_mut(&identity.id).ok_or(Error::UnknownMember)
+        let session = self.sessions.get_mut(&identity.id).ok_or(Error::UnknownMember)?;
+        session.is_inherited = false;
+        Ok(session)
     }
 
     /// Checks that a request comes from a member of the current generation, and renews its session.

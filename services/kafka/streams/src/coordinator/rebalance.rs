@@ -56,7 +56,9 @@ impl Group {
                 session.has_joined = true;
                 session.wait(token, now_ms, answers);
             }
-            _ => answers.push((token, Ok(self.joined(&id, predecessor.is_some())))),
+            // A static member learns its new id only once that is stored, or a new coordinator would fence it.
+            (_, Some(session)) if predecessor.is_some() => session.wait(token, now_ms, answers),
+            _ => answers.push((token, Ok(self.joined(&id, false)))),
         }
         Ok(())
     }
@@ -96,7 +98,7 @@ impl Group {
         !is_stable
     }
 
-    fn joined(&self, id: &str, keeps_assignment: bool) -> GroupAnswer {
+    pub fn joined(&self, id: &str, keeps_assignment: bool) -> GroupAnswer {
         let group = if self.agreed.leader == id { self.record() } else { self.agreed.clone() };
         GroupAnswer::Joined(Joined { id: id.into(), group, keeps_assignment })
     }

@@ -120,7 +120,9 @@ impl Streams {
         let mut limit = Limit { bytes: max_bytes as usize, has_minimum: true };
         // One shard after the other, because they share the limit.
         for (number, (positions, reads)) in divide(reads) {
-            let results = async { self.shard(number)?.fetch(reads, &mut limit).await }.await;
+            // Waiting for a shard without a majority would hold up all that follow.
+            let shard = self.shard(number).ok().filter(Shard::has_majority).ok_or(Error::Unavailable);
+            let results = async { shard?.fetch(reads, &mut limit).await }.await;
             scatter(&positions, results, &mut all);
         }
         all

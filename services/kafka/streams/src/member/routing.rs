@@ -88,11 +88,8 @@ impl Streams {
         join_all(0..SHARDS, |number| async move {
             let Ok(shard) = self.shard(number) else { return (Vec::new(), None) };
             let replicas: Vec<u64> = shard.entry().iter().flat_map(DirectoryEntry::serving).collect();
-            let mut up = replicas.iter().copied().filter(|member| self.is_alive(*member));
-            let best = match up.clone().count() > replicas.len() / 2 {
-                true => shard.leader().await.or_else(|| up.next()),
-                false => shard.leader().await,
-            };
+            let up = replicas.iter().copied().find(|member| self.is_alive(*member));
+            let best = if shard.has_majority() { shard.leader().await.or(up) } else { None };
             (replicas, best)
         })
         .await
@@ -132,6 +129,12 @@ impl Streams {
 impl Shard {
     pub fn entry(&self) -> Option<DirectoryEntry> {
         self.streams.volumes.host().directory().get(&self.name).filter(|entry| entry.id == self.id).cloned()
+    }
+
+    /// Returns true if this member reaches a majority of the shard's replicas.
+    pub fn has_majority(&self) -> bool {
+        let replicas: Vec<u64> = self.entry().iter().flat_map(DirectoryEntry::serving).collect();
+        replicas.iter().filter(|member| self.streams.is_alive(**member)).count() > replicas.len() / 2
     }
 
     pub async fn query(&self, query: Query, is_linearizable: bool) -> Result<Answer, Error> {
