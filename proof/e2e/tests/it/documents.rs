@@ -327,6 +327,20 @@ fn keyspaces() {
 }
 
 #[test]
+fn topics() {
+    let has = |words: &[&str]| {
+        Command::new(words[0]).args(&words[1..]).output().is_ok_and(|it| it.status.success())
+    };
+    if !has(&["kcat", "-V"]) || !has(&["python3", "-c", "import confluent_kafka"]) {
+        return quorate_harness::skip("kcat or Python's confluent-kafka is not installed");
+    }
+    let page = "docs/kafka/README.md";
+    let program = blocks(page).into_iter().find(|block| block.language == "python").expect("a program").text;
+    let script = format!("cat >program <<'END'\n{program}END\ntest \"$(python3 program)\" = hello");
+    run_page(page, &[("kcat", &script)]);
+}
+
+#[test]
 fn files() {
     if Command::new("rclone").arg("version").output().is_err() {
         return quorate_harness::skip("rclone is not installed");
