@@ -166,8 +166,8 @@ impl Group {
     pub fn session(&mut self, identity: &Identity) -> Result<&mut Session, Error> {
         let is_known = self.sessions.get(&identity.id).is_some_and(|it| it.member.identity == *identity);
         if let Some(instance) = identity.instance.as_ref().filter(|_| !is_known) {
-            // An id that was given out during a rebalance is lost with its coordinator, so the stored member may
-            // be the caller's predecessor. Being fenced ends a consumer, whereas an unknown one joins again.
+            // An id that was given out during a rebalance is lost with its coordinator, so the stored member
+            // may be the caller's predecessor. A fenced consumer stops, whereas an unknown one joins again.
             let holder = self.id_of(instance).and_then(|id| self.sessions.get(&id));
             let is_fenced = holder.is_some_and(|holder| !holder.is_inherited);
             return Err(if is_fenced { Error::FencedInstance } else { Error::UnknownMember });
