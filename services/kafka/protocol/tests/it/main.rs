@@ -1,0 +1,6 @@
+//! Tests of the codec and of record batches. The calls are tested with real processes, in `proof/e2e`.
+
+mod common;
+mod compression;
+mod records;
+mod wire;

@@ -1,0 +1,223 @@
+//! Tests that the encodings of commands, of the messages between members and of stored values do not change.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use quorate_golden::encodings::{self, Form};
+use quorate_group::Replicated;
+use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
+use quorate_streams::group::*;
+use quorate_streams::settings::{Edit, Settings};
+use quorate_streams::*;
+use quorate_volumes::{Blob, BlobId};
+
+use crate::common::{Batch, Shard, partition};
+use crate::leader::{commit, heartbeat, join, sync};
+
+const TOPIC: TopicId = TopicId(3 << 32 | 1);
+const PARTITION: PartitionId = PartitionId { topic: TOPIC, index: 2 };
+const BLOB: Blob = Blob { id: BlobId { volume: 4, epoch: 1, nonce: 5 }, size: 69, block_bytes: 100 };
+
+/// Compares the samples with the recorded encodings, and checks that none decodes without its last byte.
+fn check<T: Encode + Decode + Debug>(name: &str, samples: impl IntoIterator<Item = T>) {
+    let samples = Vec::from_iter(samples);
+    for bytes in samples.iter().map(Writer::whole) {
+        assert!(Reader::whole::<T>(bytes.slice(..bytes.len() - 1)).is_err());
+    }
+    encodings::check(
+        &format!("tests/encodings/{name}-level-6.txt"),
+        &Form::of(|sample| format!("{sample:?}")),
+        samples,
+    );
+}
+
+fn identity() -> Identity {
+    Identity { id: "m".into(), instance: Some("i".into()) }
+}
+
+fn offset() -> Offset {
+    Offset { offset: 7, leader_epoch: -1, metadata: "note".into() }
+}
+
+fn record() -> GroupRecord {
+    let member = Member {
+        client_id: "client".into(),
+        client_host: "host".into(),
+        assignment: "share".into(),
+        ..join(&identity(), "").member
+    };
+    GroupRecord {
+        generation: 8,
+        protocol_type: "consumer".into(),
+        protocol: "range".into(),
+        leader: "m".into(),
+        members: vec![member],
+    }
+}
+
+/// Returns commands that, when applied in this order, leave every kind of key in the store.
+fn commands() -> Vec<Command> {
+    let topic = |name: &str| NewTopic { name: name.into(), partitions: 3, settings: Settings::default() };
+    let edits =
+        [Edit::Reset, Edit::Set("delete".into()), Edit::Append("compact".into()), Edit::Subtract("x".into())];
+    let edits = edits.map(|edit| ("cleanup.policy".into(), edit)).into();
+    let append = |sequence| {
+        let batch = Batch { producer: 9, epoch: 1, sequence, timestamp: 10, ..Batch::plain(11) }.sent();
+        Append { partition: PARTITION, batch, first_new_producer: 6 }
+    };
+    let other = TopicId(TOPIC.0 + 1);
+    let batches = Batch::plain(12).placed(4);
+    vec![
+        Command::NewProducer { group: 3 },
+        Command::Catalog(vec![
+            CatalogChange::Create { topic: topic("t"), group: 3, salt: 13 },
+            CatalogChange::Grow { topic: TOPIC, partitions: 4 },
+            CatalogChange::Configure { topic: TOPIC, edits, is_replacing: true },
+            CatalogChange::Announce { member: 14, addresses: vec![Address { host: "h".into(), port: 9092 }] },
+        ]),
+        Command::Catalog(vec![
+            CatalogChange::BeginRestore { topic: topic("u"), group: 3, salt: 15, origin: "o".into() },
+            CatalogChange::FinishRestore(other),
+            CatalogChange::Delete(other),
+            CatalogChange::Forget(other),
+        ]),
+        Command::Append(vec![append(0), append(1), append(2)]),
+        Command::Trim(vec![(PARTITION, 1)]),
+        Command::Offload(vec![Offload { partition: PARTITION, base_offset: 1, end_offset: 2, blob: BLOB }]),
+        Command::CloseTopics(vec![other]),
+        Command::StoreGroup { name: "g".into(), record: record() },
+        Command::SetOffsets {
+            group: "g".into(),
+            offsets: vec![(PARTITION, Some(offset())), (partition(1, 0), None)],
+        },
+        Command::DeleteGroup("h".into()),
+        Command::Import(Import {
+            partition: partition(1, 0),
+            first_offset: 4,
+            end_offset: 5,
+            is_start: true,
+            batches,
+        }),
+        Command::ImportOffsets(vec![GroupOffset {
+            group: "i".into(),
+            partition: PARTITION,
+            offset: offset(),
+        }]),
+        Command::Sweep { now_ms: 16 },
+    ]
+}
+
+fn queries() -> Vec<Query> {
+    let read = |offset| Read { partition: PARTITION, offset, max_bytes: 1_000 };
+    vec![
+        Query::Catalog,
+        Query::Read { reads: vec![read(0), read(1), read(2)], max_bytes: 2_000, has_minimum: true },
+        Query::Seek(Seek { partition: PARTITION, offset: 1, timestamp: Some(10) }),
+        Query::Bounds(vec![PARTITION]),
+        Query::Expired(vec![Retention { topic: TOPIC, since_ms: 20, max_bytes: 30 }]),
+        Query::Tails { count: 1, segment_bytes: 2, total_bytes: 3 },
+        Query::Summary,
+        Query::Offsets { group: "g".into(), partitions: Some(vec![PARTITION]) },
+        Query::Blobs { volumes: vec![4], after: Some(BlobId::default()) },
+        Query::Unlisted(vec![BLOB.id, BlobId::default()]),
+        Query::TopicOffsets { topic: TOPIC, from: "o".into() },
+    ]
+}
+
+fn filled() -> (Shard, Vec<Outcome>) {
+    let mut shard = Shard::new();
+    let outcomes = commands().into_iter().map(|command| shard.apply(17, command)).collect();
+    (shard, outcomes)
+}
+
+#[test]
+fn commands_and_outcomes_keep_their_encodings() {
+    let proposal = |command| Proposal { origin: 1, request: 2, time_ms: 3, command };
+    check("commands", commands().into_iter().map(proposal));
+    check("outcomes", filled().1);
+}
+
+#[test]
+fn queries_and_answers_keep_their_encodings() {
+    let (shard, _) = filled();
+    check("queries", queries());
+    check("answers", queries().iter().map(|query| shard.state.query(query)));
+}
+
+#[test]
+fn requests_and_responses_keep_their_encodings() {
+    let calls = [
+        GroupCall::Join(join(&identity(), "n")),
+        sync(&identity(), 1, vec![("m".into(), "share".into())]),
+        heartbeat(&identity(), 2),
+        GroupCall::Leave(vec![identity()]),
+        commit(&identity(), 3, &[4]),
+        GroupCall::DeleteOffsets(vec![("t".into(), PARTITION)]),
+        GroupCall::Describe,
+        GroupCall::Delete,
+        GroupCall::List,
+    ];
+    let coordinate =
+        |call| Request::Coordinate { shard: 5, request: GroupRequest { group: "g".into(), call } };
+    let others = [
+        Request::Query { shard: 5, query: Query::Summary, is_linearizable: true },
+        Request::Execute { shard: 5, command: Command::Sweep { now_ms: 6 } },
+        Request::Leader { shard: 5 },
+    ];
+    check("requests", calls.map(coordinate).into_iter().chain(others));
+
+    let states = [
+        GroupState::Empty,
+        GroupState::PreparingRebalance,
+        GroupState::CompletingRebalance,
+        GroupState::Stable,
+    ];
+    let listed = states.map(|state| Listed { name: "g".into(), protocol_type: "consumer".into(), state });
+    let answers = [
+        GroupAnswer::Done,
+        GroupAnswer::Pending("m".into()),
+        GroupAnswer::IdRequired("m".into()),
+        GroupAnswer::Joined(Joined { id: "m".into(), group: record(), keeps_assignment: true }),
+        GroupAnswer::Synced {
+            protocol_type: "consumer".into(),
+            protocol: "range".into(),
+            assignment: "a".into(),
+        },
+        GroupAnswer::Each(vec![None, Some(Error::UnknownMember)]),
+        GroupAnswer::Described { state: GroupState::Stable, group: record() },
+        GroupAnswer::Listed(listed.into()),
+    ];
+    let others = [
+        Response::Answer(Answer::Blobs(Vec::new())),
+        Response::Outcome(Outcome::Done),
+        Response::Leader(Some(7)),
+    ];
+    check("responses", answers.map(Response::Group).into_iter().chain(others));
+}
+
+#[test]
+fn errors_keep_their_numbers() {
+    let errors = (0..=u8::MAX).filter_map(|number| Reader::whole::<Error>(vec![number].into()).ok());
+    check("errors", errors);
+}
+
+#[test]
+fn stored_keys_and_values_keep_their_encodings() {
+    let (shard, _) = filled();
+    let store = shard.state.store();
+    let mut pairs: Vec<(Bytes, Bytes)> = Vec::new();
+    store.scan_keys(&[], &[], store.revision(), &mut |key| {
+        pairs.push((Bytes::copy_from_slice(key), store.at(key, store.revision()).unwrap().value));
+        true
+    });
+    assert_eq!(BTreeSet::from_iter(pairs.iter().map(|(key, _)| key[0])), BTreeSet::from(*b"bcgioprstx"));
+    assert!(shard.restored().state == shard.state);
+    check("stored", pairs);
+}
+
+#[test]
+fn consumer_groups_keep_their_shards() {
+    // FNV-1a of these names is 0x811c9dc5, 0xe40c292c and 0xbf9cf968.
+    assert_eq!(["", "a", "foobar"].map(shard_of_group), [1, 4, 4]);
+}

@@ -1,0 +1,14 @@
+//! Seeded tests of shards, of the group coordinator, and of members on hosts in memory. Each checker is
+//! proven by a *plant*: a bug in the test's host that it must find.
+
+mod cluster;
+mod common;
+mod encodings;
+mod groups;
+mod host;
+mod imports;
+mod leader;
+mod members;
+mod model;
+mod shard;
+mod swarm;
