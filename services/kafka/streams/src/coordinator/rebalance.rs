@@ -56,7 +56,7 @@ impl Group {
                 session.has_joined = true;
                 session.wait(token, now_ms, answers);
             }
-            // A static member learns its new id only once that is stored, or a new coordinator would fence it.
+            // A static member learns its new id only once that is stored, so a new coordinator knows it.
             (_, Some(session)) if predecessor.is_some() => session.wait(token, now_ms, answers),
             _ => answers.push((token, Ok(self.joined(&id, false)))),
         }
@@ -83,7 +83,7 @@ impl Group {
         Ok(has_changed || is_leaders_wish)
     }
 
-    /// Replaces a static member by its restarted instance (KIP-345). Returns true if that calls for a rebalance.
+    /// Replaces a static member by its restarted instance (KIP-345). Returns true if a rebalance is needed.
     fn replace(&mut self, old_id: &str, mut member: Member, now_ms: u64, answers: &mut Answers) -> bool {
         if let Some(mut old) = self.sessions.remove(old_id) {
             old.answer(Err(Error::FencedInstance), answers);
