@@ -237,6 +237,11 @@ test("the red lines begin with what stops the most", () => {
   assert.deepEqual(redLines(others).slice(0, 3), ["c", "b", "a"].map((name) => `Unavailable: keyspace ${name}`));
 });
 
+test("shards are counted, and said to hold topics", () => {
+  const groups = ["shard 3 NO_QUORUM", "shard .catalog NO_QUORUM", "shard 7 NO_QUORUM", "volume 1 NO_QUORUM"];
+  assert.equal(redLines(groups)[0], "Unavailable: the catalog of topics, 2 shards of topics, 1 volume of objects");
+});
+
 test("an alarm stands above the advice", () => {
   assert.deepEqual(redLines(["keyspace shop NO_QUORUM"], ["NOSPACE"]), [
     "Unavailable: keyspace shop",

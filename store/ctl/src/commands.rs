@@ -40,6 +40,7 @@ mod put;
 mod role;
 mod session;
 mod snapshot;
+mod topic;
 mod txn;
 mod upgrade;
 mod user;
@@ -66,6 +67,7 @@ pub enum Command {
     MoveLeader(member::MoveLeader),
     Keyspace(keyspace::Keyspaces),
     Files(files::Files),
+    Topic(topic::Topics),
     Node(node::Nodes),
     Replicas(cluster::Replicas),
     Recover(cluster::Recover),
@@ -163,6 +165,7 @@ impl Command {
             Command::MoveLeader(leader) => leader.run(context).await,
             Command::Keyspace(keyspace) => keyspace.run(context).await,
             Command::Files(files) => files.run(context).await,
+            Command::Topic(topic) => topic.run(context).await,
             Command::Node(node) => node.run(context).await,
             Command::Replicas(replicas) => replicas.run(context).await,
             Command::Recover(recover) => recover.run(context).await,

@@ -1,5 +1,5 @@
 //! The administration of the object store: access keys, buckets, objects, and the members' storage status.
-//! These calls must be addressed to the default keyspace.
+//! That of topics is in [`topics`]. These calls must be addressed to the default keyspace.
 //!
 //! The work runs on the object store's own async runtime, so that it takes no time from the threads that
 //! serve etcd's API. Names of buckets are checked here by S3's rules. The object store's internal buckets
@@ -10,6 +10,7 @@ mod buckets;
 mod keys;
 mod objects;
 mod status;
+mod topics;
 
 use std::any::Any;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use quorate_etcd_host::grpc::admission::{Caller, Service};
 use quorate_etcd_host::grpc::guards::is_forced;
 use quorate_s3_host::S3Service;
 use status::ProgressStream;
+pub use topics::STREAMS;
 
 /// How long a listing of buckets waits for the information about one bucket. The listing queries
 /// `INFO_WINDOW` buckets at a time.

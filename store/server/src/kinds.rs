@@ -18,7 +18,14 @@ use crate::start::running::Node;
 fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuilder>>, StartError> {
     Ok(match kind {
         GroupKind::Keyspace => {
-            let calls = &[admin::FILES, admin::BUCKETS, admin::OBJECTS, admin::ACTIVITY, backup::BACKUPS];
+            let calls = &[
+                admin::FILES,
+                admin::BUCKETS,
+                admin::OBJECTS,
+                admin::STREAMS,
+                admin::ACTIVITY,
+                backup::BACKUPS,
+            ];
             Some(Box::new(EtcdBuilder::new(config, calls)?))
         }
         GroupKind::Bucket => Some(Box::new(S3Builder)),

@@ -70,6 +70,9 @@ export const en = {
     more: (count) => `${number.format(count)} more`,
     /** @param {number} count */
     volumes: (count) => `${counted(count, "volume", "volumes")} of objects`,
+    catalog: "the catalog of topics",
+    /** @param {number} count */
+    shards: (count) => `${counted(count, "shard", "shards")} of topics`,
     /** @param {string} names */
     down: (names) => `Down: ${names}.`,
     /** @param {string} names */
@@ -85,9 +88,9 @@ export const en = {
     safer: (count, replicas) => `“quorate replicas ${replicas}” makes that ${count}.`,
     noLeader: "This member knows no leader: a majority is down or cut off from it. Nothing can be written, and nobody can log in.",
     /** @param {number} count */
-    stopped: (count) => `Unavailable: ${number.format(count)} of the keyspaces, buckets and volumes. The user root sees which.`,
+    stopped: (count) => `Unavailable: ${number.format(count)} of the keyspaces, buckets, shards and volumes. The user root sees which.`,
     /** @param {number} count */
-    unknown: (count) => `Not known to serve: ${number.format(count)} of the keyspaces, buckets and volumes.`,
+    unknown: (count) => `Not known to serve: ${number.format(count)} of the keyspaces, buckets, shards and volumes.`,
   },
 
   member: {
@@ -223,7 +226,7 @@ export const en = {
     unused: "The object store has not been used yet",
     nothing: "Nothing is known to be missing",
     /** @param {string} names */
-    silent: (names) => `The blocks of buckets without a majority cannot be counted or swept: ${names}.`,
+    silent: (names) => `The blocks of groups without a majority cannot be counted or swept: ${names}.`,
     volumes: "Volumes",
     blocks: "Blocks",
     size: "Size",

@@ -62,6 +62,8 @@ export const zh = {
     accessKeys: "S3 的访问密钥",
     more: (count) => `另外 ${number.format(count)} 个`,
     volumes: (count) => `${number.format(count)} 个对象卷`,
+    catalog: "主题目录",
+    shards: (count) => `${number.format(count)} 个主题分片`,
     down: (names) => `已停止：${names}。`,
     alarms: (names) => `默认键空间因告警拒绝写入：${names}。请查看“quorate alarm list”。`,
     full: (names) => `磁盘将满：${names}。`,
@@ -69,8 +71,8 @@ export const zh = {
     survives: (count) => (count === 0 ? "集群无法承受失去任何成员。" : `集群可以承受失去 ${count} 个成员。`),
     safer: (count, replicas) => `“quorate replicas ${replicas}”可将其提高到 ${count} 个。`,
     noLeader: "此成员不知道领导者：多数成员已停止或与它断开。无法写入，也无法登录。",
-    stopped: (count) => `不可用：${number.format(count)} 个键空间、存储桶或卷。root 用户可以看到是哪些。`,
-    unknown: (count) => `无法确认是否可用：${number.format(count)} 个键空间、存储桶或卷。`,
+    stopped: (count) => `不可用：${number.format(count)} 个键空间、存储桶、分片或卷。root 用户可以看到是哪些。`,
+    unknown: (count) => `无法确认是否可用：${number.format(count)} 个键空间、存储桶、分片或卷。`,
   },
 
   member: {
@@ -191,7 +193,7 @@ export const zh = {
     why: "成员会自行取回缺失和损坏的数据块。损坏、取回和清理的数量从成员启动时算起。",
     unused: "对象存储尚未使用",
     nothing: "没有已知的缺失",
-    silent: (names) => `不足多数的存储桶，其数据块无法清点或清理：${names}。`,
+    silent: (names) => `不足多数的组，其数据块无法清点或清理：${names}。`,
     volumes: "卷",
     blocks: "数据块",
     size: "大小",

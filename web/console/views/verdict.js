@@ -97,17 +97,21 @@ function consequences(text, groups) {
 }
 
 /**
- * Volumes are only counted, since their names mean nothing to users.
+ * Volumes and shards are only counted, since their names mean nothing to users.
  *
  * @param {Words["verdict"]} text
  * @param {{ kind: string, name: string }[]} groups
  * @param {number} most
  */
 function list(text, groups, most) {
-  const named = groups.filter(({ kind }) => kind !== "volume");
+  const named = groups.filter(({ kind }) => kind !== "volume" && kind !== "shard");
+  const shards = groups.filter(({ kind, name }) => kind === "shard" && name !== ".catalog").length;
+  const volumes = groups.filter(({ kind }) => kind === "volume").length;
   const parts = named.slice(0, most).map((group) => (isAccessKeys(group) ? text.accessKeys : text.group(group.kind, group.name)));
   if (named.length > most) parts.push(text.more(named.length - most));
-  if (groups.length > named.length) parts.push(text.volumes(groups.length - named.length));
+  if (groups.some(({ kind, name }) => kind === "shard" && name === ".catalog")) parts.push(text.catalog);
+  if (shards > 0) parts.push(text.shards(shards));
+  if (volumes > 0) parts.push(text.volumes(volumes));
   return parts.join(", ");
 }
 

@@ -15,14 +15,23 @@ use crate::{FIRST_GROUP, GroupId};
 /// The maximum number of groups that are named in the message of a refused command.
 const MAX_NAMED: usize = 10;
 
-/// Formats a list of groups for the message of a refused command. Volumes are only counted, since their names
-/// mean nothing to users.
+/// Formats a list of groups for the message of a refused command. Volumes and shards are only counted, since
+/// their names mean nothing to users.
 pub fn names<'a>(groups: impl Iterator<Item = (GroupKind, &'a str)>) -> String {
-    let (volumes, named): (Vec<_>, Vec<_>) = groups.partition(|(kind, _)| *kind == GroupKind::Volume);
+    let (volumes, others): (Vec<_>, Vec<_>) = groups.partition(|(kind, _)| *kind == GroupKind::Volume);
+    let (shards, named): (Vec<_>, Vec<_>) =
+        others.into_iter().partition(|(kind, _)| *kind == GroupKind::Shard);
     let name = |(kind, name): &(GroupKind, &str)| format!("{} {name}", kind.noun());
     let mut parts: Vec<String> = named.iter().take(MAX_NAMED).map(name).collect();
     if named.len() > MAX_NAMED {
         parts.push(format!("{} more", named.len() - MAX_NAMED));
+    }
+    let has_catalog = shards.iter().any(|(_, name)| quorate_kv::is_system_group(name));
+    parts.extend(has_catalog.then(|| "the catalog of topics".into()));
+    match shards.len() - usize::from(has_catalog) {
+        0 => {}
+        1 => parts.push("1 shard of topics".into()),
+        shards => parts.push(format!("{shards} shards of topics")),
     }
     match volumes.len() {
         0 => {}

@@ -17,6 +17,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use quorate_directory::GroupKind;
+
 use super::garbage::Unlisted;
 use super::owners::{OwnerHandle, owners_in};
 use super::volumes::Volumes;
@@ -187,7 +189,12 @@ impl Volumes {
         let is_silent = |id| rounds.owners.get(&id).is_some_and(|known| known.silent_since_ms.is_some());
         let directory = self.host.directory();
         let silent = owners_in(&directory).filter(|(.., id)| is_silent(*id));
-        silent.map(|(_, name, _)| name.into()).take(MAX_NAMED).collect()
+        // A bucket is known by its own name, but the number of a shard means nothing without its prefix.
+        let name = |(kind, name, _): (GroupKind, &str, u32)| match kind {
+            GroupKind::Bucket => name.into(),
+            _ => kind.name(name),
+        };
+        silent.map(name).take(MAX_NAMED).collect()
     }
 
     /// Logs the failure of a step, unless the step failed in the same way in the last round. Returns true if

@@ -4,9 +4,18 @@
 //! only under Raft: the simulator covers the other protocols.
 #![allow(dead_code)]
 
+mod backups;
 mod client;
+mod commands;
+mod durability;
+mod members;
+mod outages;
+mod requests;
+mod rights;
+mod samples;
 
-use quorate_harness::{Cluster, Setup};
+use quorate_harness::{Cluster, Setup, TIMEOUT};
+use serde_json::Value;
 
 use self::client::Client;
 use crate::common;
@@ -23,4 +32,18 @@ fn start(members: usize) -> Cluster {
 /// Returns a client that begins at the first of these members, and turns to the next after a failure.
 fn client(cluster: &Cluster, members: &[usize]) -> Client {
     Client::new(members.iter().map(|&at| cluster.kafka_port(at)).collect())
+}
+
+/// Returns the member that listens on a Kafka port.
+fn member_at(cluster: &Cluster, port: i32) -> usize {
+    (0..cluster.len()).find(|&at| i32::from(cluster.kafka_port(at)) == port).expect("a member's port")
+}
+
+/// Returns the number of blocks on a member's disk. A segment of at most 1 MiB is one block.
+fn blocks(cluster: &Cluster, at: usize) -> u64 {
+    let shown = cluster.retry(&[at], &["files", "status", "-w", "json"], TIMEOUT);
+    let status: Value = serde_json::from_str(&shown).expect("JSON");
+    let row =
+        status["members"].as_array().expect("a list").iter().find(|row| row["name"] == format!("m{at}"));
+    row.and_then(|row| row["blocks"].as_u64()).unwrap_or_default()
 }

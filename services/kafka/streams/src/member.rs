@@ -8,8 +8,10 @@
 //! | `records` | appends, fetches and trims |
 //! | `cache` | keeps the segments that were written or read last |
 //! | `groups` | reaches the coordinators of consumer groups |
+//! | `backup` | reads topics for a backup, and restores them |
 //! | `offload` | moves tails into segments |
 //! | `upkeep` | runs retention and sweeps, and finishes deletions |
+//! | `losses` | finds the records whose blocks are lost |
 //! | `owner` | tells the volumes which blobs a shard needs |
 
 /// Runs a linearizable query, and extracts the matching variant of the answer.
@@ -23,8 +25,10 @@ macro_rules! ask {
     };
 }
 
+mod backup;
 mod cache;
 mod groups;
+mod losses;
 mod offload;
 mod owner;
 mod records;
@@ -39,6 +43,7 @@ use alloc::vec::Vec;
 use quorate_volumes::{Task, Volumes};
 
 use crate::host::ShardHost;
+pub use backup::Exported;
 pub use cache::SegmentCache;
 pub use records::Fetched;
 

@@ -21,7 +21,7 @@ pub use recover::Recover;
 /// How long a failure must last before `quorate status` reports it.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// Show or set the number of replicas of each keyspace, bucket and volume (a store for object data)
+/// Show or set the number of replicas of each keyspace, bucket, shard of topics and volume (a store for data)
 #[derive(Debug, Clone, clap::Args)]
 pub struct Replicas {
     /// The new number of replicas. Keyspaces and buckets with their own --replicas setting keep that setting
@@ -78,7 +78,7 @@ pub(super) fn conclude(status: &pb::ClusterStatusResponse) -> Result<(), ClientE
     findings.failure().map_or(Ok(()), |failure| Err(ClientError::Input(failure)))
 }
 
-/// Lists every keyspace, bucket and volume with its state.
+/// Lists every keyspace, bucket, shard and volume with its state.
 pub(super) async fn show_groups(context: &Context) -> Result<(), ClientError> {
     let request = pb::ClusterStatusRequest { all_groups: true, ..Default::default() };
     let status = context.client.read(&request).await?;

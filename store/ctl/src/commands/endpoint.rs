@@ -12,7 +12,7 @@ use super::{Context, cluster, fields, json};
 /// down
 #[derive(Debug, Clone, clap::Args)]
 pub struct Status {
-    /// List the state of every keyspace, bucket and volume (a store for object data) instead of the members
+    /// List the state of every keyspace, bucket, shard of topics and volume instead of the members
     #[arg(long)]
     groups: bool,
 }

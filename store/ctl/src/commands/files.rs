@@ -36,7 +36,7 @@ enum Action {
     Status,
     /// Verify all blocks of object data on all members, repair damaged or missing blocks, and wait until done
     Scrub,
-    /// List the objects that cannot be read because some of their data is on no running member
+    /// List the objects and the records of topics whose data is on no running member
     Lost {
         /// List only the lost objects of this bucket
         bucket: Option<String>,

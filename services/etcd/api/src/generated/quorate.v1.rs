@@ -230,21 +230,23 @@ pub struct SavedSettings {
     #[prost(uint64, tag = "4")]
     pub store_id: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SavedGroup {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    #[prost(oneof = "saved_group::Kind", tags = "2, 3")]
+    #[prost(oneof = "saved_group::Kind", tags = "2, 3, 4")]
     pub kind: ::core::option::Option<saved_group::Kind>,
 }
 /// Nested message and enum types in `SavedGroup`.
 pub mod saved_group {
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Kind {
         #[prost(message, tag = "2")]
         Keyspace(super::KeyspaceSettings),
         #[prost(message, tag = "3")]
         Bucket(super::SavedBucket),
+        #[prost(message, tag = "4")]
+        Topic(super::SavedTopic),
     }
 }
 /// What the directory has of a bucket.
@@ -253,6 +255,26 @@ pub struct SavedBucket {
     /// 0 for the cluster's number. A restore into a bucket that exists keeps that bucket's.
     #[prost(uint32, tag = "1")]
     pub replicas: u32,
+}
+/// What the catalog has of a topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SavedTopic {
+    /// The topic's UUID. A restored topic gets a new one.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    /// For each partition, the number of its shard in the saved cluster.
+    #[prost(uint32, repeated, tag = "2")]
+    pub shards: ::prost::alloc::vec::Vec<u32>,
+    /// The settings that have been set.
+    #[prost(message, repeated, tag = "3")]
+    pub settings: ::prost::alloc::vec::Vec<SavedTopicSetting>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedTopicSetting {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
 }
 /// A setting that the cluster has chosen itself stays.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -314,21 +336,53 @@ pub struct SavedPage {
     #[prost(message, repeated, tag = "1")]
     pub items: ::prost::alloc::vec::Vec<SavedItem>,
 }
-/// A setting of a bucket, or a version of an object.
+/// A setting of a bucket, or a version of an object. In the file of a topic: a range of records, or offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SavedItem {
     /// Opaque to clients.
     #[prost(bytes = "bytes", tag = "1")]
     pub record: ::prost::bytes::Bytes,
-    /// The object's key; empty for a setting.
+    /// The object's key, or a description of the range; otherwise empty.
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
     /// The bytes that the record does not contain.
     #[prost(message, repeated, tag = "3")]
     pub contents: ::prost::alloc::vec::Vec<SavedContent>,
     /// In a restore: the backup lacks some of them, so the version is left out.
+    /// For a range: the run could not read its batches.
     #[prost(bool, tag = "4")]
     pub lost: bool,
+    #[prost(message, optional, tag = "5")]
+    pub range: ::core::option::Option<SavedRange>,
+    #[prost(message, repeated, tag = "6")]
+    pub offsets: ::prost::alloc::vec::Vec<SavedOffset>,
+}
+/// The records of a partition from `first_offset` up to `end_offset`. Its batches may begin earlier.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedRange {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(int64, tag = "2")]
+    pub first_offset: i64,
+    #[prost(int64, tag = "3")]
+    pub end_offset: i64,
+    /// The partition starts at `first_offset`. Ranges before this one were trimmed during the run.
+    #[prost(bool, tag = "4")]
+    pub start: bool,
+}
+/// What a consumer group has committed for a partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedOffset {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    #[prost(int32, tag = "4")]
+    pub leader_epoch: i32,
+    #[prost(string, tag = "5")]
+    pub metadata: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavedContent {
@@ -480,6 +534,150 @@ pub struct LostVersion {
     #[prost(uint64, tag = "3")]
     pub size: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicsPlanRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicsPlanResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<SavedGroup>,
+    /// The number of shards.
+    #[prost(uint32, tag = "2")]
+    pub shards: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OffsetsSaveRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub shard: u32,
+    /// `next` of the page before; empty for the first.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub from: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OffsetsSaveResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub offsets: ::prost::alloc::vec::Vec<SavedOffset>,
+    /// Empty after the last page.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub next: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RangeSaveRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The range begins here, or at the partition's start if that is later.
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RangeSaveResponse {
+    #[prost(message, optional, tag = "1")]
+    pub range: ::core::option::Option<SavedRange>,
+    /// The batches, or the blob of their segment. Absent if the range has no records.
+    #[prost(message, optional, tag = "2")]
+    pub content: ::core::option::Option<SavedContent>,
+    #[prost(int64, tag = "3")]
+    pub partition_end: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SegmentSaveRequest {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub blob: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SegmentSaveResponse {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicRestoreRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Identifies the saved content, so that only the same restore is resumed. At most 32 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub origin: ::prost::bytes::Bytes,
+    #[prost(enumeration = "topic_restore_request::Step", tag = "3")]
+    pub step: i32,
+    #[prost(message, optional, tag = "4")]
+    pub saved: ::core::option::Option<SavedTopic>,
+    #[prost(message, repeated, tag = "5")]
+    pub offsets: ::prost::alloc::vec::Vec<SavedOffset>,
+}
+/// Nested message and enum types in `TopicRestoreRequest`.
+pub mod topic_restore_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Step {
+        /// Creates the topic, hidden from clients. Refused if a topic of another origin has the name.
+        Begin = 0,
+        /// Follows the last range of records.
+        Offsets = 1,
+        /// Reveals the topic.
+        Finish = 2,
+    }
+    impl Step {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Begin => "BEGIN",
+                Self::Offsets => "OFFSETS",
+                Self::Finish => "FINISH",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "BEGIN" => Some(Self::Begin),
+                "OFFSETS" => Some(Self::Offsets),
+                "FINISH" => Some(Self::Finish),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicRestoreResponse {
+    #[prost(bool, tag = "1")]
+    pub finished: bool,
+    /// After BEGIN: the end offset that each partition has reached.
+    #[prost(int64, repeated, tag = "2")]
+    pub ends: ::prost::alloc::vec::Vec<i64>,
+}
+/// All fields but `data` count only in the first message.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RangeRestoreRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub origin: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "3")]
+    pub range: ::core::option::Option<SavedRange>,
+    /// The size of all `data`. If it is 0, the range has no records.
+    #[prost(uint64, tag = "4")]
+    pub size: u64,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RangeRestoreResponse {}
 /// The file `manifest` of a run.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupManifest {
@@ -494,20 +692,20 @@ pub struct BackupManifest {
     #[prost(message, repeated, tag = "4")]
     pub entries: ::prost::alloc::vec::Vec<BackupEntry>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupEntry {
     #[prost(message, optional, tag = "1")]
     pub group: ::core::option::Option<SavedGroup>,
     /// The SHA-256 at the end of the group's file; empty if the group could not be saved.
     #[prost(bytes = "bytes", tag = "2")]
     pub sha256: ::prost::bytes::Bytes,
-    /// The size of the snapshot, or of all versions of objects.
+    /// The size of the snapshot, of all versions of objects, or of all batches.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
     /// Versions of objects, with delete markers.
     #[prost(uint64, tag = "4")]
     pub versions: u64,
-    /// Why the group, or some of its objects, could not be saved.
+    /// Why the group, or a part of it, could not be saved.
     #[prost(string, tag = "5")]
     pub failure: ::prost::alloc::string::String,
 }
@@ -1220,6 +1418,295 @@ pub struct BucketSetRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketSetResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicSetting {
+    /// Kafka's name, such as `retention.ms`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    /// In a response, the setting has not been set. In TopicSet, it returns to its default.
+    #[prost(bool, tag = "3")]
+    pub is_default: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicPosition {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicCreateRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// 0 means 1.
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub settings: ::prost::alloc::vec::Vec<TopicSetting>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicCreateResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicListRequest {
+    /// The shards are not asked, so records and bytes are not counted.
+    #[prost(bool, tag = "1")]
+    pub without_offsets: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicListResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<TopicSummary>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicSummary {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+    /// The partitions whose shards have not answered. Their records and bytes are not counted.
+    #[prost(uint32, tag = "3")]
+    pub silent_partitions: u32,
+    #[prost(uint64, tag = "4")]
+    pub records: u64,
+    /// The size of one copy.
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicGetRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The shards are not asked, so no partition has `answers` set.
+    #[prost(bool, tag = "2")]
+    pub without_offsets: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicGetResponse {
+    /// In the order of their numbers, from 0.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
+    #[prost(message, repeated, tag = "2")]
+    pub settings: ::prost::alloc::vec::Vec<TopicSetting>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicPartition {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    #[prost(uint64, repeated, tag = "2")]
+    pub replicas: ::prost::alloc::vec::Vec<u64>,
+    /// The shard has answered. Otherwise the following fields are 0.
+    #[prost(bool, tag = "3")]
+    pub answers: bool,
+    #[prost(int64, tag = "4")]
+    pub start_offset: i64,
+    /// The offset that the next record gets.
+    #[prost(int64, tag = "5")]
+    pub end_offset: i64,
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicSetRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The new number of partitions, which cannot shrink; 0 keeps the number.
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub settings: ::prost::alloc::vec::Vec<TopicSetting>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicSetResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicTrimRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The records before these offsets are deleted; -1 stands for the end of the partition.
+    #[prost(message, repeated, tag = "2")]
+    pub before: ::prost::alloc::vec::Vec<TopicPosition>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicTrimResponse {
+    /// The new start offsets of the partitions that were trimmed.
+    #[prost(message, repeated, tag = "1")]
+    pub starts: ::prost::alloc::vec::Vec<TopicPosition>,
+    /// For each of the other partitions, its number and why it has failed.
+    #[prost(string, repeated, tag = "2")]
+    pub failures: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicDeleteRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicDeleteResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicRecord {
+    /// TopicWrite ignores the partition, the offset and the timestamp.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    #[prost(int64, tag = "3")]
+    pub timestamp_ms: i64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub key: ::prost::bytes::Bytes,
+    /// The key is empty, but not null. Otherwise an empty `key` means that the record has none.
+    #[prost(bool, tag = "5")]
+    pub has_empty_key: bool,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub value: ::prost::bytes::Bytes,
+    /// The value is null.
+    #[prost(bool, tag = "7")]
+    pub is_tombstone: bool,
+    #[prost(message, repeated, tag = "8")]
+    pub headers: ::prost::alloc::vec::Vec<TopicHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicHeader {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub name: ::prost::bytes::Bytes,
+    /// A null value is shown as an empty one.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicReadRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Partitions that come first are served first.
+    #[prost(message, repeated, tag = "2")]
+    pub from: ::prost::alloc::vec::Vec<TopicPosition>,
+    /// How long to wait if there are no records; at most 2000.
+    #[prost(uint32, tag = "3")]
+    pub wait_ms: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicReadResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<TopicRecord>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicWriteRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub records: ::prost::alloc::vec::Vec<TopicRecord>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicWriteResponse {
+    /// The offset of the first record.
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicLossesRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Absent for the first page, and then the previous response's `next`.
+    #[prost(message, optional, tag = "2")]
+    pub from: ::core::option::Option<TopicPosition>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicLossesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub lost: ::prost::alloc::vec::Vec<LostRecords>,
+    /// The partitions that could not be examined, because their shards do not answer.
+    #[prost(uint32, repeated, tag = "2")]
+    pub silent_partitions: ::prost::alloc::vec::Vec<u32>,
+    /// Absent in the last page.
+    #[prost(message, optional, tag = "3")]
+    pub next: ::core::option::Option<TopicPosition>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostRecords {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(int64, tag = "2")]
+    pub start_offset: i64,
+    /// The offset after the last of the records.
+    #[prost(int64, tag = "3")]
+    pub end_offset: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConsumerGroupListRequest {
+    /// Only the groups with committed offsets in this topic, and only those offsets; empty for all.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Empty for the first page, and then the previous response's `next`.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConsumerGroupListResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<ConsumerGroup>,
+    /// The shards that have not answered. Their groups are missing.
+    #[prost(uint32, repeated, tag = "2")]
+    pub silent_shards: ::prost::alloc::vec::Vec<u32>,
+    /// Empty in the last page.
+    #[prost(string, tag = "3")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConsumerGroup {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Kafka's name of the state, such as `Stable` or `Empty`.
+    #[prost(string, tag = "2")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub members: u32,
+    #[prost(message, repeated, tag = "4")]
+    pub offsets: ::prost::alloc::vec::Vec<CommittedOffset>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CommittedOffset {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    /// The partition's shard has answered. Otherwise the following fields are 0.
+    #[prost(bool, tag = "4")]
+    pub answers: bool,
+    #[prost(int64, tag = "5")]
+    pub end_offset: i64,
+    /// The number of records that the partition has from `offset` on.
+    #[prost(uint64, tag = "6")]
+    pub lag: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardsResetRequest {
+    /// Otherwise nothing changes, and the response is the plan.
+    #[prost(bool, tag = "1")]
+    pub apply: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShardsResetResponse {
+    /// The numbers of the shards that are given up.
+    #[prost(uint32, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<u32>,
+    /// The catalog has no replica left. No record can be found without it, so all shards are given up with it.
+    #[prost(bool, tag = "2")]
+    pub catalog: bool,
+    /// The topics that have partitions in these shards.
+    #[prost(message, repeated, tag = "3")]
+    pub topics: ::prost::alloc::vec::Vec<ResetTopic>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResetTopic {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
+}
 /// What is to be done in one keyspace. Puts cannot have a lease nor keep a value, ranges read the newest revision, and transactions
 /// do not nest.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1385,10 +1872,16 @@ pub mod backups_server {
     rpc!(Unary, "/quorate.v1.Backups/BlobsMissing", BlobsMissingRequest => BlobsMissingResponse);
     rpc!(Bidirectional, "/quorate.v1.Backups/BlobRestore", BlobRestoreRequest => BlobRestoreResponse);
     rpc!(Unary, "/quorate.v1.Backups/BucketLosses", BucketLossesRequest => BucketLossesResponse);
+    rpc!(Unary, "/quorate.v1.Backups/TopicsPlan", TopicsPlanRequest => TopicsPlanResponse);
+    rpc!(Unary, "/quorate.v1.Backups/OffsetsSave", OffsetsSaveRequest => OffsetsSaveResponse);
+    rpc!(Unary, "/quorate.v1.Backups/RangeSave", RangeSaveRequest => RangeSaveResponse);
+    rpc!(Unary, "/quorate.v1.Backups/SegmentSave", SegmentSaveRequest => SegmentSaveResponse);
+    rpc!(Unary, "/quorate.v1.Backups/TopicRestore", TopicRestoreRequest => TopicRestoreResponse);
+    rpc!(Bidirectional, "/quorate.v1.Backups/RangeRestore", RangeRestoreRequest => RangeRestoreResponse);
 
     #[tonic::async_trait]
     pub trait Backups: Send + Sync + 'static {
-        /// The cluster's settings, and all groups that have data.
+        /// The cluster's settings, its keyspaces and its buckets.
         async fn backup_plan(&self, request: Request<BackupPlanRequest>) -> RpcResult<BackupPlanResponse>;
         async fn settings_restore(&self, request: Request<SettingsRestoreRequest>) -> RpcResult<SettingsRestoreResponse>;
         type KeyspaceSaveStream: ResponseStream<KeyspaceSaveResponse>;
@@ -1412,6 +1905,18 @@ pub mod backups_server {
         async fn blob_restore(&self, request: Request<Streaming<BlobRestoreRequest>>) -> RpcResult<Self::BlobRestoreStream>;
         /// Which objects need a backup because no running member has their bytes, among the next page of a bucket's records.
         async fn bucket_losses(&self, request: Request<BucketLossesRequest>) -> RpcResult<BucketLossesResponse>;
+        /// All topics. None of the calls that save creates the shards, and all read linearizably.
+        async fn topics_plan(&self, request: Request<TopicsPlanRequest>) -> RpcResult<TopicsPlanResponse>;
+        /// The next page of the offsets that the consumer groups of one shard have committed for a topic.
+        async fn offsets_save(&self, request: Request<OffsetsSaveRequest>) -> RpcResult<OffsetsSaveResponse>;
+        /// The next records of a partition.
+        async fn range_save(&self, request: Request<RangeSaveRequest>) -> RpcResult<RangeSaveResponse>;
+        async fn segment_save(&self, request: Request<SegmentSaveRequest>) -> RpcResult<SegmentSaveResponse>;
+        /// A step of a topic's restore. Repeating it changes nothing.
+        async fn topic_restore(&self, request: Request<TopicRestoreRequest>) -> RpcResult<TopicRestoreResponse>;
+        type RangeRestoreStream: ResponseStream<RangeRestoreResponse>;
+        /// Answers once, when the records are committed. The ranges of a partition must come in order.
+        async fn range_restore(&self, request: Request<Streaming<RangeRestoreRequest>>) -> RpcResult<Self::RangeRestoreStream>;
     }
 
     pub fn dispatch(service: std::sync::Arc<impl Backups>, call: Call) -> ResponseFuture {
@@ -1427,6 +1932,12 @@ pub mod backups_server {
             "BlobsMissing" => call.unary(|request| async move { service.blobs_missing(request).await }),
             "BlobRestore" => call.bidirectional(|request| async move { service.blob_restore(request).await }),
             "BucketLosses" => call.unary(|request| async move { service.bucket_losses(request).await }),
+            "TopicsPlan" => call.unary(|request| async move { service.topics_plan(request).await }),
+            "OffsetsSave" => call.unary(|request| async move { service.offsets_save(request).await }),
+            "RangeSave" => call.unary(|request| async move { service.range_save(request).await }),
+            "SegmentSave" => call.unary(|request| async move { service.segment_save(request).await }),
+            "TopicRestore" => call.unary(|request| async move { service.topic_restore(request).await }),
+            "RangeRestore" => call.bidirectional(|request| async move { service.range_restore(request).await }),
             _ => call.unknown(),
         }
     }
@@ -1614,6 +2125,65 @@ pub mod buckets_server {
     pub fn dispatch(service: std::sync::Arc<impl Buckets>, call: Call) -> ResponseFuture {
         match call.method() {
             "BucketSet" => call.unary(|request| async move { service.bucket_set(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
+pub mod streams_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Streams";
+
+    rpc!(Unary, "/quorate.v1.Streams/TopicCreate", TopicCreateRequest => TopicCreateResponse);
+    rpc!(Unary, "/quorate.v1.Streams/TopicList", TopicListRequest => TopicListResponse);
+    rpc!(Unary, "/quorate.v1.Streams/TopicGet", TopicGetRequest => TopicGetResponse);
+    rpc!(Unary, "/quorate.v1.Streams/TopicSet", TopicSetRequest => TopicSetResponse);
+    rpc!(Unary, "/quorate.v1.Streams/TopicTrim", TopicTrimRequest => TopicTrimResponse);
+    rpc!(Unary, "/quorate.v1.Streams/TopicDelete", TopicDeleteRequest => TopicDeleteResponse);
+    rpc!(Unary, "/quorate.v1.Streams/TopicRead", TopicReadRequest => TopicReadResponse);
+    rpc!(Unary, "/quorate.v1.Streams/TopicWrite", TopicWriteRequest => TopicWriteResponse);
+    rpc!(Unary, "/quorate.v1.Streams/TopicLosses", TopicLossesRequest => TopicLossesResponse);
+    rpc!(Unary, "/quorate.v1.Streams/ConsumerGroupList", ConsumerGroupListRequest => ConsumerGroupListResponse);
+    rpc!(Unary, "/quorate.v1.Streams/ShardsReset", ShardsResetRequest => ShardsResetResponse);
+
+    #[tonic::async_trait]
+    pub trait Streams: Send + Sync + 'static {
+        /// Creates a topic, and the shards if the cluster has none yet.
+        async fn topic_create(&self, request: Request<TopicCreateRequest>) -> RpcResult<TopicCreateResponse>;
+        /// Lists the topics that the caller may see.
+        async fn topic_list(&self, request: Request<TopicListRequest>) -> RpcResult<TopicListResponse>;
+        async fn topic_get(&self, request: Request<TopicGetRequest>) -> RpcResult<TopicGetResponse>;
+        /// Adds partitions, and then changes settings.
+        async fn topic_set(&self, request: Request<TopicSetRequest>) -> RpcResult<TopicSetResponse>;
+        /// Deletes the oldest records of partitions.
+        async fn topic_trim(&self, request: Request<TopicTrimRequest>) -> RpcResult<TopicTrimResponse>;
+        async fn topic_delete(&self, request: Request<TopicDeleteRequest>) -> RpcResult<TopicDeleteResponse>;
+        /// Returns about a megabyte of records at most. The newest records may be missing.
+        async fn topic_read(&self, request: Request<TopicReadRequest>) -> RpcResult<TopicReadResponse>;
+        /// Appends records to one partition: all of them, or none.
+        async fn topic_write(&self, request: Request<TopicWriteRequest>) -> RpcResult<TopicWriteResponse>;
+        /// Finds the records whose blocks no running member has.
+        async fn topic_losses(&self, request: Request<TopicLossesRequest>) -> RpcResult<TopicLossesResponse>;
+        /// Lists the consumer groups that the caller may use, ordered by name.
+        async fn consumer_group_list(&self, request: Request<ConsumerGroupListRequest>) -> RpcResult<ConsumerGroupListResponse>;
+        /// Replaces the shards that have no replica left by empty ones.
+        async fn shards_reset(&self, request: Request<ShardsResetRequest>) -> RpcResult<ShardsResetResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Streams>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "TopicCreate" => call.unary(|request| async move { service.topic_create(request).await }),
+            "TopicList" => call.unary(|request| async move { service.topic_list(request).await }),
+            "TopicGet" => call.unary(|request| async move { service.topic_get(request).await }),
+            "TopicSet" => call.unary(|request| async move { service.topic_set(request).await }),
+            "TopicTrim" => call.unary(|request| async move { service.topic_trim(request).await }),
+            "TopicDelete" => call.unary(|request| async move { service.topic_delete(request).await }),
+            "TopicRead" => call.unary(|request| async move { service.topic_read(request).await }),
+            "TopicWrite" => call.unary(|request| async move { service.topic_write(request).await }),
+            "TopicLosses" => call.unary(|request| async move { service.topic_losses(request).await }),
+            "ConsumerGroupList" => call.unary(|request| async move { service.consumer_group_list(request).await }),
+            "ShardsReset" => call.unary(|request| async move { service.shards_reset(request).await }),
             _ => call.unknown(),
         }
     }

@@ -106,7 +106,8 @@ unary! {
 unary! {
     quorate, writes: ;
     others: BackupPlanRequest, SettingsRestoreRequest, KeyspaceSaveRequest, BucketHoldRequest, BucketSaveRequest,
-        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest, BucketLossesRequest,
+        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest, BucketLossesRequest, TopicsPlanRequest,
+        OffsetsSaveRequest, RangeSaveRequest, SegmentSaveRequest, TopicRestoreRequest,
 }
 
 unary! { v3lockpb, writes: LockRequest, UnlockRequest; others: }
@@ -123,6 +124,12 @@ unary! {
         AccessKeyListRequest, AccessKeyDeleteRequest, BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
         FilesStatusRequest, ReplicasSetRequest, RecoverRequest,
         KeyspaceAccessGetRequest, KeyspaceAccessSetRequest, BucketSetRequest,
+}
+
+unary! {
+    quorate, writes: TopicCreateRequest, TopicSetRequest, TopicTrimRequest, TopicWriteRequest;
+    others: TopicListRequest, TopicGetRequest, TopicDeleteRequest, TopicReadRequest, TopicLossesRequest,
+        ConsumerGroupListRequest, ShardsResetRequest,
 }
 
 unary! { quorate, writes: ObjectDeleteRequest; others: ObjectListRequest, ObjectReadRequest }

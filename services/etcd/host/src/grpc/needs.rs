@@ -66,10 +66,17 @@ needs! {
         AuthUserChangePasswordRequest, AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, AuthRoleAddRequest,
         AuthRoleListRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest
     }
+    // The handlers check the rights to each topic and consumer group.
+    User: quorate {
+        TopicCreateRequest, TopicListRequest, TopicGetRequest, TopicSetRequest, TopicTrimRequest,
+        TopicDeleteRequest, TopicReadRequest, TopicWriteRequest, ConsumerGroupListRequest
+    }
+    Root: quorate { TopicLossesRequest, ShardsResetRequest }
     Root: quorate { ObjectListRequest, ObjectReadRequest, ObjectDeleteRequest, ActivityListRequest }
     Root: quorate {
         BackupPlanRequest, SettingsRestoreRequest, KeyspaceSaveRequest, BucketHoldRequest, BucketSaveRequest,
-        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest, BucketLossesRequest
+        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest, BucketLossesRequest, TopicsPlanRequest,
+        OffsetsSaveRequest, RangeSaveRequest, SegmentSaveRequest, TopicRestoreRequest
     }
     Root: quorate {
         KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,

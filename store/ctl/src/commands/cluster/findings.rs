@@ -28,6 +28,8 @@ pub(in crate::commands) fn member_state(member: &pb::MemberHealth) -> String {
 pub(super) fn group_name(kind: &str, name: &str) -> String {
     match (kind, name) {
         ("bucket", ".keys") => "the access keys of S3".to_owned(),
+        ("shard", ".catalog") => "the catalog of topics".to_owned(),
+        ("shard", _) => format!("shard {name} of topics"),
         _ => format!("{kind} {name}"),
     }
 }
@@ -61,6 +63,7 @@ impl<'a> Findings<'a> {
             sentences
                 .push("If members are lost for good, `quorate recover` brings back what is left.".into());
         }
+        sentences.extend(self.of_topics());
         sentences.extend(self.status.members.iter().filter_map(|member| self.of_disks(member)));
         sentences.extend(self.of_open_keyspaces());
         sentences.extend(self.of_tolerance());
@@ -76,7 +79,7 @@ impl<'a> Findings<'a> {
         let is_upgrading = !self.members_in(MemberState::OlderRelease).is_empty();
         if !is_upgrading && self.status.groups.iter().any(|group| group.state() == State::Unknown) {
             return Some(
-                "objects may be unreadable: see `quorate files status` and `quorate files lost`".into(),
+                "objects or records of topics may be unreadable: see `quorate files status` and `quorate files lost`".into(),
             );
         }
         let has_started = |member: &&pb::MemberHealth| !member.name.is_empty();
@@ -107,6 +110,26 @@ impl<'a> Findings<'a> {
             format!("{what}: {}.", list(&groups))
         };
         by_state.into_iter().map(sentence).collect()
+    }
+
+    /// Says what the unavailable shards mean for clients.
+    fn of_topics(&self) -> Vec<String> {
+        let stopped = || self.status.groups.iter().filter(|it| it.kind == "shard" && is_unavailable(it));
+        let catalog =
+            "Without their catalog, topics cannot be created or changed, and new producers cannot start.";
+        let shards =
+            "The partitions and consumer groups in these shards do not serve: see `quorate topic list`.";
+        let lost =
+            "If `quorate recover` finds no replica of a shard, `quorate topic reset-lost` gives it up.";
+        [
+            (stopped().any(|group| !is_numbered_shard(group)), catalog),
+            (stopped().any(is_numbered_shard), shards),
+            (stopped().any(|group| group.state() == State::NoCopy), lost),
+        ]
+        .into_iter()
+        .filter(|(applies, _)| *applies)
+        .map(|(_, sentence)| sentence.into())
+        .collect()
     }
 
     fn of_disks(&self, member: &pb::MemberHealth) -> Option<String> {
@@ -154,16 +177,26 @@ impl<'a> Findings<'a> {
     }
 }
 
-/// Lists groups by their kinds and names. Volumes are only counted, since their names mean nothing to users.
+fn is_numbered_shard(group: &pb::GroupHealth) -> bool {
+    group.kind == "shard" && !group.name.starts_with('.')
+}
+
+/// Lists groups by their kinds and names. Volumes and shards are only counted, since their names mean nothing
+/// to users.
 fn list(groups: &[&pb::GroupHealth]) -> String {
-    let named: Vec<&&pb::GroupHealth> = groups.iter().filter(|group| group.kind != "volume").collect();
+    let shards = groups.iter().filter(|group| is_numbered_shard(group)).count();
+    let named =
+        Vec::from_iter(groups.iter().filter(|group| group.kind != "volume" && !is_numbered_shard(group)));
     let name = |group: &&&pb::GroupHealth| group_name(&group.kind, &group.name);
     let mut parts: Vec<String> = named.iter().take(MAX_NAMED).map(name).collect();
     if named.len() > MAX_NAMED {
         parts.push(format!("{} more (see `quorate status --groups`)", named.len() - MAX_NAMED));
     }
-    if groups.len() > named.len() {
-        parts.push(format!("{} of objects", counted((groups.len() - named.len()) as u64, "volume")));
+    if shards > 0 {
+        parts.push(format!("{} of topics", counted(shards as u64, "shard")));
+    }
+    if let volumes @ 1.. = groups.len() - named.len() - shards {
+        parts.push(format!("{} of objects", counted(volumes as u64, "volume")));
     }
     parts.join(", ")
 }

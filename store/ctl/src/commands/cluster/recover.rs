@@ -17,10 +17,10 @@ use crate::commands::names::{MemberArgument, Names};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Recover keyspaces and buckets that have permanently lost a majority of their replicas
+/// Recover keyspaces, buckets and shards of topics that have permanently lost a majority of their replicas
 ///
-/// Without --apply, this only prints the plan. Each keyspace and bucket without a majority continues from its
-/// most up-to-date remaining replica. Writes that only the lost members had are gone.
+/// Without --apply, this only prints the plan. Each of them that has no majority continues from its most
+/// up-to-date remaining replica. Writes that only the lost members had are gone.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Recover {
     /// Names or ids of the lost members. You can leave out members that are already removed
@@ -112,7 +112,30 @@ fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
         lines.push(format!("A minority of the copies is left of {volumes}"));
     }
     if plan.groups.is_empty() {
-        lines.push("Every keyspace, bucket and volume has a majority".into());
+        lines.push("Every keyspace, bucket, shard and volume has a majority".into());
+    }
+    lines.extend(of_topics(plan).into_iter().map(String::from));
+    lines
+}
+
+/// Says what the plan means for topics.
+fn of_topics(plan: &pb::RecoverResponse) -> Vec<&'static str> {
+    let has = |kind: &str, fate| with_fate(plan, fate).any(|group| group.kind == kind);
+    let mut lines = Vec::new();
+    if has("shard", Fate::Rebuilt) {
+        lines.push(
+            "If a shard lacks its last writes, new records get the offsets of those: restart the consumers",
+        );
+    }
+    if has("shard", Fate::Lost) {
+        lines.push(
+            "After the recovery, `quorate topic reset-lost` gives up the shards that have no replica left",
+        );
+    }
+    if !lines.is_empty() && (has("volume", Fate::Lost) || has("volume", Fate::Incomplete)) {
+        lines.push(
+            "After the recovery, `quorate files lost` lists the records of topics that have lost blocks",
+        );
     }
     lines
 }

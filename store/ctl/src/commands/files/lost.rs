@@ -1,18 +1,19 @@
-//! `quorate files lost`: lists the objects whose bytes are not available from any running member. `quorate
-//! recover` shows the same objects in its plan.
+//! `quorate files lost`: lists the objects and the records of topics whose bytes are not available from any
+//! running member. `quorate recover` shows the same objects in its plan.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::saved_group::Kind;
-use quorate_client::ClientError;
+use quorate_client::{Client, ClientError};
 use serde_json::{Value, json};
 
 use super::{bytes, counted};
 use crate::commands::Context;
 use crate::commands::output::with_commas;
 use crate::commands::progress::Progress;
+use crate::commands::topic::lost::LostRecords;
 
 /// The longest wait for one page of results, unless `--command-timeout` is given.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,11 +35,15 @@ pub(in crate::commands) async fn bucket_names(context: &Context) -> Result<Vec<S
     Ok(buckets.map(|group| group.name).filter(|name| !name.starts_with('.')).collect())
 }
 
+fn for_pages(context: &Context) -> Client {
+    context.client.with_timeout(context.client.whole_timeout().unwrap_or(PAGE_TIMEOUT))
+}
+
 impl Losses {
     /// Finds the lost objects of `buckets`. Each name is paired with the id of the member whose replica is to
     /// be read, or with 0 if the bucket has a majority.
     pub(in crate::commands) async fn find(context: &Context, buckets: Vec<(String, u64)>) -> Losses {
-        let client = context.client.with_timeout(context.client.whole_timeout().unwrap_or(PAGE_TIMEOUT));
+        let client = for_pages(context);
         let mut losses = Losses::default();
         let mut progress = Progress::default();
         let count = buckets.len();
@@ -83,18 +88,26 @@ impl Losses {
     }
 }
 
-/// Lists the lost objects of one bucket or of all, and fails if there are any.
+/// Lists the lost objects of one bucket, or else all lost objects and records, and fails if there are any.
 pub(super) async fn show(context: &Context, bucket: Option<String>) -> Result<(), ClientError> {
+    let has_topics = bucket.is_none();
     let names = match bucket {
         Some(name) => vec![name],
         None => bucket_names(context).await?,
     };
     let mut losses = Losses::find(context, names.into_iter().map(|name| (name, 0)).collect()).await;
+    let records =
+        if has_topics { LostRecords::find(&for_pages(context)).await } else { LostRecords::default() };
+    losses.failures.extend_from_slice(records.failures());
     let row = |(bucket, lost): &(String, pb::LostVersion)| {
         vec![bucket.clone(), format!("{:?}", lost.key), lost.version_id.clone(), bytes(lost.size)]
     };
     let rows: Vec<Vec<String>> = losses.versions.iter().map(row).collect();
-    context.output.show_rows(&losses.json(), &["BUCKET", "KEY", "VERSION", "SIZE"], &rows, with_commas)?;
+    let mut json = losses.json();
+    json["records"] = records.json();
+    let objects = context.output.rows(&["BUCKET", "KEY", "VERSION", "SIZE"], &rows, with_commas);
+    context.output.show(&json, objects + &records.text(context))?;
+    losses.failures.extend(records.summary());
     if !rows.is_empty() {
         let count = counted(rows.len() as u64, "object");
         losses.failures.push(format!("no running member has all blocks of {count}"));

@@ -100,7 +100,7 @@ fn summary(status: &pb::FilesStatusResponse) -> String {
     let silent = silent_buckets(status);
     if !silent.is_empty() {
         let names = silent.join(", ");
-        text += &format!("\nThe blocks of buckets without a majority cannot be counted or swept: {names}.");
+        text += &format!("\nThe blocks of groups without a majority cannot be counted or swept: {names}.");
     }
     text
 }
@@ -140,7 +140,7 @@ fn state(member: &pb::FilesMember) -> String {
         is_uncounted(member).then(|| match &member.health {
             None => "unknown (needs level 6)".into(),
             Some(health) if health.silent_buckets.is_empty() => "unknown (counting)".into(),
-            Some(_) => "unknown (buckets do not answer)".into(),
+            Some(_) => "unknown (groups do not answer)".into(),
         }),
         (member.joining > 0).then(|| format!("joining {}", volumes(member.joining))),
         (report.missing > 0).then(|| format!("fetching (has {} %)", percent())),
@@ -222,7 +222,7 @@ mod tests {
             (Some(Default::default()), "unknown (counting)"),
             (
                 Some(pb::FilesHealth { silent_buckets: vec!["b".into()], ..Default::default() }),
-                "unknown (buckets do not answer)",
+                "unknown (groups do not answer)",
             ),
             (
                 Some(pb::FilesHealth { disk_failure: "read-only".into(), unreadable: 2, ..sound() }),
@@ -238,7 +238,7 @@ mod tests {
         assert_eq!(
             summary(&pb::FilesStatusResponse { members, volumes: 64, moving: 0 }),
             "64 volumes: 1 disk unusable, 3 members with an unknown number of missing blocks.\n\
-             The blocks of buckets without a majority cannot be counted or swept: b."
+             The blocks of groups without a majority cannot be counted or swept: b."
         );
     }
 }

@@ -163,7 +163,7 @@ impl Run {
         }
         let silent = silent_buckets(&self.last);
         if !silent.is_empty() {
-            failures.push(format!("buckets without a majority were left out ({})", silent.join(", ")));
+            failures.push(format!("groups without a majority were left out ({})", silent.join(", ")));
         }
         if self.missing() > 0 {
             let missing = counted(self.missing(), "block");

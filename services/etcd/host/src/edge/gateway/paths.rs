@@ -92,6 +92,17 @@ const PATHS: &[(&str, &str, &str)] = &[
     ("files/status", "quorate.v1.Files", "FilesStatus"),
     ("files/sweep", "quorate.v1.Files", "FilesSweep"),
     ("files/scrub", "quorate.v1.Files", "FilesScrub"),
+    ("topic/create", "quorate.v1.Streams", "TopicCreate"),
+    ("topic/list", "quorate.v1.Streams", "TopicList"),
+    ("topic/get", "quorate.v1.Streams", "TopicGet"),
+    ("topic/set", "quorate.v1.Streams", "TopicSet"),
+    ("topic/trim", "quorate.v1.Streams", "TopicTrim"),
+    ("topic/delete", "quorate.v1.Streams", "TopicDelete"),
+    ("topic/read", "quorate.v1.Streams", "TopicRead"),
+    ("topic/write", "quorate.v1.Streams", "TopicWrite"),
+    ("topic/losses", "quorate.v1.Streams", "TopicLosses"),
+    ("topic/groups", "quorate.v1.Streams", "ConsumerGroupList"),
+    ("topic/reset-lost", "quorate.v1.Streams", "ShardsReset"),
 ];
 
 /// Returns the methods of this schema by path. The paths do not include a prefix such as `/v3/`.

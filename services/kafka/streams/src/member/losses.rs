@@ -1,0 +1,57 @@
+//! Finds the records whose segments have lost blocks.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use super::Streams;
+use super::routing::Shard;
+use crate::error::Error;
+use crate::query::{Answer, Data, Query, Read, Segment};
+use crate::topic::PartitionId;
+
+/// The size of the segments that one call examines.
+const PAGE_BYTES: u32 = 1 << 30;
+
+impl Streams {
+    /// Examines some segments of a partition, from `offset` on. Returns the offsets of the records that no
+    /// running member can read, and the offset at which to continue, or `None` after the last segment.
+    ///
+    /// # Errors
+    /// Fails if the shard does not answer, or if the partition does not have this offset.
+    pub async fn lost_records(
+        &self,
+        number: u8,
+        partition: PartitionId,
+        mut offset: i64,
+    ) -> Result<(Vec<Range<i64>>, Option<i64>), Error> {
+        let shard = self.shard(number)?;
+        // A read of one byte returns the first segment, but no batch. So a tail is not copied in vain.
+        if shard.segments_of(Read { partition, offset, max_bytes: 1 }).await?.is_empty() {
+            return Ok((Vec::new(), None));
+        }
+        let read = Read { partition, offset, max_bytes: PAGE_BYTES };
+        let segments = shard.segments_of(read).await?;
+        let unreadable = self.volumes.unreadable(shard.id, segments.iter().map(|segment| segment.blob)).await;
+        if !unreadable.is_empty() {
+            // This fails if retention has removed segments meanwhile, whose blocks are gone but not lost.
+            shard.segments_of(Read { max_bytes: 1, ..read }).await?;
+        }
+        let mut lost = Vec::new();
+        for segment in &segments {
+            lost.extend(unreadable.contains(&segment.blob.id).then_some(offset..segment.end_offset));
+            offset = segment.end_offset;
+        }
+        Ok((lost, segments.last().map(|last| last.end_offset)))
+    }
+}
+
+impl Shard {
+    async fn segments_of(&self, read: Read) -> Result<Vec<Segment>, Error> {
+        let query = Query::Read { reads: [read].into(), max_bytes: read.max_bytes, has_minimum: false };
+        let mut found = ask!(self, query, Answer::Data(found) => found)?;
+        match found.pop().ok_or(Error::Internal)?? {
+            (_, Data::Segments(segments)) => Ok(segments),
+            (_, Data::Batches(_)) => Ok(Vec::new()),
+        }
+    }
+}

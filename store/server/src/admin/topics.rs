@@ -1,0 +1,232 @@
+//! The administration of topics and consumer groups. A caller needs the same [rights](Right) as over Kafka's
+//! protocol.
+//!
+//! Only the creation of a topic creates the shards. A call that reports on many shards waits briefly for
+//! each, and names those that do not answer, so that it is still of use during an outage.
+
+mod catalog;
+mod groups;
+mod lost;
+mod records;
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
+use quorate_etcd_host::grpc::admission::{Caller, Service, UnaryRequest};
+use quorate_etcd_host::grpc::guards::is_forced;
+use quorate_etcd_host::keyspace::shared::AdminService;
+use quorate_etcd_host::keyspace::users::Users;
+use quorate_kafka::Right;
+use quorate_kafka_host::KafkaService;
+use quorate_kv::GroupKind;
+use quorate_streams::{Bounds, Error, PartitionId, Streams, Topic};
+use tokio::time::timeout;
+use tonic::{Code, Request, Response, Status, async_trait};
+
+/// How long a report waits for one shard.
+const SHARD_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+pub const STREAMS: AdminService = (pb::streams_server::NAME, |keyspace, call| {
+    pb::streams_server::dispatch(Arc::new(StreamsAdmin(Service::new(keyspace))), call)
+});
+
+struct StreamsAdmin(Service);
+
+/// A call that was admitted.
+struct Call<'s> {
+    caller: Caller<'s>,
+    streams: Streams,
+    /// The users of the cluster when the call began.
+    users: Users,
+}
+
+fn status_of(error: Error) -> Status {
+    let code = match error {
+        // Use the API's own errors, whose texts clients recognize.
+        Error::OutcomeUnknown => return ApiError::Timeout.into(),
+        Error::NotAllUpgraded => return ApiError::NeedsLevel6.into(),
+        Error::NoSuchTopic | Error::NoSuchGroup => Code::NotFound,
+        Error::TopicExists => Code::AlreadyExists,
+        Error::OffsetOutOfRange => Code::OutOfRange,
+        Error::Full | Error::Overloaded | Error::NoRoomForShards | Error::TooManyPartitions => {
+            Code::ResourceExhausted
+        }
+        Error::Unavailable | Error::NotHere | Error::Unreadable => Code::Unavailable,
+        Error::Internal => Code::DataLoss,
+        _ => Code::FailedPrecondition,
+    };
+    Status::new(code, format!("quorate: {error}"))
+}
+
+fn invalid(why: impl std::fmt::Display) -> Status {
+    Status::invalid_argument(format!("quorate: {why}"))
+}
+
+/// Returns the result of a request with a single item.
+fn only<T>(mut results: Vec<Result<T, Error>>) -> Result<T, Status> {
+    results.pop().unwrap_or(Err(Error::Internal)).map_err(status_of)
+}
+
+/// Returns a partition and the number of its shard.
+fn partition(topic: &Topic, index: u32) -> Result<(u8, PartitionId), Status> {
+    let missing = || Status::not_found(format!("quorate: topic {} has no partition {index}", topic.name));
+    topic.partition(index).ok_or_else(missing)
+}
+
+fn partitions(topic: &Topic) -> impl Iterator<Item = (u8, PartitionId)> {
+    (0..topic.partitions).filter_map(|index| topic.partition(index))
+}
+
+impl Call<'_> {
+    fn check(&self, right: Right, name: &str) -> Result<(), ApiError> {
+        self.users.check(self.caller.principal()?, |auth, principal| {
+            auth.access(principal)?;
+            right.is_granted(auth, principal, name).then_some(()).ok_or(quorate_kv::Error::PermissionDenied)
+        })
+    }
+
+    /// Like `check`, for listings. An outdated token is an error, so that the client gets a new one instead
+    /// of an empty list.
+    fn has(&self, right: Right, name: &str) -> Result<bool, ApiError> {
+        match self.check(right, name) {
+            Err(ApiError::PermissionDenied) => Ok(false),
+            result => result.map(|()| true),
+        }
+    }
+
+    /// Checks the caller's right to a topic, and then looks the topic up, linearizably.
+    async fn topic(&self, right: Right, name: &str) -> Result<Arc<Topic>, Status> {
+        self.check(right, name)?;
+        let catalog = self.streams.catalog().await.map_err(status_of)?;
+        let missing = || Status::not_found(format!("quorate: topic {name:.249} does not exist"));
+        catalog.topic(name).cloned().ok_or_else(missing)
+    }
+
+    /// Returns the offsets of those partitions whose shards answer in time.
+    async fn bounds(&self, wanted: Vec<(u8, PartitionId)>) -> BTreeMap<PartitionId, Bounds> {
+        let mut by_shard: BTreeMap<u8, Vec<(u8, PartitionId)>> = BTreeMap::new();
+        wanted.into_iter().for_each(|item| by_shard.entry(item.0).or_default().push(item));
+        let ask = |items: Vec<(u8, PartitionId)>| async move {
+            let results =
+                timeout(SHARD_TIMEOUT, self.streams.bounds(items.clone())).await.unwrap_or_default();
+            Vec::from_iter(items.into_iter().zip(results).filter_map(|((_, id), it)| Some((id, it.ok()?))))
+        };
+        join_all(by_shard.into_values().map(ask)).await.into_iter().flatten().collect()
+    }
+
+    /// Runs a change of several steps, which [continues](Caller::run_in) if the client has gone.
+    async fn run<F>(&self, work: impl FnOnce(Streams) -> F) -> Result<F::Output, ApiError>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        self.caller.run_in(&self.caller.as_node().node.runtime, work(self.streams.clone())).await
+    }
+}
+
+impl StreamsAdmin {
+    fn admit<T: UnaryRequest>(&self, request: Request<T>) -> Result<(Call<'_>, T), ApiError> {
+        let (caller, request) = self.0.admit(request)?;
+        caller.check_cluster()?;
+        let service: Arc<dyn Any + Send + Sync> =
+            caller.as_node().cluster.service(GroupKind::Shard).ok_or(ApiError::Stopped)?;
+        let streams = service.downcast::<KafkaService>().map_err(|_| ApiError::Stopped)?.streams.clone();
+        Ok((Call { users: caller.as_node().users(), caller, streams }, request))
+    }
+}
+
+#[async_trait]
+impl pb::streams_server::Streams for StreamsAdmin {
+    async fn topic_create(
+        &self,
+        request: Request<pb::TopicCreateRequest>,
+    ) -> Result<Response<pb::TopicCreateResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.create(request).await.map(Response::new)
+    }
+
+    async fn topic_list(
+        &self,
+        request: Request<pb::TopicListRequest>,
+    ) -> Result<Response<pb::TopicListResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.list(request).await.map(Response::new)
+    }
+
+    async fn topic_get(
+        &self,
+        request: Request<pb::TopicGetRequest>,
+    ) -> Result<Response<pb::TopicGetResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.get(request).await.map(Response::new)
+    }
+
+    async fn topic_set(
+        &self,
+        request: Request<pb::TopicSetRequest>,
+    ) -> Result<Response<pb::TopicSetResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.set(request).await.map(Response::new)
+    }
+
+    async fn topic_trim(
+        &self,
+        request: Request<pb::TopicTrimRequest>,
+    ) -> Result<Response<pb::TopicTrimResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.trim(request).await.map(Response::new)
+    }
+
+    async fn topic_delete(
+        &self,
+        request: Request<pb::TopicDeleteRequest>,
+    ) -> Result<Response<pb::TopicDeleteResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.delete(request).await.map(Response::new)
+    }
+
+    async fn topic_read(
+        &self,
+        request: Request<pb::TopicReadRequest>,
+    ) -> Result<Response<pb::TopicReadResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.read(request).await.map(Response::new)
+    }
+
+    async fn topic_write(
+        &self,
+        request: Request<pb::TopicWriteRequest>,
+    ) -> Result<Response<pb::TopicWriteResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.write(request).await.map(Response::new)
+    }
+
+    async fn topic_losses(
+        &self,
+        request: Request<pb::TopicLossesRequest>,
+    ) -> Result<Response<pb::TopicLossesResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.losses(request).await.map(Response::new)
+    }
+
+    async fn consumer_group_list(
+        &self,
+        request: Request<pb::ConsumerGroupListRequest>,
+    ) -> Result<Response<pb::ConsumerGroupListResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.groups(request).await.map(Response::new)
+    }
+
+    async fn shards_reset(
+        &self,
+        request: Request<pb::ShardsResetRequest>,
+    ) -> Result<Response<pb::ShardsResetResponse>, Status> {
+        let is_forced = is_forced(&request);
+        let (call, request) = self.admit(request)?;
+        call.reset_lost(request, is_forced).await.map(Response::new)
+    }
+}

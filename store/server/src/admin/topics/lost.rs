@@ -1,0 +1,132 @@
+//! Finds the records that have lost blocks, and gives up shards that have no replica left.
+//!
+//! Such a shard cannot say which blocks it needs, so no volume can finish a move while the directory lists
+//! it. The empty shard that takes its place has another id, so the blocks of the old one are removed as
+//! garbage.
+
+use std::time::Duration;
+
+use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
+use quorate_kafka::Right;
+use quorate_kv::{Command, DirectoryChange, DirectoryEntry, GroupKind};
+use quorate_streams::{CATALOG, Error, SHARDS, Streams, Topic};
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::{Call, partitions, status_of};
+
+/// A page of losses ends after this time.
+const PAGE_TIME: Duration = Duration::from_secs(3);
+
+impl Call<'_> {
+    pub async fn losses(&self, request: pb::TopicLossesRequest) -> Result<pb::TopicLossesResponse, Status> {
+        let topic = self.topic(Right::Describe, &request.name).await?;
+        let from = request.from.unwrap_or_default();
+        let left = Vec::from_iter(partitions(&topic).skip(from.partition as usize));
+        let bounds = self.bounds(left.clone()).await;
+        let deadline = Instant::now() + PAGE_TIME;
+        let mut page = pb::TopicLossesResponse::default();
+        for (shard, id) in left {
+            let partition = id.index;
+            let Some(bounds) = bounds.get(&id) else {
+                page.silent_partitions.push(partition);
+                continue;
+            };
+            let asked = if partition == from.partition { from.offset } else { 0 };
+            let mut next = Some(asked.max(bounds.start_offset)).filter(|offset| *offset < bounds.end_offset);
+            while let Some(offset) = next.take() {
+                let rest = Some(pb::TopicPosition { partition, offset });
+                if Instant::now() > deadline {
+                    return Ok(pb::TopicLossesResponse { next: rest, ..page });
+                }
+                match self.streams.lost_records(shard, id, offset).await {
+                    Ok((lost, more)) => {
+                        let lost = lost.into_iter();
+                        page.lost.extend(lost.map(|it| pb::LostRecords {
+                            partition,
+                            start_offset: it.start,
+                            end_offset: it.end,
+                        }));
+                        next = more;
+                    }
+                    // Retention has moved the partition's start, which the next page reads again.
+                    Err(Error::OffsetOutOfRange) => {
+                        return Ok(pb::TopicLossesResponse { next: rest, ..page });
+                    }
+                    Err(_) => page.silent_partitions.push(partition),
+                }
+            }
+        }
+        Ok(page)
+    }
+
+    /// Returns what a reset gives up, and the directory's entries for that. The catalog comes last, so that a
+    /// reset that was interrupted can be repeated.
+    async fn plan_reset(&self) -> Result<(pb::ShardsResetResponse, Vec<DirectoryEntry>), Status> {
+        self.caller.confirm_read().await?;
+        let survey = &self.caller.as_node().cluster.survey(Duration::ZERO).await.survey;
+        let entry = |name: &str| survey.directory.get(&GroupKind::Shard.name(name));
+        let lost_catalog = entry(CATALOG).filter(|entry| survey.has_no_replica(entry));
+        let mut plan = pb::ShardsResetResponse { catalog: lost_catalog.is_some(), ..Default::default() };
+        let mut entries = Vec::new();
+        for number in 0..u32::from(SHARDS) {
+            if let Some(entry) =
+                entry(&number.to_string()).filter(|it| plan.catalog || survey.has_no_replica(it))
+            {
+                plan.shards.push(number);
+                entries.push(entry.clone());
+            }
+        }
+        entries.extend(lost_catalog.cloned());
+        if !plan.catalog && !entries.is_empty() {
+            let affected = |topic: &Topic| {
+                let lost = partitions(topic).filter(|(shard, _)| plan.shards.contains(&u32::from(*shard)));
+                pb::ResetTopic {
+                    name: topic.name.clone(),
+                    partitions: lost.map(|(_, id)| id.index).collect(),
+                }
+            };
+            let (catalog, _) = self.streams.recent_catalog().await.map_err(status_of)?;
+            let topics = catalog.topics().map(|topic| affected(topic));
+            plan.topics = topics.filter(|topic| !topic.partitions.is_empty()).collect();
+        }
+        Ok((plan, entries))
+    }
+
+    /// A member that was joining a shard may still have a replica on its disk, without running that replica.
+    /// So while the directory lists such a member, the reset must be forced. So must the loss of the catalog,
+    /// which takes shards with it that still have replicas.
+    pub async fn reset_lost(
+        &self,
+        request: pb::ShardsResetRequest,
+        is_forced: bool,
+    ) -> Result<pb::ShardsResetResponse, Status> {
+        let (plan, entries) = self.plan_reset().await?;
+        if !request.apply {
+            return Ok(plan);
+        }
+        if plan.catalog && !is_forced {
+            return Err(Status::failed_precondition(
+                "quorate: the catalog has no replica left, so all topics would be deleted; --force does that",
+            ));
+        }
+        if entries.iter().any(|entry| !entry.joining.is_empty()) && !is_forced {
+            return Err(Status::failed_precondition(
+                "quorate: no member runs a replica of these shards, but one that was joining them may have it \
+                 on its disk; --force resets them all the same",
+            ));
+        }
+        for entry in entries {
+            let change = Command::Keyspace(DirectoryChange::Remove { id: entry.id });
+            self.caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
+        }
+        // This runs even if nothing was removed, so that it completes a reset that was interrupted.
+        let replace = |streams: Streams| async move {
+            streams.volumes().host().confirm_directory().await?;
+            if streams.has_shards() { streams.create_shards().await } else { Ok(()) }
+        };
+        self.run(replace).await?.map_err(status_of)?;
+        Ok(plan)
+    }
+}

@@ -1,0 +1,174 @@
+//! Reads, writes and trims the records of a topic.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use quorate_api::proto::quorate as pb;
+use quorate_budget::{Client, Standing};
+use quorate_kafka::Right;
+use quorate_kafka::records::{self, MAX_OPENED_BYTES, Record};
+use quorate_streams::{Append, Error, Fetched, PartitionId, Read, Topic};
+use tonic::Status;
+
+use super::{Call, invalid, only, partition, status_of};
+
+/// A read fetches batches of this size, and its response ends with the record that exceeds it.
+const READ_BYTES: u32 = 1 << 20;
+
+/// An estimate of the memory that a record or a header takes beside its bytes.
+const OVERHEAD_BYTES: usize = 64;
+
+const MAX_WAIT_MS: u32 = 2_000;
+
+/// A partition with an offset, and the number of the partition's shard.
+type Position = (u8, (PartitionId, i64));
+
+fn resolve(topic: &Topic, positions: &[pb::TopicPosition]) -> Result<Vec<Position>, Status> {
+    let mut seen = BTreeSet::new();
+    let one = |position: &pb::TopicPosition| match partition(topic, position.partition)? {
+        (shard, id) if seen.insert(id) => Ok((shard, (id, position.offset))),
+        _ => Err(invalid("the request names a partition more than once")),
+    };
+    positions.iter().map(one).collect()
+}
+
+fn to_message(partition: u32, record: &Record<'_>) -> pb::TopicRecord {
+    let copy = |bytes: Option<&[u8]>| Bytes::copy_from_slice(bytes.unwrap_or_default());
+    let headers = record
+        .headers
+        .iter()
+        .map(|(name, value)| pb::TopicHeader { name: copy(Some(name)), value: copy(*value) });
+    pb::TopicRecord {
+        partition,
+        offset: record.offset,
+        timestamp_ms: record.timestamp,
+        key: copy(record.key),
+        has_empty_key: record.key.is_some_and(<[u8]>::is_empty),
+        value: copy(record.value),
+        is_tombstone: record.value.is_none(),
+        headers: headers.collect(),
+    }
+}
+
+fn from_message(message: &pb::TopicRecord, timestamp: i64) -> Record<'_> {
+    Record {
+        offset: 0,
+        timestamp,
+        key: (message.has_empty_key || !message.key.is_empty()).then_some(&message.key[..]),
+        value: (!message.is_tombstone).then_some(&message.value[..]),
+        headers: message.headers.iter().map(|it| (&it.name[..], Some(&it.value[..]))).collect(),
+    }
+}
+
+fn weight(record: &pb::TopicRecord) -> usize {
+    let headers: usize =
+        record.headers.iter().map(|it| OVERHEAD_BYTES + it.name.len() + it.value.len()).sum();
+    OVERHEAD_BYTES + record.key.len() + record.value.len() + headers
+}
+
+/// Returns the records of these batches from the offset of their read on, until the response is full.
+fn open(batches: Vec<(Read, Bytes)>) -> Result<Vec<pb::TopicRecord>, Status> {
+    let mut opened = Vec::new();
+    let mut left = READ_BYTES as usize;
+    for (Read { partition, offset, .. }, batch) in batches {
+        let result = records::for_each(&batch, |record| {
+            if left > 0 && record.offset >= offset {
+                let message = to_message(partition.index, &record);
+                left = left.saturating_sub(weight(&message));
+                opened.push(message);
+            }
+        });
+        match result {
+            Ok(()) if left > 0 => {}
+            Err(why) if opened.is_empty() => {
+                let place = format!("offset {offset} of partition {}", partition.index);
+                return Err(Status::data_loss(format!(
+                    "quorate: the batch at {place} cannot be opened: {why}"
+                )));
+            }
+            // The caller gets the records before a malformed batch, and the error when it is there.
+            _ => break,
+        }
+    }
+    Ok(opened)
+}
+
+impl Call<'_> {
+    /// Returns the batches at these positions. The failure of one partition is reported only if no other
+    /// partition has batches.
+    async fn fetch(&self, positions: &[Position]) -> Result<Vec<(Read, Bytes)>, Status> {
+        let read = |&(shard, (partition, offset)): &Position| {
+            (shard, Read { partition, offset, max_bytes: READ_BYTES })
+        };
+        let reads = Vec::from_iter(positions.iter().map(read));
+        let results = self.streams.fetch(reads.clone(), READ_BYTES).await;
+        let mut all = Vec::new();
+        let mut failure = None;
+        for ((_, read), result) in reads.into_iter().zip(results) {
+            match result {
+                Ok(Fetched { batches, .. }) => all.extend(batches.into_iter().map(|batch| (read, batch))),
+                Err(error) => failure = failure.or(Some((read, error))),
+            }
+        }
+        let Some((Read { partition, offset, .. }, error)) = failure.filter(|_| all.is_empty()) else {
+            return Ok(all);
+        };
+        let message = format!("quorate: offset {offset} of partition {}: {error}", partition.index);
+        Err(Status::new(status_of(error).code(), message))
+    }
+
+    pub async fn read(&self, request: pb::TopicReadRequest) -> Result<pb::TopicReadResponse, Status> {
+        let topic = self.topic(Right::Consume, &request.name).await?;
+        let positions = resolve(&topic, &request.from)?;
+        let mut batches = self.fetch(&positions).await?;
+        if batches.is_empty() && request.wait_ms > 0 {
+            self.streams.wait_for_records(positions.clone(), request.wait_ms.min(MAX_WAIT_MS).into()).await;
+            batches = self.fetch(&positions).await?;
+        }
+        if batches.is_empty() {
+            return Ok(pb::TopicReadResponse::default());
+        }
+        // Batches are decompressed one at a time, on another thread and within the member's budget.
+        let client = Client::default();
+        client.set_standing(Standing::Known);
+        let lease = self.caller.as_node().node.memory.blocks.acquire(&client, 2 * MAX_OPENED_BYTES).await;
+        let lease = lease.map_err(|_| status_of(Error::Overloaded))?;
+        let opened = tokio::task::spawn_blocking(move || (open(batches), lease)).await;
+        Ok(pb::TopicReadResponse { records: opened.map_err(|_| status_of(Error::Unavailable))?.0? })
+    }
+
+    pub async fn write(&self, request: pb::TopicWriteRequest) -> Result<pb::TopicWriteResponse, Status> {
+        let topic = self.topic(Right::Produce, &request.name).await?;
+        let (shard, partition) = partition(&topic, request.partition)?;
+        if request.records.is_empty() {
+            return Err(invalid("the request has no records"));
+        }
+        let now_ms = self.streams.volumes().stamp_ms().await.map_err(|error| status_of(error.into()))? as i64;
+        let batch =
+            records::build(&Vec::from_iter(request.records.iter().map(|it| from_message(it, now_ms))), None);
+        let batch =
+            records::admit(batch, &topic.settings, now_ms).map_err(|refusal| invalid(refusal.message))?;
+        let append = Append { partition, batch, first_new_producer: topic.first_new_producer };
+        let appended = only(self.streams.append(vec![(shard, append)]).await)?;
+        Ok(pb::TopicWriteResponse { offset: appended.base_offset })
+    }
+
+    pub async fn trim(&self, request: pb::TopicTrimRequest) -> Result<pb::TopicTrimResponse, Status> {
+        let topic = self.topic(Right::Manage, &request.name).await?;
+        if !topic.settings.can_delete() {
+            return Err(Status::failed_precondition(
+                "quorate: records cannot be deleted, because the topic's cleanup.policy lacks `delete`",
+            ));
+        }
+        let positions = resolve(&topic, &request.before)?;
+        let results = self.run(|streams| async move { streams.trim(positions).await }).await?;
+        let mut response = pb::TopicTrimResponse::default();
+        for (pb::TopicPosition { partition, .. }, result) in request.before.into_iter().zip(results) {
+            match result {
+                Ok(offset) => response.starts.push(pb::TopicPosition { partition, offset }),
+                Err(error) => response.failures.push(format!("partition {partition}: {error}")),
+            }
+        }
+        Ok(response)
+    }
+}
