@@ -116,11 +116,12 @@ fn each_kind_has_names_of_its_own() {
     assert_eq!(create(&mut directory, "logs", 0), Ok(()));
     assert_eq!(directory.change(&all(GroupKind::Bucket, &["logs", "a.b"]), &[7, 8]), Ok(()));
     assert_eq!(directory.change(&all(GroupKind::Volume, &["0"]), &[7, 8]), Ok(()));
+    assert_eq!(directory.change(&all(GroupKind::Shard, &["0"]), &[7, 8]), Ok(()));
     assert_eq!(directory.change(&all(GroupKind::Bucket, &["logs"]), &[7, 8]), Err(Error::Exists));
     assert_eq!(directory.change(&all(GroupKind::Keyspace, &["bucket/x"]), &[7]), Err(Error::BadName));
     let ids =
         |directory: &Directory, kind| Vec::from_iter(directory.of_kind(kind).map(|(_, group)| group.id));
-    assert_eq!(GroupKind::ALL.map(|kind| ids(&directory, kind)), [vec![2], vec![4, 3], vec![5]]);
+    assert_eq!(GroupKind::ALL.map(|kind| ids(&directory, kind)), [vec![2], vec![4, 3], vec![5], vec![6]]);
 
     // A client of the keyspace API can pass any name to `Set` and `Delete`, so these changes must never match
     // a bucket.
@@ -130,7 +131,8 @@ fn each_kind_has_names_of_its_own() {
     }
     assert_eq!(directory.change(&DirectoryChange::Remove { id: 3 }, &[]), Ok(()));
     assert_eq!(ids(&directory, GroupKind::Bucket), [4]);
-    assert_eq!(directory.reduce_to(8, |_| false), ["bucket/a.b", "logs"], "a volume has no group to lose");
+    let lost = directory.reduce_to(8, |_| false);
+    assert_eq!(lost, ["bucket/a.b", "logs", "shard/0"], "a volume has no group to lose");
 }
 
 #[test]

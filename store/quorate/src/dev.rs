@@ -62,8 +62,8 @@ pub(crate) struct Dev {
     /// if that port is in use]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_400))]
     s3_port: Option<u16>,
-    /// Port for Kafka's clients [default: 9092, or with --client-port that port plus 8; if it is taken, any free
-    /// one]
+    /// Port for Kafka's clients [default: 9092, or with --client-port that port plus 8; if it is taken, any
+    /// free one]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     kafka_port: Option<u16>,
     /// The address that Kafka's clients are told, if they connect through a forwarded port
@@ -358,7 +358,14 @@ mod tests {
     fn the_announcement_says_who_leads_and_what_to_try() {
         let rows = |port: u16| {
             let url = |port| format!("http://127.0.0.1:{port}");
-            [Row { name: "n1".into(), endpoint: url(port), s3_endpoint: url(port + 7), leads: true }]
+            let kafka_server = Some(format!("127.0.0.1:{}", port + 8));
+            [Row {
+                name: "n1".into(),
+                endpoint: url(port),
+                s3_endpoint: url(port + 7),
+                kafka_server,
+                leads: true,
+            }]
         };
         let text = dev(1, 2379).announcement("/d (kept)", &rows(2379), None);
         assert!(text.contains("http://127.0.0.1:2379  leads"), "{text}");
@@ -366,5 +373,6 @@ mod tests {
         assert!(text.contains("put greeting hello\n") && text.contains("get greeting\n"), "{text}");
         let text = dev(1, 9).announcement("/d (kept)", &rows(9), None);
         assert!(text.contains("get greeting --endpoints http://127.0.0.1:9"), "{text}");
+        assert!(text.contains("Kafka: 127.0.0.1:17\n") && text.contains("kcat -b 127.0.0.1:17 "), "{text}");
     }
 }

@@ -13,13 +13,16 @@
 //! library that stores checkpoints, may panic on a damaged file. `platform/storage` catches such a panic and
 //! reports it as damage.
 
+mod batches;
 mod client;
 mod cores;
 mod files;
 mod image;
 mod json;
+mod kafka;
 mod peer;
 mod requests;
+mod shard;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -36,14 +39,17 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 10] = [
+pub const TARGETS: [Target; 13] = [
+    Target { name: "batches", run: batches::run, seeds: batches::seeds },
     Target { name: "client", run: client::run, seeds: client::seeds },
     Target { name: "cores", run: cores::run, seeds: cores::seeds },
     Target { name: "files", run: files::run, seeds: files::seeds },
     Target { name: "image", run: image::run, seeds: image::seeds },
     Target { name: "json", run: json::run, seeds: json::seeds },
+    Target { name: "kafka", run: kafka::run, seeds: kafka::seeds },
     Target { name: "peer", run: peer::run, seeds: peer::seeds },
     Target { name: "requests", run: requests::run, seeds: requests::seeds },
+    Target { name: "shard", run: shard::run, seeds: shard::seeds },
     Target { name: "snapshot", run: snapshot::run, seeds: snapshot::seeds },
     Target { name: "tls", run: tls::run, seeds: tls::seeds },
     Target { name: "tokens", run: tokens::run, seeds: tokens::seeds },

@@ -2,7 +2,6 @@
 //!
 //! Creating the shards is the dearest step, so each test makes several checks on one cluster. The tests run
 //! only under Raft: the simulator covers the other protocols.
-#![allow(dead_code)]
 
 mod backups;
 mod client;
@@ -43,7 +42,7 @@ fn member_at(cluster: &Cluster, port: i32) -> usize {
 fn blocks(cluster: &Cluster, at: usize) -> u64 {
     let shown = cluster.retry(&[at], &["files", "status", "-w", "json"], TIMEOUT);
     let status: Value = serde_json::from_str(&shown).expect("JSON");
-    let row =
-        status["members"].as_array().expect("a list").iter().find(|row| row["name"] == format!("m{at}"));
+    let rows = status["members"].as_array().expect("a list");
+    let row = rows.iter().find(|row| row["name"] == format!("m{at}"));
     row.and_then(|row| row["blocks"].as_u64()).unwrap_or_default()
 }

@@ -207,6 +207,18 @@ const REFUSALS: &[(&str, u8, &str)] = &[
     ("--s3-domains=s3.example.org:9000", 1, "without scheme, port"),
     ("--s3-domains=10.0.0.1", 1, "which is not a domain"),
     ("--s3-domains=example.org,s3.example.org", 1, "could mean two buckets"),
+    ("--listen-kafka-urls=http://127.0.0.1:2379", 1, "--listen-kafka-urls has http://127.0.0.1:2379, which"),
+    ("--listen-kafka-urls=http://127.0.0.1:1,http://localhost:1", 1, "has http://localhost:1, which this"),
+    ("--listen-kafka-urls=https://127.0.0.1:1", 1, "has https://127.0.0.1:1, but there is no cert"),
+    ("--listen-kafka-urls=http://127.0.0.1:0", 1, "where Kafka's clients cannot connect"),
+    ("--listen-kafka-urls=unix://kafka", 1, "where Kafka's clients cannot connect"),
+    ("--advertise-kafka-urls=http://a:1", 1, "has 0 URLs, but --advertise-kafka-urls has 1"),
+    (
+        "--listen-kafka-urls=http://127.0.0.1:1 --advertise-kafka-urls=http://0.0.0.0:1",
+        1,
+        "--advertise-kafka-urls has http://0.0.0.0:1, where",
+    ),
+    ("--kafka-auto-create=maybe", 2, "--kafka-auto-create"),
     ("--data-dir=/d --files-dir=/d/", 1, "--files-dir is the same as --data-dir"),
     ("--config-file=/nonexistent/a.yaml", 1, "--config-file=/nonexistent/a.yaml"),
     ("--discovery-srv=a.b", 1, "--initial-cluster instead"),
@@ -310,6 +322,25 @@ fn settings_of_the_object_store() {
     assert_eq!(config.files.s3_domains, words("s3.example.org my-s3.example.org"));
     let config = serve("--data-dir /d", &[]).expect("the defaults").config;
     assert_eq!((config.files.listen_s3_urls.len(), config.files_directory()), (0, "/d/files".into()));
+}
+
+#[test]
+fn settings_of_topics() {
+    let advertised = |line: &str| {
+        let urls = serve(line, &[]).expect(line).config.advertised_kafka_urls();
+        Vec::from_iter(urls.iter().map(|url| url.authority()))
+    };
+    assert_eq!(advertised(""), words(""));
+    let listen =
+        "--advertise-client-urls http://n1:9 --listen-kafka-urls http://127.0.0.1:2,http://0.0.0.0:1";
+    assert_eq!(advertised(listen), words("127.0.0.1:2 n1:1"));
+    // The two lists are matched by position, so neither may be sorted.
+    assert_eq!(
+        advertised(&format!("{listen} --advertise-kafka-urls http://b:4,http://a:3")),
+        words("b:4 a:3")
+    );
+    let creates_topics = |line| serve(line, &[]).expect(line).config.kafka.creates_topics;
+    assert!(creates_topics("") && !creates_topics("--kafka-auto-create=false"));
 }
 
 #[test]

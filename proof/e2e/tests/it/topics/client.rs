@@ -23,7 +23,7 @@ pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
 
 /// The codes after which a request is sent again.
-const RETRIABLE: [Code; 7] = [
+pub const RETRIABLE: [Code; 7] = [
     Code::LEADER_NOT_AVAILABLE,
     Code::NOT_LEADER_OR_FOLLOWER,
     Code::REQUEST_TIMED_OUT,
@@ -260,7 +260,7 @@ fn checked<T>(code: Code, value: T) -> Result<T, Code> {
     if code == Code::NONE { Ok(value) } else { Err(code) }
 }
 
-/// Builds a batch whose records are one millisecond apart. The first is `after_ms` later than [`base_time_ms`].
+/// Builds a batch whose records are 1 ms apart. The first is `after_ms` later than [`base_time_ms`].
 pub fn batch(values: &[impl AsRef<[u8]>], after_ms: i64, sequence: Option<Sequence>) -> Bytes {
     let records = values.iter().zip(base_time_ms() + after_ms..).map(|(value, timestamp)| Record {
         timestamp,

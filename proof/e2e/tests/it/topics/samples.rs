@@ -1,0 +1,188 @@
+//! One request of each call, which is valid in all versions and can be repeated.
+
+use std::fmt::Debug;
+
+use quorate_harness::{TIMEOUT, wait_until};
+use quorate_kafka::Code;
+use quorate_kafka::messages::{self as m, APIS, Api, Request};
+use quorate_kafka::wire::Writer;
+
+use super::client::{
+    Connection, LATEST, RETRIABLE, batch, commitment, creation, fetching, listing, production,
+};
+
+pub const TOPIC: &str = "sample";
+pub const GROUP: &str = "samplers";
+
+/// The type of resource that stands for a topic.
+const TOPIC_RESOURCE: i8 = 2;
+
+/// What a caller needs for a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    Nothing,
+    Login,
+    Describe,
+    Consume,
+    Produce,
+    Create,
+    Manage,
+    Group,
+    GroupAndDescribe,
+    GroupAndConsume,
+}
+
+type Exchange = dyn Fn(&mut Connection, i16) -> String;
+
+pub struct Sample {
+    pub api: &'static Api,
+    pub need: Need,
+    /// The first error in the answer to a caller who has all rights.
+    pub code: Code,
+    /// The request in its latest version, without its length.
+    pub encoded: Vec<u8>,
+    /// Sends the request in some version, and returns the debug form of the response.
+    send: Box<Exchange>,
+}
+
+impl Sample {
+    fn new<R: Request<Response: Debug> + 'static>(need: Need, request: R) -> Sample {
+        let encoded = Writer::request(*R::API.versions.end(), 1, "tests", &request).pieces[1..].concat();
+        let send = move |connection: &mut Connection, version| match connection.call(version, &request) {
+            Ok(response) => format!("{response:?}"),
+            Err(error) => panic!("{} in version {version}: {error}", R::API.name),
+        };
+        Sample { api: R::API, need, code: Code::NONE, encoded, send: Box::new(send) }
+    }
+
+    fn failing(self, code: Code) -> Sample {
+        Sample { code, ..self }
+    }
+
+    /// Returns the first error in the answer, at whatever level it is.
+    pub fn ask(&self, connection: &mut Connection, version: i16) -> Code {
+        let mut first_error = || {
+            let response = (self.send)(connection, version);
+            let numbers = response.split("Code(").skip(1).filter_map(|it| it.split_once(')')?.0.parse().ok());
+            numbers.map(Code).find(|code| *code != Code::NONE).unwrap_or_default()
+        };
+        let mut code = None;
+        wait_until!(!RETRIABLE.contains(code.insert(first_error())), TIMEOUT, "{}: {code:?}", self.api.name);
+        code.expect("an answer")
+    }
+}
+
+/// Builds a struct from some of its fields. The others have their defaults.
+macro_rules! with {
+    ($($path:ident)::+ { $($field:ident: $value:expr),* }) => {{
+        #[allow(clippy::needless_update)]
+        let value = m::$($path)::+ { $($field: $value.into(),)* ..Default::default() };
+        value
+    }};
+}
+
+/// Returns the samples for the topic [`TOPIC`], which has this id and at most two partitions.
+pub fn all(topic_id: u128) -> Vec<Sample> {
+    let mut all = of_records(topic_id);
+    all.extend(of_topics().into_iter().chain(of_groups(topic_id)).chain(of_cluster()));
+    all.sort_by_key(|sample| sample.api.key);
+    assert_eq!(Vec::from_iter(all.iter().map(|sample| sample.api)), APIS, "each call needs a sample");
+    all
+}
+
+fn of_records(topic_id: u128) -> Vec<Sample> {
+    let mut produce = production(TOPIC, 0, batch(&["value"], 0, None));
+    produce.topics[0].topic_id = topic_id;
+    let mut fetch = fetching(TOPIC, 0, 0);
+    fetch.topics[0].topic_id = topic_id;
+    let partitions = vec![Default::default()];
+    let epochs = m::offset_for_leader_epoch::RequestTopic { name: TOPIC.into(), partitions };
+    let trimmed =
+        m::delete_records::RequestTopic { name: TOPIC.into(), partitions: vec![Default::default()] };
+    vec![
+        Sample::new(Need::Produce, produce),
+        Sample::new(Need::Consume, fetch),
+        Sample::new(Need::Describe, listing(TOPIC, 0, LATEST)),
+        Sample::new(Need::Describe, with!(offset_for_leader_epoch::Request { topics: [epochs] })),
+        Sample::new(Need::Manage, with!(delete_records::Request { topics: [trimmed] })),
+        Sample::new(Need::Login, m::init_producer_id::Request::default()),
+    ]
+}
+
+fn of_topics() -> Vec<Sample> {
+    let asked = with!(metadata::RequestTopic { name: TOPIC.to_owned() });
+    let missing = with!(delete_topics::RequestTopic { name: "missing".to_owned() });
+    let delete = with!(delete_topics::Request { topics: [missing], topic_names: ["missing".into()] });
+    let grown = with!(create_partitions::RequestTopic { name: TOPIC, count: 3 });
+    let described =
+        with!(describe_configs::RequestResource { resource_type: TOPIC_RESOURCE, resource_name: TOPIC });
+    let altered =
+        with!(alter_configs::RequestResource { resource_type: TOPIC_RESOURCE, resource_name: TOPIC });
+    let edited = with!(incremental_alter_configs::RequestResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: TOPIC
+    });
+    vec![
+        Sample::new(Need::Describe, with!(metadata::Request { topics: vec![asked] })),
+        Sample::new(Need::Create, creation(TOPIC, 1, &[])).failing(Code::TOPIC_ALREADY_EXISTS),
+        Sample::new(Need::Manage, delete).failing(Code::UNKNOWN_TOPIC_OR_PARTITION),
+        Sample::new(Need::Manage, with!(create_partitions::Request { topics: [grown], validate_only: true })),
+        Sample::new(Need::Describe, with!(describe_configs::Request { resources: [described] })),
+        Sample::new(Need::Manage, with!(alter_configs::Request { resources: [altered] })),
+        Sample::new(Need::Manage, with!(incremental_alter_configs::Request { resources: [edited] })),
+    ]
+}
+
+fn of_groups(topic_id: u128) -> Vec<Sample> {
+    let mut commit = commitment(GROUP, TOPIC, 0, 1);
+    commit.topics[0].topic_id = topic_id;
+    let old_topic = m::offset_fetch::RequestTopic { name: TOPIC.into(), indexes: vec![0] };
+    let topic = m::offset_fetch::RequestGroupTopic { name: TOPIC.into(), topic_id, indexes: vec![0] };
+    let group = with!(offset_fetch::RequestGroup { group: GROUP, topics: vec![topic] });
+    let offsets = with!(offset_fetch::Request { group: GROUP, topics: vec![old_topic], groups: [group] });
+    let deleted = m::offset_delete::RequestTopic { name: TOPIC.into(), partitions: vec![Default::default()] };
+    let find = with!(find_coordinator::Request { key: GROUP, coordinator_keys: [GROUP.into()] });
+    let join = with!(join_group::Request {
+        group: GROUP,
+        session_timeout_ms: 10_000,
+        member_id: "stranger",
+        protocol_type: "consumer",
+        protocols: [with!(join_group::RequestProtocol { name: "range" })]
+    });
+    let leaving = with!(leave_group::RequestMember { member_id: "stranger" });
+    let leave = with!(leave_group::Request { group: GROUP, member_id: "stranger", members: [leaving] });
+    let of_stranger = [
+        Sample::new(Need::Group, join),
+        Sample::new(Need::Group, with!(sync_group::Request { group: GROUP, member_id: "stranger" })),
+        Sample::new(Need::Group, with!(heartbeat::Request { group: GROUP, member_id: "stranger" })),
+        Sample::new(Need::Group, leave),
+    ];
+    let mut all = vec![
+        Sample::new(Need::GroupAndConsume, commit),
+        Sample::new(Need::GroupAndDescribe, offsets),
+        Sample::new(
+            Need::GroupAndConsume,
+            m::offset_delete::Request { group: GROUP.into(), topics: vec![deleted] },
+        ),
+        Sample::new(Need::Group, find),
+        Sample::new(Need::Group, with!(describe_groups::Request { groups: [GROUP.into()] })),
+        Sample::new(Need::Nothing, m::list_groups::Request::default()),
+        Sample::new(Need::Group, m::delete_groups::Request { groups: vec!["missing".into()] })
+            .failing(Code::GROUP_ID_NOT_FOUND),
+    ];
+    all.extend(of_stranger.map(|sample| sample.failing(Code::UNKNOWN_MEMBER_ID)));
+    all
+}
+
+fn of_cluster() -> Vec<Sample> {
+    vec![
+        Sample::new(Need::Nothing, m::api_versions::Request::default()),
+        Sample::new(Need::Nothing, m::describe_cluster::Request::default()),
+        Sample::new(Need::Login, m::describe_log_dirs::Request::default()),
+        Sample::new(Need::Nothing, m::describe_acls::Request::default()).failing(Code::SECURITY_DISABLED),
+        Sample::new(Need::Nothing, m::sasl_handshake::Request { mechanism: "GSSAPI".into() })
+            .failing(Code::UNSUPPORTED_SASL_MECHANISM),
+        Sample::new(Need::Nothing, m::sasl_authenticate::Request::default())
+            .failing(Code::ILLEGAL_SASL_STATE),
+    ]
+}

@@ -1,0 +1,61 @@
+//! Fuzzes the decoders of Kafka's requests. The input is one request, without the length that precedes it.
+
+use bytes::Bytes;
+use quorate_kafka::messages::{self, APIS, Api, Request};
+use quorate_kafka::wire::{Reader, Writer};
+
+/// The functions for one call.
+struct Call {
+    api: &'static Api,
+    /// Decodes the rest of a request in some version. If it is valid, encodes the whole request again.
+    recode: fn(Reader) -> Option<Vec<u8>>,
+    /// Encodes the default request in some version.
+    seed: fn(i16) -> Vec<u8>,
+}
+
+fn encode<R: Request>(version: i16, request: &R) -> Vec<u8> {
+    Writer::request(version, 1, "fuzz", request).pieces[1..].concat()
+}
+
+const fn call<R: Request + Default>() -> Call {
+    Call {
+        api: R::API,
+        recode: |reader| Some(encode(reader.version(), &reader.request::<R>().ok()?)),
+        seed: |version| encode(version, &R::default()),
+    }
+}
+
+macro_rules! calls {
+    ($($module:ident),* $(,)?) => {
+        [$(call::<messages::$module::Request>()),*]
+    };
+}
+
+/// The length ensures that a new call is added here, too.
+const CALLS: [Call; APIS.len()] = calls! {
+    produce, fetch, list_offsets, metadata, offset_commit, offset_fetch, find_coordinator, join_group,
+    heartbeat, leave_group, sync_group, describe_groups, list_groups, sasl_handshake, api_versions,
+    create_topics, delete_topics, delete_records, init_producer_id, offset_for_leader_epoch, describe_acls,
+    describe_configs, alter_configs, describe_log_dirs, sasl_authenticate, create_partitions, delete_groups,
+    incremental_alter_configs, offset_delete, describe_cluster,
+};
+
+fn recode(data: &[u8]) -> Option<Vec<u8>> {
+    let (header, reader) = Reader::header(Bytes::copy_from_slice(data)).ok()?;
+    let call =
+        CALLS.iter().find(|it| it.api.key == header.key && it.api.versions.contains(&header.version))?;
+    (call.recode)(reader)
+}
+
+/// The input itself need not come back, because unknown fields are dropped and text is made valid.
+pub fn run(data: &[u8]) {
+    if let Some(encoded) = recode(data) {
+        assert_eq!(recode(&encoded), Some(encoded));
+    }
+}
+
+pub fn seeds() -> Vec<Vec<u8>> {
+    let seeds = Vec::from_iter(CALLS.iter().flat_map(|call| call.api.versions.clone().map(call.seed)));
+    assert!(seeds.iter().all(|seed| recode(seed).as_ref() == Some(seed)));
+    seeds
+}
