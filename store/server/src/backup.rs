@@ -6,6 +6,7 @@
 
 mod blobs;
 mod buckets;
+mod topics;
 
 use std::sync::Arc;
 
@@ -48,7 +49,9 @@ fn saved_kind(kind: GroupKind, settings: GroupSettings) -> Option<pb::saved_grou
         }
         GroupKind::Bucket => Some(Kind::Bucket(pb::SavedBucket { replicas })),
         // Blocks are saved with the groups that own them.
-        GroupKind::Volume | GroupKind::Shard => None,
+        GroupKind::Volume => None,
+        // A topic spans several shards, so `topics::plan` lists topics instead.
+        GroupKind::Shard => None,
     }
 }
 
@@ -207,5 +210,50 @@ impl pb::backups_server::Backups for Backups {
     ) -> Result<Response<Self::BlobRestoreStream>, Status> {
         let (caller, parts) = self.admit_stream(request).await?;
         Ok(Response::new(blobs::restore(object_store(&caller)?, parts)))
+    }
+
+    async fn topics_plan(
+        &self,
+        request: Request<pb::TopicsPlanRequest>,
+    ) -> Result<Response<pb::TopicsPlanResponse>, Status> {
+        topics::serve(self.admit(request).await?, topics::plan).await
+    }
+
+    async fn offsets_save(
+        &self,
+        request: Request<pb::OffsetsSaveRequest>,
+    ) -> Result<Response<pb::OffsetsSaveResponse>, Status> {
+        topics::serve(self.admit(request).await?, topics::save_offsets).await
+    }
+
+    async fn range_save(
+        &self,
+        request: Request<pb::RangeSaveRequest>,
+    ) -> Result<Response<pb::RangeSaveResponse>, Status> {
+        topics::serve(self.admit(request).await?, topics::save_range).await
+    }
+
+    async fn segment_save(
+        &self,
+        request: Request<pb::SegmentSaveRequest>,
+    ) -> Result<Response<pb::SegmentSaveResponse>, Status> {
+        topics::serve(self.admit(request).await?, topics::save_segment).await
+    }
+
+    async fn topic_restore(
+        &self,
+        request: Request<pb::TopicRestoreRequest>,
+    ) -> Result<Response<pb::TopicRestoreResponse>, Status> {
+        topics::serve(self.admit(request).await?, topics::restore).await
+    }
+
+    type RangeRestoreStream = Answers<pb::RangeRestoreResponse>;
+
+    async fn range_restore(
+        &self,
+        request: Request<Streaming<pb::RangeRestoreRequest>>,
+    ) -> Result<Response<Self::RangeRestoreStream>, Status> {
+        let (caller, parts) = self.admit_stream(request).await?;
+        Ok(Response::new(topics::restore_range(&caller, parts)?))
     }
 }

@@ -74,7 +74,9 @@ impl Code {
     pub(crate) fn of(error: Error) -> Code {
         match error {
             Error::NoSuchTopic => Code::UNKNOWN_TOPIC_OR_PARTITION,
-            Error::TopicExists | Error::TopicIsBeingDeleted => Code::TOPIC_ALREADY_EXISTS,
+            Error::TopicExists | Error::TopicIsBeingDeleted | Error::TopicIsBeingRestored => {
+                Code::TOPIC_ALREADY_EXISTS
+            }
             Error::TooManyPartitions | Error::TooManyGroups | Error::NoRoomForShards => {
                 Code::POLICY_VIOLATION
             }

@@ -9,6 +9,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
@@ -66,6 +67,15 @@ pub enum CatalogChange {
         member: u64,
         addresses: Vec<Address>,
     },
+    /// Like `Create`, but the topic stays hidden until `FinishRestore`. `origin` identifies the saved
+    /// content.
+    BeginRestore {
+        topic: NewTopic,
+        group: u32,
+        salt: u64,
+        origin: Bytes,
+    },
+    FinishRestore(TopicId),
 }
 
 /// The counters from which the catalog allocates ids and shards.
@@ -94,6 +104,9 @@ pub struct Catalog {
 pub(crate) struct Entry {
     pub topic: Arc<Topic>,
     pub is_deleted: bool,
+    /// Identifies the backup from which the topic comes, if any.
+    pub origin: Option<Bytes>,
+    pub is_restoring: bool,
 }
 
 /// The record of the catalog that a change has touched.
@@ -108,7 +121,22 @@ impl Catalog {
     }
 
     pub fn by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
-        self.topics.get(&id).filter(|entry| !entry.is_deleted).map(|entry| &entry.topic)
+        self.undeleted(id).filter(|entry| !entry.is_restoring).map(|entry| &entry.topic)
+    }
+
+    /// Returns a topic whose restore has not finished. Such a topic is hidden from all other lookups, but it
+    /// can be deleted.
+    pub fn unfinished(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.undeleted(*self.ids.get(name)?).filter(|entry| entry.is_restoring).map(|entry| &entry.topic)
+    }
+
+    /// Returns the origin of a topic that has been restored, or is being restored.
+    pub fn origin(&self, name: &str) -> Option<&Bytes> {
+        self.undeleted(*self.ids.get(name)?)?.origin.as_ref()
+    }
+
+    fn undeleted(&self, id: TopicId) -> Option<&Entry> {
+        self.topics.get(&id).filter(|entry| !entry.is_deleted)
     }
 
     pub fn by_uuid(&self, uuid: u128) -> Option<&Arc<Topic>> {
@@ -132,6 +160,7 @@ impl Catalog {
     pub fn check_create(&self, topic: &NewTopic) -> Result<(), Error> {
         match self.ids.get(&*topic.name) {
             Some(id) if self.by_id(*id).is_some() => Err(Error::TopicExists),
+            Some(id) if self.undeleted(*id).is_some() => Err(Error::TopicIsBeingRestored),
             Some(_) => Err(Error::TopicIsBeingDeleted),
             None => self.check_room(topic.partitions),
         }
@@ -174,7 +203,9 @@ impl Catalog {
     /// Applies a change. `next_producer` is greater than the id of every producer so far.
     pub(crate) fn change(&mut self, change: CatalogChange, next_producer: i64) -> Result<Touched, Error> {
         let copy = |id| self.by_id(id).map(|topic| Topic::clone(topic)).ok_or(Error::NoSuchTopic);
+        let even_hidden = |id| self.undeleted(id).map(|it| Topic::clone(&it.topic)).ok_or(Error::NoSuchTopic);
         let is_deleted = matches!(change, CatalogChange::Delete(_));
+        let mut new_origin = None;
         let topic = match change {
             CatalogChange::Create { topic, group, salt } => self.create(topic, group, salt)?,
             CatalogChange::Grow { topic, partitions } => {
@@ -190,7 +221,11 @@ impl Catalog {
                 edits.iter().for_each(|(name, edit)| topic.settings.edit(name, edit));
                 topic
             }
-            CatalogChange::Delete(id) => copy(id)?,
+            CatalogChange::BeginRestore { topic, group, salt, origin } => {
+                new_origin = Some(origin);
+                self.create(topic, group, salt)?
+            }
+            CatalogChange::Delete(id) | CatalogChange::FinishRestore(id) => even_hidden(id)?,
             CatalogChange::Forget(id) => {
                 if self.entry(id).is_some_and(|entry| entry.is_deleted) {
                     self.remove(id);
@@ -204,7 +239,9 @@ impl Catalog {
             }
         };
         let id = topic.id;
-        self.insert(Entry { topic: Arc::new(topic), is_deleted });
+        let is_restoring = new_origin.is_some();
+        let origin = new_origin.or_else(|| self.entry(id)?.origin.clone());
+        self.insert(Entry { topic: Arc::new(topic), is_deleted, origin, is_restoring });
         Ok(Touched::Topic(id))
     }
 
@@ -251,7 +288,7 @@ layout!(struct Address { host, port });
 layout!(struct Broker { number, addresses });
 layout!(struct NewTopic { name, partitions, settings });
 layout!(struct Counters { topics, brokers, next_shard, first_new_producer });
-layout!(struct Entry { topic <- take_shared, is_deleted });
+layout!(struct Entry { topic <- take_shared, is_deleted, origin, is_restoring });
 layout!(enum CatalogChange "catalog: unknown change" {
     1 => Create { topic, group, salt },
     2 => Grow { topic, partitions },
@@ -259,4 +296,6 @@ layout!(enum CatalogChange "catalog: unknown change" {
     4 => Delete(topic),
     5 => Forget(topic),
     6 => Announce { member, addresses },
+    7 => BeginRestore { topic, group, salt, origin },
+    8 => FinishRestore(topic),
 });

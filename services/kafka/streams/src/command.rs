@@ -43,6 +43,26 @@ pub struct Offload {
     pub blob: Blob,
 }
 
+/// The records of a partition from `first_offset` up to `end_offset`, out of a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Import {
+    pub partition: PartitionId,
+    pub first_offset: i64,
+    pub end_offset: i64,
+    /// The partition starts at `first_offset`, and loses all earlier records. Otherwise it must end there.
+    pub is_start: bool,
+    /// Whole batches with their base offsets. Those before `first_offset` are ignored. If the backup has lost
+    /// them there are none, and consumers pass over the gap.
+    pub batches: Bytes,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupOffset {
+    pub group: String,
+    pub partition: PartitionId,
+    pub offset: Offset,
+}
+
 /// Each item of a list succeeds or fails by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
@@ -57,8 +77,8 @@ pub enum Command {
     /// Begins the next epoch of the shard's blobs, and forgets the producers and consumer groups that have
     /// been idle for too long. The clocks of a majority of the voters have reached `now_ms`.
     Sweep { now_ms: u64 },
-    /// Removes the partitions of deleted topics and the offsets committed for them, and refuses their ids from
-    /// now on.
+    /// Removes the partitions of deleted topics and the offsets committed for them, and refuses their ids
+    /// from now on.
     CloseTopics(Vec<TopicId>),
     /// Changes the catalog. The outcome is [`Outcome::Each`].
     Catalog(Vec<CatalogChange>),
@@ -71,6 +91,10 @@ pub enum Command {
     SetOffsets { group: String, offsets: Vec<(PartitionId, Option<Offset>)> },
     /// Deletes a consumer group with all its offsets.
     DeleteGroup(String),
+    /// Adds records to a topic that is being restored, unless it has them. The outcome is [`Outcome::Each`].
+    Import(Import),
+    /// Sets those offsets of consumer groups that are not set.
+    ImportOffsets(Vec<GroupOffset>),
 }
 
 /// Where a batch is, after it was appended or recognized as a duplicate.
@@ -97,6 +121,7 @@ impl Command {
     pub fn appended_bytes(&self) -> usize {
         match self {
             Command::Append(appends) => appends.iter().map(|append| append.batch.len()).sum(),
+            Command::Import(import) => import.batches.len(),
             _ => 0,
         }
     }
@@ -105,6 +130,8 @@ impl Command {
 layout!(struct Proposal { origin, request, time_ms, command });
 layout!(struct Append { partition, batch, first_new_producer });
 layout!(struct Offload { partition, base_offset, end_offset, blob });
+layout!(struct Import { partition, first_offset, end_offset, is_start, batches });
+layout!(struct GroupOffset { group, partition, offset });
 layout!(struct Appended { base_offset, start_offset });
 layout!(enum Command "shard: unknown command" {
     1 => Append(appends),
@@ -117,6 +144,8 @@ layout!(enum Command "shard: unknown command" {
     8 => StoreGroup { name, record },
     9 => SetOffsets { group, offsets },
     10 => DeleteGroup(name),
+    11 => Import(import),
+    12 => ImportOffsets(offsets),
 });
 layout!(enum Outcome "shard: unknown outcome" {
     1 => Done,

@@ -11,6 +11,8 @@ pub enum Error {
     TopicExists,
     /// The topic's name is still taken, because some shard has not yet deleted its partitions.
     TopicIsBeingDeleted,
+    /// The topic's name is taken by a restore that has not finished.
+    TopicIsBeingRestored,
     TooManyPartitions,
     /// The topic already has at least as many partitions as the request asks for.
     PartitionsCannotShrink,
@@ -76,6 +78,9 @@ impl fmt::Display for Error {
             Error::TopicIsBeingDeleted => {
                 "a topic with this name is still being deleted: see `quorate status`"
             }
+            Error::TopicIsBeingRestored => {
+                "a topic with this name is being restored: let `quorate restore` finish, or delete the topic"
+            }
             Error::TooManyPartitions => "a cluster can have at most 20,000 partitions",
             Error::PartitionsCannotShrink => "the number of partitions of a topic can only grow",
             Error::OffsetOutOfRange => "the partition has no such offset",
@@ -89,7 +94,7 @@ impl fmt::Display for Error {
             Error::GroupTooLarge => {
                 "the consumer group has too many members, or their subscriptions are too large"
             }
-            Error::TooManyGroups => "there are too many consumer groups: delete some",
+            Error::TooManyGroups => "there are too many consumer groups or offsets: delete some groups",
             Error::UnknownMember => "the consumer group has no such member",
             Error::IllegalGeneration => "the consumer group has another generation",
             Error::RebalanceInProgress => "the consumer group is rebalancing",
@@ -142,4 +147,5 @@ layout!(enum Error "error: unknown kind" {
     27 => NotAllUpgraded,
     28 => NoRoomForShards,
     29 => Internal,
+    30 => TopicIsBeingRestored,
 });

@@ -37,10 +37,10 @@ mod shard;
 mod topic;
 
 pub use catalog::{Address, Broker, Catalog, CatalogChange, NewTopic};
-pub use command::{Append, Appended, Command, Offload, Outcome, Proposal};
+pub use command::{Append, Appended, Command, GroupOffset, Import, Offload, Outcome, Proposal};
 pub use error::Error;
 pub use host::{Call, ShardHost};
-pub use member::{Fetched, Options, SegmentCache, Streams};
+pub use member::{Exported, Fetched, Options, SegmentCache, Streams};
 pub use message::{Request, Response};
 pub use query::{Answer, Bounds, Data, Query, Read, Retention, Seek, Segment, Tail};
 pub use quorate_volumes::Task;

@@ -43,7 +43,7 @@ impl Request {
         matches!(
             self,
             Request::Query { query: Query::Read { .. } | Query::Seek(_), .. }
-                | Request::Execute { command: Command::Append(_), .. }
+                | Request::Execute { command: Command::Append(_) | Command::Import(_), .. }
         )
     }
 }

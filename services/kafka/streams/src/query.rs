@@ -9,6 +9,7 @@ use quorate_protocol::layout;
 use quorate_volumes::{Blob, BlobId};
 
 use crate::catalog::{Catalog, take_shared};
+use crate::command::GroupOffset;
 use crate::error::Error;
 use crate::group::Offset;
 use crate::topic::{PartitionId, TopicId};
@@ -51,7 +52,8 @@ pub enum Query {
     /// The answer is [`Answer::Data`].
     Seek(Seek),
     Bounds(Vec<PartitionId>),
-    /// Asks for the start offsets to which retention would raise partitions. The answer is [`Answer::Expired`].
+    /// Asks for the start offsets to which retention would raise partitions. The answer is
+    /// [`Answer::Expired`].
     Expired(Vec<Retention>),
     /// Asks for at most `count` prefixes of tails that should be offloaded, each of at most `segment_bytes`.
     /// A tail is due when it has that size. While all tails together exceed `total_bytes`, the largest are.
@@ -74,6 +76,12 @@ pub enum Query {
     },
     /// See [`Owner::unlisted`](quorate_volumes::Owner::unlisted).
     Unlisted(Vec<BlobId>),
+    /// Asks for a page of the offsets that any consumer group has committed for a topic. `from` is `next` of
+    /// the page before, or empty.
+    TopicOffsets {
+        topic: TopicId,
+        from: Bytes,
+    },
 }
 
 /// The offsets and the size of a partition.
@@ -133,6 +141,7 @@ pub enum Answer {
     Offsets(Vec<(PartitionId, Offset)>),
     Blobs(Vec<(BlobId, u32)>),
     Unlisted { blobs: Vec<BlobId>, epoch: u32 },
+    TopicOffsets { offsets: Vec<GroupOffset>, next: Option<Bytes> },
 }
 
 layout!(struct Read { partition, offset, max_bytes });
@@ -153,6 +162,7 @@ layout!(enum Query "shard: unknown query" {
     8 => Offsets { group, partitions },
     9 => Blobs { volumes, after },
     10 => Unlisted(blobs),
+    11 => TopicOffsets { topic, from },
 });
 layout!(enum Answer "shard: unknown answer" {
     1 => Catalog(catalog <- take_shared),
@@ -164,4 +174,5 @@ layout!(enum Answer "shard: unknown answer" {
     7 => Offsets(offsets),
     8 => Blobs(blobs),
     9 => Unlisted { blobs, epoch },
+    10 => TopicOffsets { offsets, next },
 });

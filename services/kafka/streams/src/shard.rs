@@ -5,6 +5,7 @@
 
 mod apply;
 mod groups;
+mod import;
 mod keys;
 mod partition;
 mod producers;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `folder` | the folder's layout, its lock, and the manifests of its runs |
 //! | `sealed` | files that end with their SHA-256 |
-//! | `pool` | the bytes of objects, which all runs share |
+//! | `pool` | the bytes of objects and the batches of topics, which all runs share |
 //! | `session` | calls that are retried, transfers in parallel, and progress |
 //! | `save`, `restore`, `verify`, `prune` | the commands |
 //!
@@ -42,7 +42,8 @@ type Result<T, E = ClientError> = std::result::Result<T, E>;
 /// Back up the whole cluster to a folder; list, verify and prune backups
 ///
 /// Each backup in the folder is called a run. A run saves the cluster's settings and all keyspaces, access
-/// keys and buckets, while clients keep working. It copies only the objects that are not yet in the folder.
+/// keys, buckets and topics, while clients keep working. It copies only the objects and records that are not
+/// yet in the folder.
 #[derive(Debug, Clone, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
 pub struct Backup {
@@ -58,7 +59,7 @@ enum Action {
     /// List the runs (backups) in a folder, or the contents of one run
     List {
         dir: PathBuf,
-        /// List the keyspaces and buckets of this run; `latest` is the newest run
+        /// List the keyspaces, buckets and topics of this run; `latest` is the newest run
         #[arg(long)]
         run: Option<String>,
     },
@@ -88,7 +89,7 @@ impl Backup {
     }
 }
 
-/// A keyspace or bucket in a backup. Its `Display` implementation gives the name that messages use.
+/// A keyspace, bucket or topic in a backup. Its `Display` implementation gives the name that messages use.
 #[derive(Clone, Copy)]
 struct Group<'a> {
     name: &'a str,
@@ -112,7 +113,13 @@ impl<'a> Group<'a> {
         match self.kind {
             Kind::Keyspace(_) => "keyspace",
             Kind::Bucket(_) => "bucket",
+            Kind::Topic(_) => "topic",
         }
+    }
+
+    /// Returns true for a group that the cluster itself uses. The name of any topic may begin with a dot.
+    fn is_internal(self) -> bool {
+        self.name.starts_with('.') && !matches!(self.kind, Kind::Topic(_))
     }
 
     /// Returns the group's file in the folder of a run.
@@ -120,6 +127,8 @@ impl<'a> Group<'a> {
         let extension = match self.kind {
             Kind::Keyspace(_) => "db",
             Kind::Bucket(_) => "records",
+            // The name of a topic can be too long for a file.
+            Kind::Topic(topic) => return run.join(format!("topic-{}.records", hex(&topic.id))),
         };
         run.join(format!("{}-{}.{extension}", self.noun(), self.name))
     }
@@ -129,6 +138,10 @@ impl fmt::Display for Group<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.noun(), self.name)
     }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
@@ -190,12 +203,16 @@ fn list_groups(session: &Session, folder: &Folder, run: &str) -> Result<()> {
 /// Counts groups by their kind, as in `2 keyspaces and 1 bucket`. Internal groups are left out.
 fn census<'a>(groups: impl Iterator<Item = Group<'a>>) -> String {
     let mut counts: Vec<(&str, u64)> = Vec::new();
-    for group in groups.filter(|group| !group.name.starts_with('.')) {
+    for group in groups.filter(|group| !group.is_internal()) {
         match counts.iter_mut().find(|(noun, _)| *noun == group.noun()) {
             Some((_, count)) => *count += 1,
             None => counts.push((group.noun(), 1)),
         }
     }
     let parts: Vec<String> = counts.into_iter().map(|(noun, count)| counted(count, noun)).collect();
-    if parts.is_empty() { "no keyspace or bucket".into() } else { parts.join(" and ") }
+    match parts.split_last() {
+        None => "no keyspace or bucket".into(),
+        Some((only, [])) => only.clone(),
+        Some((last, others)) => format!("{} and {last}", others.join(", ")),
+    }
 }

@@ -98,7 +98,8 @@ async fn upload(
     Ok(pb::BlobRestoreResponse {})
 }
 
-async fn next(parts: &mut Streaming<pb::BlobRestoreRequest>) -> Result<pb::BlobRestoreRequest, Status> {
+/// Waits for the next part of an upload that is not complete.
+pub async fn next<T>(parts: &mut Streaming<T>) -> Result<T, Status> {
     let part = timeout(STALL_TIMEOUT, parts.message()).await.map_err(|_| ApiError::DeadlineExceeded)??;
-    part.ok_or_else(|| Status::invalid_argument("quorate: fewer bytes were sent than the blob has"))
+    part.ok_or_else(|| Status::invalid_argument("quorate: fewer bytes were sent than announced"))
 }

@@ -86,6 +86,14 @@ impl Topics<'_> {
         topic.ok_or(self.missing(key.unknown()))
     }
 
+    /// Returns a topic that the caller may delete. That includes a topic whose restore has not finished.
+    pub fn deletable(&self, key: Key<'_>) -> Result<&Arc<Topic>, Code> {
+        self.topic(key, Right::Manage).or_else(|code| match key {
+            Key::Name(name) if code == key.unknown() => self.catalog.unfinished(name).ok_or(code),
+            _ => Err(code),
+        })
+    }
+
     /// Returns a partition of what [`Self::topic`] has returned, with the number of its shard.
     pub fn partition(&self, topic: Result<&Arc<Topic>, Code>, index: i32) -> Result<(u8, PartitionId), Code> {
         let index = u32::try_from(index).map_err(|_| Code::UNKNOWN_TOPIC_OR_PARTITION);

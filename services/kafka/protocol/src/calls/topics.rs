@@ -135,7 +135,7 @@ impl Call<'_> {
         let keys: Vec<Key<'_>> =
             request.topic_names.iter().map(|name| Key::Name(name)).chain(later).collect();
         let once = refuse_duplicates(keys.iter().copied());
-        let found: Vec<_> = keys.iter().map(|key| known.topic(*key, Right::Manage)).collect();
+        let found: Vec<_> = keys.iter().map(|key| known.deletable(*key)).collect();
         let ids = keys.iter().zip(&found).map(|(key, topic)| once(*key).and_then(|()| Ok((*topic)?.id)));
         let delete = |ids: Vec<_>| async move {
             map_errors(self.service.streams.delete_topics(&ids).await, Refusal::from)

@@ -81,12 +81,16 @@ impl Streams {
     pub async fn create_topics(&self, topics: Vec<NewTopic>) -> Vec<Result<(), Error>> {
         match self.create_shards().await.and_then(|()| self.named(CATALOG)) {
             Ok(catalog) => {
-                let salt = || self.volumes.host().nonce().wrapping_mul(0x9e37_79b9_7f4a_7c15);
-                let create = |topic| CatalogChange::Create { topic, group: catalog.id, salt: salt() };
+                let create = |topic| CatalogChange::Create { topic, group: catalog.id, salt: self.salt() };
                 self.change_catalog(topics.into_iter().map(create).collect()).await
             }
             Err(error) => topics.iter().map(|_| Err(error)).collect(),
         }
+    }
+
+    /// Returns a new [`Topic::salt`](crate::Topic::salt).
+    pub(super) fn salt(&self) -> u64 {
+        self.volumes.host().nonce().wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }
 
     /// Deletes topics, and returns the result for each. If a shard does not answer, a topic is gone all the

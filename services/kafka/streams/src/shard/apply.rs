@@ -53,6 +53,8 @@ impl<S: Storage> ShardState<S> {
             Command::StoreGroup { name, record } => self.store_group(&name, record, writes),
             Command::SetOffsets { group, offsets } => self.set_offsets(&group, offsets, writes),
             Command::DeleteGroup(name) => self.delete_group(&name, writes),
+            Command::Import(it) => outcome = Outcome::Each([self.import(&it, time_ms, writes).err()].into()),
+            Command::ImportOffsets(offsets) => self.import_offsets(offsets, writes),
         }
         if self.counters != counters {
             writes.put([keys::COUNTERS], &self.counters);
@@ -105,7 +107,7 @@ impl<S: Storage> ShardState<S> {
         Ok(())
     }
 
-    fn trim(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) -> Result<i64, Error> {
+    pub(super) fn trim(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) -> Result<i64, Error> {
         let bounds = self.partition(id)?.bounds();
         let offset = if offset == -1 { bounds.end_offset } else { offset };
         if !(0..=bounds.end_offset).contains(&offset) {

@@ -60,6 +60,11 @@ pub fn offset(group: &str, id: PartitionId) -> Vec<u8> {
     with_partition(&offsets(group), id, &[])
 }
 
+/// Returns the name of the consumer group in the key of an offset.
+pub fn group_in(key: &[u8]) -> Option<&[u8]> {
+    key.get(1 + size_of::<u32>()..key.len().checked_sub(PARTITION_BYTES)?)
+}
+
 /// Returns the key of a topic or a broker.
 pub fn numbered(prefix: u8, number: u64) -> Vec<u8> {
     [&[prefix], &number.to_be_bytes()[..]].concat()

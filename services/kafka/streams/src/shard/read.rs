@@ -44,6 +44,7 @@ impl<S: Storage> ShardState<S> {
             Query::Offsets { group, partitions } => {
                 Answer::Offsets(self.offsets(group, partitions.as_deref()))
             }
+            Query::TopicOffsets { topic, from } => self.topic_offsets(*topic, from),
             Query::Blobs { volumes, after } => Answer::Blobs(self.blobs_in(volumes, *after)),
             Query::Unlisted(blobs) => {
                 let blobs = blobs.iter().copied().filter(|id| !self.blobs.contains_key(id)).collect();

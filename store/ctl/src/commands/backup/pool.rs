@@ -1,5 +1,5 @@
-//! The pool: the data of objects, which all runs of a backup folder share. There is a file for each blob, in
-//! `blobs/XX/`, where `XX` is the first byte of the file's name.
+//! The pool: the data of objects and topics, which all runs of a backup folder share. There is a file for
+//! each blob, in `blobs/XX/`, where `XX` is the first byte of the file's name.
 //!
 //! A file's name is a hash of the blob's identity, and blobs never change. So a run needs no index to know
 //! which blobs the pool already has. A file ends with a big-endian CRC-32C, computed over its name and its
@@ -29,7 +29,7 @@ const SUM_BYTES: u64 = 4;
 
 /// The size of the parts in which a file is read. Each part is sent as one message, and a member accepts
 /// messages of this size however its limits are configured.
-const PART_BYTES: u64 = 256 << 10;
+pub const PART_BYTES: u64 = 256 << 10;
 
 /// A batch of new files is moved to the pool when it has this many files or bytes.
 const BATCH_FILES: usize = 4096;

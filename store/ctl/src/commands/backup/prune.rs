@@ -107,7 +107,7 @@ impl Prune {
     }
 }
 
-/// Checks the files of a run. Returns the paths of its buckets' record files, which refer to the pool.
+/// Checks the files of a run. Returns the paths of its record files, which refer to the pool.
 fn checked_records(
     session: &Session,
     folder: &Folder,
@@ -121,8 +121,8 @@ fn checked_records(
         sealed::check_against(&file, &entry.sha256, |size| session.advance(size))?;
         match group.kind {
             Kind::Keyspace(_) => {}
-            Kind::Bucket(_) => {
-                // Do not check a bucket whose backup failed: it may lack pool files. That is safe, because an
+            Kind::Bucket(_) | Kind::Topic(_) => {
+                // Do not check a group whose backup failed: it may lack pool files. That is safe, because an
                 // incomplete run does not count towards `--keep`.
                 if entry.failure.is_empty() {
                     check_pool(&Pool::of(folder), &file)?;

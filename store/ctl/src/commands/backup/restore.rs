@@ -1,8 +1,9 @@
 //! `quorate restore DIR`: restores a backup run into a running cluster.
 //!
 //! The members decide what may be written. A keyspace must never have been written before. A bucket must
-//! either be empty and without settings, or have been partly restored from the same content. The members also
-//! track the progress, so this command keeps no state of its own, and can be repeated.
+//! either be empty and without settings, or have been partly restored from the same content. A topic must not
+//! exist, unless it has been partly restored, too. The members also track the progress, so this
+//! command keeps no state of its own, and can be repeated.
 //!
 //! The default keyspace is restored first. It holds the cluster's users, so authentication then protects
 //! everything that is restored later. If that keyspace cannot be restored, the other groups might be left
@@ -11,6 +12,7 @@
 
 mod bucket;
 mod keyspace;
+mod topic;
 
 use std::path::PathBuf;
 
@@ -31,25 +33,25 @@ const DEFAULT_KEYSPACE: &str = "default";
 const NOW_CLOSED: &str = "as in the backup, all keyspaces without users of their own now require the cluster's, also \
                           those that were here before: see `quorate auth keyspaces`";
 
-/// Restore a backup made by `quorate backup` into a new, running cluster, or restore single keyspaces and
-/// buckets
+/// Restore a backup made by `quorate backup` into a new, running cluster, or restore single keyspaces,
+/// buckets and topics
 ///
-/// Nothing is overwritten: a keyspace or bucket that already has other content is skipped and reported. If
-/// the restore is interrupted, run the same command again to continue.
+/// Nothing is overwritten: a keyspace or bucket that already has other content, and a topic that exists, are
+/// skipped and reported. If the restore is interrupted, run the same command again to continue.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Restore {
     dir: PathBuf,
     /// The run (backup) to restore, as `quorate backup list` shows it
     #[arg(long, default_value = "latest")]
     run: String,
-    /// Restore only this keyspace or bucket; can be repeated. Write `keyspace/NAME` or `bucket/NAME` if a
-    /// keyspace and a bucket share the name, and `.keys` for the access keys
+    /// Restore only this keyspace, bucket or topic; can be repeated. Write `keyspace/NAME`, `bucket/NAME` or
+    /// `topic/NAME` if several share the name, and `.keys` for the access keys
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
-    /// Restore the keyspace or bucket of --only under this name. A renamed keyspace gets no port of its own
+    /// Restore what --only names under this name. A renamed keyspace gets no port of its own
     #[arg(long = "as", value_name = "NAME", requires = "only")]
     new_name: Option<String>,
-    /// Skip and report object versions whose backup files are damaged or missing
+    /// Skip and report object versions and records whose backup files are damaged or missing
     #[arg(long)]
     skip_damaged: bool,
 }
@@ -130,25 +132,37 @@ impl Restore {
             let refusal = match entries.iter().filter(|(group, _)| is_named(*group, name)).count() {
                 0 => format!("run {run} has no {name}: see `quorate backup list DIR --run {run}`"),
                 1 => continue,
-                _ => format!("run {run} has two of this name: write keyspace/{name} or bucket/{name}"),
+                count => {
+                    let named = entries.iter().filter(|(group, _)| is_named(*group, name));
+                    let choices = Vec::from_iter(named.map(|(group, _)| format!("{}/{name}", group.noun())));
+                    let count = if count == 2 { "two" } else { "three" };
+                    format!("run {run} has {count} of this name: write {}", choices.join(" or "))
+                }
             };
             return Err(ClientError::Input(refusal));
         }
         entries
             .retain(|(group, _)| self.only.is_empty() || self.only.iter().any(|name| is_named(*group, name)));
         if self.new_name.is_some() && entries.len() > 1 {
-            return Err(ClientError::Input("--as renames one keyspace or bucket: give --only once".into()));
+            return Err(ClientError::Input(
+                "--as renames one keyspace, bucket or topic: give --only once".into(),
+            ));
         }
         Ok(entries)
     }
 }
 
 fn with_remedy(error: ClientError, group: Group<'_>) -> ClientError {
-    if !has_code(&error, Code::AlreadyExists) || group.name.starts_with('.') {
+    if !has_code(&error, Code::AlreadyExists) || group.is_internal() {
         return error;
     }
     let remedy =
         format!("it is left as it is; `--only {} --as NAME` restores it under a new name", group.name);
+    ClientError::Explained(Box::new(error), remedy)
+}
+
+fn explain(error: ClientError, key: &str) -> ClientError {
+    let remedy = format!("it has bytes of {key:?}; name another run, or go on with --skip-damaged");
     ClientError::Explained(Box::new(error), remedy)
 }
 
@@ -181,6 +195,21 @@ impl Task<'_> {
         match self.group.kind {
             Kind::Keyspace(settings) => self.keyspace(*settings, existing),
             Kind::Bucket(_) => self.bucket(),
+            Kind::Topic(topic) => self.topic(topic),
         }
+    }
+
+    /// Reports that the same restore has finished before. That is an error if `--only` names the group,
+    /// because the user may expect to get back what was deleted since.
+    fn restored_before(&self) -> Result<()> {
+        let subject = Group { name: self.name, ..self.group };
+        if !self.options.only.is_empty() {
+            return Err(ClientError::Input(format!(
+                "{subject} was restored from this run before, and is left as it is, with all changes since: \
+                 delete it first, or see --as"
+            )));
+        }
+        self.session.warn(format_args!("{subject} was restored before, and is left as it is"));
+        Ok(())
     }
 }

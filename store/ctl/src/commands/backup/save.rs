@@ -1,9 +1,12 @@
 //! `quorate backup DIR`: makes one backup (a *run*). If a group cannot be saved, the run's manifest file
 //! records the failure, and the other groups are still saved.
 
+mod topic;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, SystemTime};
@@ -43,6 +46,10 @@ struct Run<'a> {
     pool: Adder,
     /// The bytes that were copied from the cluster.
     copied: AtomicU64,
+    /// The number of shards, which hold topics and consumer groups.
+    shards: u32,
+    /// The shards that the run has given up, because they have no majority.
+    lost_shards: Mutex<BTreeSet<u32>>,
 }
 
 /// A blob, or the bytes of a small object, that must be copied to the pool unless it is already there.
@@ -54,7 +61,9 @@ struct Job {
 
 pub fn run(session: &Session, path: &Path) -> Result<()> {
     let begun_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-    let pb::BackupPlanResponse { settings, groups } = session.plan()?;
+    let pb::BackupPlanResponse { settings, mut groups } = session.plan()?;
+    let (pb::TopicsPlanResponse { topics, shards }, unlisted) = plan_topics(session)?;
+    groups.extend(topics);
     let folder = Folder::create(path)?;
     let name = folder.begin_run(begun_ms)?;
     if let Some(future) =
@@ -65,7 +74,8 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
         ));
     }
     let dir = folder.unfinished_dir(&name);
-    let run = Run { session, pool: Adder::new(Pool::of(&folder), &dir)?, dir, copied: AtomicU64::new(0) };
+    let pool = Adder::new(Pool::of(&folder), &dir)?;
+    let run = Run { session, pool, dir, copied: AtomicU64::new(0), shards, lost_shards: Mutex::default() };
     let mut manifest = pb::BackupManifest { format: FORMAT, begun_ms, settings, entries: Vec::new() };
     let mut incomplete = Vec::new();
     for (saved, entry) in groups.iter().zip(run.save_all(&groups)?) {
@@ -76,6 +86,10 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
         }
         manifest.entries.push(pb::BackupEntry { group: Some(saved.clone()), ..entry });
     }
+    if let Some(entry) = unlisted {
+        incomplete.push("the topics".into());
+        manifest.entries.push(entry);
+    }
     run.pool.finish()?;
     folder.finish_run(&name, &manifest)?;
     session.clear();
@@ -84,6 +98,22 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
         return shown;
     }
     Err(ClientError::Input(format!("run {name} is incomplete; all is saved but {}", incomplete.join(", "))))
+}
+
+/// Lists the topics. If the catalog cannot be read, there are none, and a failed entry stands for all of
+/// them.
+fn plan_topics(session: &Session) -> Result<(pb::TopicsPlanResponse, Option<pb::BackupEntry>)> {
+    match session.call(&pb::TopicsPlanRequest {}) {
+        Ok(plan) => Ok((plan, None)),
+        Err(error @ ClientError::Unreachable(_)) => Err(error),
+        Err(error) => {
+            let failure = format!("the catalog of topics cannot be read: {error}");
+            session.warn(&failure);
+            let group =
+                Some(pb::SavedGroup { name: "*".into(), kind: Some(Kind::Topic(Default::default())) });
+            Ok((Default::default(), Some(pb::BackupEntry { group, failure, ..Default::default() })))
+        }
+    }
 }
 
 fn show(session: &Session, name: &str, manifest: &pb::BackupManifest, copied: u64) -> Result<()> {
@@ -105,11 +135,13 @@ struct Progress<'a> {
 
 impl Saver for Progress<'_> {
     fn without_majority(&mut self) -> Option<BTreeSet<usize>> {
-        let status = self.run.session.call(&pb::ClusterStatusRequest::default()).ok()?;
-        let stuck =
-            status.groups.iter().filter(|group| matches!(group.state(), State::NoQuorum | State::NoCopy));
-        let stuck: BTreeSet<(&str, &str)> = stuck.map(|group| (&*group.kind, &*group.name)).collect();
-        let is_stuck = |at: &usize| stuck.contains(&(self.groups[*at].noun(), self.groups[*at].name));
+        let stuck = self.run.stuck_groups()?;
+        // Any shard may have offsets of any topic.
+        let lacks_shard = stuck.iter().any(|(kind, _)| kind == "shard");
+        let is_stuck = |at: &usize| match self.groups[*at] {
+            Group { kind: Kind::Topic(_), .. } => lacks_shard,
+            group => stuck.contains(&(group.noun().into(), group.name.into())),
+        };
         Some((0..self.groups.len()).filter(is_stuck).collect())
     }
 
@@ -134,12 +166,29 @@ impl Saver for Progress<'_> {
 }
 
 impl Run<'_> {
+    /// Returns the kind and the name of each group without a majority, or `None` if the status is not
+    /// available.
+    fn stuck_groups(&self) -> Option<BTreeSet<(String, String)>> {
+        let groups = self.session.call(&pb::ClusterStatusRequest::default()).ok()?.groups.into_iter();
+        let stuck = groups.filter(|group| matches!(group.state(), State::NoQuorum | State::NoCopy));
+        Some(stuck.map(|group| (group.kind, group.name)).collect())
+    }
+
     /// Saves the groups, and returns the result of [`Self::save`] for each, in their order.
     fn save_all(&self, groups: &[pb::SavedGroup]) -> Result<Vec<Option<pb::BackupEntry>>> {
         let groups = groups.iter().map(|group| Group::of(Some(group))).collect::<Result<Vec<_>>>()?;
         let count = groups.len();
         let mut progress = Progress { run: self, groups, entries: BTreeMap::new() };
         schedule::save_all(&mut progress, count, OUTAGE_GRACE)?;
+        // The topics that are left have waited for a shard in vain. What the other shards have of them is
+        // saved.
+        let is_left = |at: &usize| {
+            matches!(progress.groups[*at].kind, Kind::Topic(_)) && !progress.entries.contains_key(at)
+        };
+        let left = Vec::from_iter((0..count).filter(is_left));
+        if !left.is_empty() && self.give_up_shards().is_some() {
+            left.into_iter().try_for_each(|at| progress.save(at))?;
+        }
         let entry = |(at, group): (usize, &Group<'_>)| {
             progress.entries.remove(&at).unwrap_or_else(|| {
                 self.session.warn(format_args!("{group}: {NO_MAJORITY}"));
@@ -158,6 +207,7 @@ impl Run<'_> {
                 self.session.retry(|connection| self.keyspace(connection, group.name, &file))
             }
             Kind::Bucket(_) => self.bucket(group.name, &file),
+            Kind::Topic(topic) => self.topic(group.name, topic, &file),
         };
         let error = match saved {
             Ok(entry) => return Ok(Some(entry)),
@@ -168,7 +218,11 @@ impl Run<'_> {
         let is_this = |other: &pb::SavedGroup| {
             Group::of(Some(other)).is_ok_and(|other| other.name == group.name && other.noun() == group.noun())
         };
-        if self.session.plan().is_ok_and(|now| !now.groups.iter().any(is_this)) {
+        let is_deleted = match group.kind {
+            Kind::Topic(_) => has_code(&error, Code::NotFound),
+            _ => self.session.plan().is_ok_and(|now| !now.groups.iter().any(is_this)),
+        };
+        if is_deleted {
             self.session.warn(format_args!("{group} was deleted during the run, and is left out"));
             return Ok(None);
         }

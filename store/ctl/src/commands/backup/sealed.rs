@@ -1,5 +1,5 @@
 //! Files that end with the SHA-256 of their content, as etcd's snapshots do. In a backup, the manifest and
-//! the files of a bucket's records have this format. A record file is a sequence of pages, each prefixed with
+//! the record files of buckets and topics have this format. A record file is a sequence of pages, each after
 //! its length in four bytes, big-endian.
 
 use std::fs::File;

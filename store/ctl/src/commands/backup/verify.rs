@@ -110,7 +110,7 @@ impl Check<'_> {
             let checked = sealed::check_against(&file, &entry.sha256, |size| self.count(size));
             let checked = checked.and_then(|()| match group.kind {
                 Kind::Keyspace(_) => Ok(()),
-                Kind::Bucket(_) => self.contents(&subject, &file),
+                Kind::Bucket(_) | Kind::Topic(_) => self.contents(&subject, &file),
             });
             if let Err(error) = checked {
                 self.fault(format_args!("{subject}: {error}"));
@@ -120,16 +120,17 @@ impl Check<'_> {
     }
 
     fn contents(&self, subject: &str, records: &Path) -> Result<()> {
-        let check = |(key, content): (String, pb::SavedContent)| {
+        let check = |(part, content): (String, pb::SavedContent)| {
             if let Err(error) = self.content(&content) {
-                self.fault(format_args!("{subject}, object {key:?}: {error}"));
+                self.fault(format_args!("{subject}, {part}: {error}"));
             }
             Ok(())
         };
         let list = |submit: &mut dyn FnMut(_) -> Result<()>| {
             sealed::for_each_page(records, |_, page| {
                 for item in page.items {
-                    item.contents.into_iter().try_for_each(|content| submit((item.key.clone(), content)))?;
+                    let part = if item.range.is_some() { item.key } else { format!("object {:?}", item.key) };
+                    item.contents.into_iter().try_for_each(|content| submit((part.clone(), content)))?;
                 }
                 Ok(())
             })

@@ -8,7 +8,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::bucket_restore_request::Step;
 use quorate_client::{ClientError, Connection};
 
-use super::Task;
+use super::{Task, explain};
 use crate::commands::backup::pool::{Name, Reader};
 use crate::commands::backup::session::in_parallel;
 use crate::commands::backup::{Result, sealed};
@@ -20,26 +20,11 @@ fn is_local(error: &ClientError) -> bool {
         || matches!(error, ClientError::Input(text) if text.ends_with("is damaged"))
 }
 
-fn explain(error: ClientError, key: &str) -> ClientError {
-    let remedy = format!("it has bytes of {key:?}; name another run, or go on with --skip-damaged");
-    ClientError::Explained(Box::new(error), remedy)
-}
-
 impl Task<'_> {
     pub(super) fn bucket(&self) -> Result<()> {
         let begun = self.step(Step::Begin, 0, None)?;
-        // The bucket may already have been restored. Report an error if `--only` names this bucket, because
-        // the user may expect to get back objects that were deleted after that restore.
-        if begun.finished && !self.options.only.is_empty() {
-            return Err(ClientError::Input(format!(
-                "bucket {} was restored from this run before, and is left as it is, with all changes since: \
-                 delete it first, or see --as",
-                self.name
-            )));
-        }
         if begun.finished {
-            self.session.warn(format_args!("bucket {} was restored before, and is left as it is", self.name));
-            return Ok(());
+            return self.restored_before();
         }
         let upload = |(key, content): (String, pb::SavedContent)| {
             match self.session.retry(|connection| self.upload(connection, &content)) {
@@ -160,7 +145,7 @@ impl Task<'_> {
         Ok(pb::SavedPage { items })
     }
 
-    fn read(&self, content: &pb::SavedContent) -> Result<Bytes> {
+    pub(super) fn read(&self, content: &pb::SavedContent) -> Result<Bytes> {
         let mut file = self.open(content)?;
         let mut data = Vec::new();
         while let Some(part) = file.read_part()? {

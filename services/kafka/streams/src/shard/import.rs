@@ -1,0 +1,104 @@
+//! What a shard does for backups: it lists the committed offsets of a topic, and imports records and offsets.
+//!
+//! Imports go only to a topic that the catalog still [hides](crate::Catalog::unfinished), so nothing else
+//! writes to its partitions. An import that has been applied before changes nothing, however late it comes.
+//!
+//! The producers of imported batches are not remembered. Their ids come from another cluster, and this one
+//! may give the same id to a new producer, whose first batches would then be dropped as duplicates.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_kv::Storage;
+
+use super::keys;
+use super::state::{ShardState, Writes};
+use crate::batch::{self, Header};
+use crate::command::{GroupOffset, Import};
+use crate::error::Error;
+use crate::group::Offset;
+use crate::query::Answer;
+use crate::topic::TopicId;
+
+/// A page of offsets ends after this many keys of any topic, or once its offsets take this many bytes.
+const PAGE_KEYS: usize = 50_000;
+const PAGE_BYTES: usize = 128 << 10;
+
+/// The size of an offset in a page, without its group's name and its metadata.
+const OFFSET_BYTES: usize = 40;
+
+/// Returns the batches that have records in the range of an import. Fails unless all batches are whole and in
+/// order, and fit that range.
+fn batches_of(import: &Import) -> Result<Vec<(Header, Bytes)>, Error> {
+    let &Import { first_offset, end_offset, is_start, .. } = import;
+    let mut batches: Vec<(Header, Bytes)> = batch::split(import.batches.clone()).collect();
+    let is_whole = batches.iter().map(|(header, _)| header.bytes).sum::<usize>() == import.batches.len();
+    let is_ordered = batches.windows(2).all(|pair| pair[0].0.end_offset() <= pair[1].0.base_offset);
+    batches.retain(|(header, _)| header.end_offset() > first_offset);
+    // Only a trim can leave a partition's start in the middle of a batch.
+    let least = if is_start { 0 } else { first_offset };
+    let fits =
+        |(header, _): &(Header, Bytes)| header.base_offset >= least && header.end_offset() <= end_offset;
+    let is_valid =
+        is_whole && is_ordered && (0..=end_offset).contains(&first_offset) && batches.iter().all(fits);
+    is_valid.then_some(batches).ok_or(Error::MalformedBatch)
+}
+
+impl<S: Storage> ShardState<S> {
+    pub(super) fn import(&mut self, import: &Import, time_ms: u64, writes: &mut Writes) -> Result<(), Error> {
+        let &Import { partition: id, first_offset, end_offset, is_start, .. } = import;
+        let reached = self.bounds(id)?.end_offset;
+        let batches = batches_of(import)?;
+        if end_offset <= reached {
+            return Ok(());
+        }
+        if first_offset < reached || first_offset > reached && !is_start {
+            return Err(Error::OffsetOutOfRange);
+        }
+        if is_start {
+            self.trim(id, reached, writes)?;
+            self.partitions.entry(id).or_default().head.start_offset = first_offset;
+        }
+        let partition = self.partitions.entry(id).or_default();
+        // The head includes the batches before they are pushed, so their producers are not recorded.
+        partition.head.end_offset = end_offset;
+        writes.put(keys::head(id), &partition.head);
+        for (header, batch) in batches {
+            let value = [&time_ms.to_le_bytes()[..], &batch].concat();
+            writes.put_bytes(keys::batch(id, header.base_offset), value.into());
+            self.tail_weight += partition.push_batch(&header, time_ms);
+        }
+        Ok(())
+    }
+
+    pub(super) fn import_offsets(&self, offsets: Vec<GroupOffset>, writes: &mut Writes) {
+        for GroupOffset { group, partition, offset } in offsets {
+            if !self.is_closed(partition.topic) && self.value(&keys::offset(&group, partition)).is_none() {
+                self.set_offsets(&group, [(partition, Some(offset))].into(), writes);
+            }
+        }
+    }
+
+    pub(super) fn topic_offsets(&self, topic: TopicId, from: &[u8]) -> Answer {
+        let mut offsets = Vec::new();
+        let mut next = None;
+        let mut visited = 0;
+        let mut bytes = 0;
+        self.store.scan_keys(from, &[keys::OFFSET], self.store.revision(), &mut |key| {
+            if visited == PAGE_KEYS || bytes >= PAGE_BYTES {
+                next = Some(Bytes::copy_from_slice(key));
+                return false;
+            }
+            visited += 1;
+            if let Some(partition) = keys::partition_in(key).filter(|id| id.topic == topic)
+                && let Some((group, offset)) = keys::group_in(key).zip(self.get::<Offset>(key))
+            {
+                bytes += OFFSET_BYTES + group.len() + offset.metadata.len();
+                offsets.push(GroupOffset { group: String::from_utf8_lossy(group).into(), partition, offset });
+            }
+            true
+        });
+        Answer::TopicOffsets { offsets, next }
+    }
+}

@@ -1,0 +1,170 @@
+//! Saves a topic: first the offsets of its consumers, and then its records. In that order no saved offset is
+//! past the saved end of its partition.
+//!
+//! The topic's file has a page for each range of records, in order within each partition. The batches are in
+//! the pool. A segment is known there by its blob, so only the first run that needs it reads it. The newest
+//! records of a partition are not in a segment yet. Each run reads them, and stores them if they have
+//! changed.
+
+use std::collections::BTreeSet;
+use std::mem;
+use std::path::Path;
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use quorate_api::proto::quorate as pb;
+use tonic::Code;
+
+use super::{NO_MAJORITY, Run};
+use crate::commands::backup::pool::Name;
+use crate::commands::backup::session::{has_code, in_parallel, locked};
+use crate::commands::backup::{Result, hex, sealed};
+use crate::commands::files::counted;
+use crate::commands::incomplete;
+
+/// One attempt to save a topic.
+struct Attempt<'a> {
+    run: &'a Run<'a>,
+    name: &'a str,
+    topic: &'a pb::SavedTopic,
+    output: Mutex<Output>,
+}
+
+struct Output {
+    file: sealed::Writer,
+    bytes: u64,
+    /// The number of segments that no member could deliver.
+    unreadable: u64,
+}
+
+impl Run<'_> {
+    /// Saves a topic, except for what is in shards that have been given up. If that fails because more shards
+    /// have lost their majority, it gives them up, too, and begins again.
+    pub(super) fn topic(&self, name: &str, topic: &pb::SavedTopic, path: &Path) -> Result<pb::BackupEntry> {
+        loop {
+            let lost = locked(&self.lost_shards).clone();
+            let output = Mutex::new(Output { file: sealed::Writer::create(path)?, bytes: 0, unreadable: 0 });
+            match (Attempt { run: self, name, topic, output }).save(&lost) {
+                Err(error) if has_code(&error, Code::Unavailable) && self.give_up_shards() == Some(true) => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Gives up the shards that have no majority now, for the rest of the run. Returns whether any is new, or
+    /// `None` if the status is not available.
+    pub(super) fn give_up_shards(&self) -> Option<bool> {
+        let stuck = self.stuck_groups()?;
+        let numbers =
+            stuck.iter().filter(|(kind, _)| kind == "shard").filter_map(|(_, name)| name.parse().ok());
+        let mut lost = locked(&self.lost_shards);
+        let before = lost.len();
+        lost.extend(numbers.collect::<Vec<u32>>());
+        Some(lost.len() > before)
+    }
+}
+
+impl Attempt<'_> {
+    fn save(self, lost_shards: &BTreeSet<u32>) -> Result<pb::BackupEntry> {
+        for shard in (0..self.run.shards).filter(|shard| !lost_shards.contains(shard)) {
+            self.offsets(shard)?;
+        }
+        let partitions = || (0u32..).zip(self.topic.shards.iter().copied());
+        let mut readable = partitions().filter(|(_, shard)| !lost_shards.contains(shard));
+        in_parallel(|submit| readable.try_for_each(submit), |(index, shard)| self.partition(index, shard))?;
+        let Output { file, bytes, unreadable } =
+            self.output.into_inner().unwrap_or_else(|it| it.into_inner());
+        let describe = |lost: &u32| {
+            let count = partitions().filter(|(_, shard)| shard == lost).count() as u64;
+            let partitions =
+                if count > 0 { format!("{} and ", counted(count, "partition")) } else { String::new() };
+            format!("shard {lost} has {partitions}the offsets of some consumer groups, but {NO_MAJORITY}")
+        };
+        let mut failures: Vec<String> = lost_shards.iter().map(describe).collect();
+        failures.extend(
+            (unreadable > 0).then(|| format!("{} could not be read", counted(unreadable, "segment"))),
+        );
+        if !failures.is_empty() {
+            failures.push("the rest is saved".into());
+        }
+        Ok(pb::BackupEntry {
+            sha256: file.finish()?,
+            bytes,
+            failure: failures.join("; "),
+            ..Default::default()
+        })
+    }
+
+    fn write(&self, item: pb::SavedItem) -> Result<()> {
+        let mut output = locked(&self.output);
+        output.bytes += item.contents.iter().map(|content| content.size).sum::<u64>();
+        output.unreadable += u64::from(item.lost);
+        output.file.write_page(&pb::SavedPage { items: vec![item] })
+    }
+
+    fn offsets(&self, shard: u32) -> Result<()> {
+        let mut next = Some(Bytes::new());
+        while let Some(from) = next {
+            let request = pb::OffsetsSaveRequest { topic_id: self.topic.id.clone(), shard, from };
+            let mut page = self.run.session.call(&request)?;
+            // Partitions that were added after the run began are not saved.
+            page.offsets.retain(|offset| (offset.partition as usize) < self.topic.shards.len());
+            if !page.offsets.is_empty() {
+                self.write(pb::SavedItem { offsets: page.offsets, ..Default::default() })?;
+            }
+            next = Some(page.next).filter(|next| !next.is_empty());
+        }
+        Ok(())
+    }
+
+    /// Saves a partition at least up to the end that it has now, however fast producers write.
+    fn partition(&self, partition: u32, shard: u32) -> Result<()> {
+        let mut request = pb::RangeSaveRequest { topic_id: self.topic.id.clone(), partition, offset: 0 };
+        let mut goal = None;
+        while goal.is_none_or(|goal| request.offset < goal) {
+            let pb::RangeSaveResponse { range, content, partition_end } = self.run.session.call(&request)?;
+            let range = range.ok_or_else(|| incomplete("range"))?;
+            goal.get_or_insert(partition_end);
+            if range.end_offset <= request.offset {
+                break;
+            }
+            let key =
+                format!("partition {partition}, offsets {} to {}", range.first_offset, range.end_offset - 1);
+            let mut item = pb::SavedItem { key, range: Some(range), ..Default::default() };
+            match content.map(|content| self.copy(shard, content)).transpose() {
+                Ok(content) => item.contents.extend(content),
+                Err(error) if has_code(&error, Code::DataLoss) => {
+                    // Retention may have removed the segment in the meantime. Then nothing is lost.
+                    if self.run.session.call(&request)?.range != item.range {
+                        continue;
+                    }
+                    self.run.session.warn(format_args!("topic {}, {}: {error}", self.name, item.key));
+                    item.lost = true;
+                }
+                Err(error) => return Err(error),
+            }
+            self.write(item)?;
+            request.offset = range.end_offset;
+        }
+        Ok(())
+    }
+
+    /// Copies batches to the pool unless they are there. Returns what the topic's file records of them.
+    fn copy(&self, shard: u32, mut content: pb::SavedContent) -> Result<pb::SavedContent> {
+        // No bucket has a slash in its name, so the files of topics and buckets never share a name.
+        let name = Name::new(&format!("topic/{}/{shard}", hex(&self.topic.id)), &content);
+        let mut data = mem::take(&mut content.data);
+        self.run.pool.add(name, content.size, |sink| {
+            if !content.blob.is_empty() {
+                data = self
+                    .run
+                    .session
+                    .call(&pb::SegmentSaveRequest { shard, blob: content.blob.clone() })?
+                    .data;
+            }
+            self.run.count(&data);
+            sink(&data)
+        })?;
+        Ok(pb::SavedContent { file: name.to_bytes(), ..content })
+    }
+}
