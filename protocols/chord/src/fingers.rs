@@ -73,7 +73,7 @@ impl Fingers {
     }
 
     /// Points finger `number` to `peer`. Every later finger whose start (`own` plus 2^i) is at or before
-    /// `peer` is pointed to `peer` too.
+    /// `peer` is pointed to `peer` too. If `peer` is this node, finger `number` is cleared instead.
     pub fn set(&mut self, own: Id, number: u8, peer: Peer) {
         let reaches = |other: u8| other >= number && start(own, other).within(own, peer.id);
         let peer_is_other = peer.id != own;

@@ -130,8 +130,8 @@ impl Survey {
         let can_be_elected = |candidate: &&ReplicaReport| {
             let grants = |NodeId(voter)| match left.get(&voter) {
                 Some(replica) => replica.progress() <= candidate.progress(),
-                // A replica that cannot start yet, for lack of file descriptors or threads, is not in its
-                // member's report, but will vote later.
+                // The voter's member runs but reports no replica, for lack of file descriptors or threads.
+                // The replica's progress is unknown, so it is assumed to grant its vote once it starts.
                 None => {
                     self.report(voter).is_some() && entry.is_held_by(voter) && !entry.joining.contains(&voter)
                 }

@@ -44,7 +44,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the leader's answer to [`InSync`](quorate_wire::PeerRequest::InSync).
+    /// Answers [`InSync`](quorate_wire::PeerRequest::InSync). A member that does not lead says only that.
     pub fn in_sync_here(&self, id: u64) -> PeerResponse {
         if !self.first.leadership.is_leader() {
             return PeerResponse::NotLeader;

@@ -24,7 +24,8 @@ pub struct Schedule {
     pub max_pending_bytes: u64,
     /// A checkpoint is due once this much time has passed since the last one.
     pub max_age: Duration,
-    /// A checkpoint is due after each compaction, because removed records take space until the file is written.
+    /// A checkpoint is due after each compaction, because removed records take space until the file is
+    /// written.
     pub follows_compactions: bool,
 }
 

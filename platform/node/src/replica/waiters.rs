@@ -173,8 +173,8 @@ impl<T> Waiters<T> {
         self.complete_after(values, || {});
     }
 
-    /// Like [`complete`](Self::complete), but calls `act` after these requests have been subtracted from
-    /// [`bytes`](Self::bytes) and before any client is answered.
+    /// Like [`complete`](Self::complete), but calls `act` in between: after the sizes of the completed
+    /// requests have been subtracted from [`bytes`](Self::bytes), and before any client is answered.
     pub fn complete_after(&self, values: impl IntoIterator<Item = (u64, T)>, act: impl FnOnce()) {
         let mut ready = Vec::new();
         let mut waiting = self.waiting.lock();

@@ -67,7 +67,7 @@ proptest! {
             writer.write(piece).unwrap();
         }
         prop_assert_eq!(writer.finish().unwrap().meta, model.meta.clone());
-        // No `CURRENT` file names the state file to use, so `open` uses the only one in the directory.
+        // There is no `CURRENT` file, so `open` uses the only state file in the directory.
         prop_assert_eq!(contents(&Store::open(dir.path(), &options()).unwrap()), model);
     }
 

@@ -1,7 +1,7 @@
 //! Topics on a member: the replicas of the shards and of the catalog, and the Kafka port.
 //!
-//! `quorate-streams` makes all decisions, and `quorate-kafka` speaks the protocol. Requests run on the threads
-//! that serve clients.
+//! `quorate-streams` makes all decisions, and `quorate-kafka` speaks the protocol. Requests run on the
+//! threads that serve clients.
 #![forbid(unsafe_code)]
 
 mod fetches;

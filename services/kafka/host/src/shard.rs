@@ -1,5 +1,5 @@
-//! The replica of a shard or of the catalog on a member. It hosts the machine, proposes commands and waits for
-//! them, and answers queries from its state.
+//! The replica of a shard or of the catalog on a member. It hosts the machine, proposes commands and waits
+//! for them, and answers queries from its state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,7 +76,8 @@ impl ShardReplica {
         let bytes = command.appended_bytes();
         let turn = self.proposed.acquire_many(bytes.min(MAX_PROPOSED_BYTES) as u32);
         let _turn = tokio::time::timeout_at(deadline.at, turn).await.map_err(|_| Error::Overloaded)?;
-        // With `Some`, `reserve` waits while checkpoints lag behind. The amount is 0, because a shard has no quota.
+        // With `Some`, `reserve` waits while checkpoints lag behind. The amount is 0, because a shard has no
+        // quota.
         let ticket = self.proposer.reserve((bytes > 0).then_some(0), deadline).await.map_err(unavailable)?;
         let entry = encode(ticket.origin(), time_ms, command);
         ticket.propose(entry).await.map_err(|error| match error {
@@ -129,8 +130,8 @@ impl KindHost for ShardReplica {
     type Kind = ShardKind<Store>;
     type Outcome = Outcome;
 
-    /// The batches of a busy partition are offloaded within moments. The less often a checkpoint is written, the
-    /// more of them never reach the state's file.
+    /// The batches of a busy partition are offloaded within moments. The less often a checkpoint is written,
+    /// the more of them never reach the state's file.
     const CHECKPOINTS: Schedule =
         Schedule { max_pending_bytes: 48 << 20, max_age: Duration::from_secs(2), follows_compactions: false };
 

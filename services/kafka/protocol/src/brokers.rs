@@ -49,7 +49,8 @@ impl Brokers {
 
 impl Call<'_> {
     /// Creates the shards if this is the cluster's first Kafka client, and records this member's addresses.
-    /// Failures are only logged: the caller's answer shows that nothing is served, and clients then ask again.
+    /// Failures are only logged: the caller's answer shows that nothing is served, and clients then ask
+    /// again.
     pub async fn prepare(&self) {
         let service = self.service;
         if !self.rights.is_known() {

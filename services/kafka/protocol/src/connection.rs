@@ -1,8 +1,8 @@
 //! Serves one connection: reads its requests, and answers them in their order.
 //!
-//! Requests are read ahead while an earlier one is served. All `Produce` requests that have gathered meanwhile
-//! are then served together, with one command for each shard. That keeps a producer's order, and makes the
-//! commands grow with the load.
+//! Requests are read ahead while an earlier one is served. All `Produce` requests that have gathered
+//! meanwhile are then served together, with one command for each shard. That keeps a producer's order, and
+//! makes the commands grow with the load.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};

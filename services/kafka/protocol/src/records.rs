@@ -1,7 +1,7 @@
 //! Record batches: checks those of producers, reads their records, and builds them.
 //!
-//! A batch is stored as it comes, but its records are checked first, also if they are compressed. Otherwise one
-//! producer could stop all consumers at a malformed batch, or give its records the offsets of later ones.
+//! A batch is stored as it comes, but its records are checked first, also if they are compressed. Otherwise
+//! one producer could stop all consumers at a malformed batch, or give its records the offsets of later ones.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_protocol::codec::Malformed;
@@ -202,12 +202,15 @@ fn check_header(batch: &[u8], settings: &Settings) -> Result<Header, Refusal> {
 
 /// Checks the records of a batch. Returns their least and their greatest timestamp.
 fn check_records(batch: &[u8], header: &Header, settings: &Settings) -> Result<(i64, i64), Refusal> {
-    let mut times = (i64::MAX, i64::MIN);
+    let mut times: Option<(i64, i64)> = None;
     let mut next_offset = header.base_offset;
     let mut is_consecutive = true;
     let mut has_keys = true;
     let read = for_each(batch, |record| {
-        times = (times.0.min(record.timestamp), times.1.max(record.timestamp));
+        if record.timestamp != NO_TIMESTAMP {
+            let (earliest, latest) = times.unwrap_or((record.timestamp, record.timestamp));
+            times = Some((earliest.min(record.timestamp), latest.max(record.timestamp)));
+        }
         is_consecutive &= record.offset == next_offset;
         has_keys &= record.key.is_some();
         next_offset = next_offset.wrapping_add(1);
@@ -218,6 +221,6 @@ fn check_records(batch: &[u8], header: &Header, settings: &Settings) -> Result<(
         Ok(()) if !has_keys && settings.is_compacted() => {
             invalid("a compacted topic takes only records with keys")
         }
-        Ok(()) => Ok(times),
+        Ok(()) => Ok(times.unwrap_or((NO_TIMESTAMP, NO_TIMESTAMP))),
     }
 }

@@ -1,7 +1,7 @@
 //! Checks Kafka's clients against the users of the cluster.
 //!
-//! A right is a permission for a key of the default keyspace. The keys need not exist. Rights are looked up for
-//! each request, so a change holds on open connections as soon as this member has applied it.
+//! A right is a permission for a key of the default keyspace. The keys need not exist. Rights are looked up
+//! for each request, so a change holds on open connections as soon as this member has applied it.
 
 use std::sync::Arc;
 

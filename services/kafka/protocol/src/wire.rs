@@ -22,8 +22,9 @@ pub trait Field: Sized {
     fn write(&self, out: &mut Writer);
 }
 
-/// Defines the structs of a message. Each field has its name, in brackets the versions that have it unless all
-/// do, its type, and its default unless that is the type's. A field has its default in all other versions.
+/// Defines the structs of a message. Each field has its name, in brackets the versions that have it unless
+/// all do, its type, and its default unless that is the type's. A field has its default in all other
+/// versions.
 macro_rules! structs {
     ($($Name:ident { $($field:ident $([$versions:pat])?: $Type:ty $(= $default:expr)?,)* })*) => {
         #[allow(unused_imports)]

@@ -1,7 +1,7 @@
 //! The group coordinator of a shard: the volatile state of consumer groups on the shard's leader.
 //!
-//! Heartbeats, timers and rebalances in progress are not replicated. A group's members and their assignment are
-//! stored when a rebalance ends, and the members learn their assignment only after that. So a new leader
+//! Heartbeats, timers and rebalances in progress are not replicated. A group's members and their assignment
+//! are stored when a rebalance ends, and the members learn their assignment only after that. So a new leader
 //! continues with a stable group, and gives each member a whole session timeout.
 //!
 //! The coordinator checks the generation of a commit, and then proposes the offsets as a command of the
@@ -63,8 +63,8 @@ impl Coordinator {
             groups,
             in_flight: BTreeMap::new(),
             dropped: Vec::new(),
-            // All commands of earlier leaders are applied by now. The numbers differ from theirs all the same,
-            // so that a late notice of a dropped command is not taken for one of this leader.
+            // All commands of earlier leaders are applied by now. The numbers differ from theirs all the
+            // same, so that a late notice of a dropped command is not taken for one of this leader.
             next_request: state.store().meta().applied_index << 20,
         }
     }
@@ -122,7 +122,9 @@ impl Coordinator {
                 (Some(Error::UnknownMember), join.member.bytes().saturating_sub(known))
             }
             GroupCall::Sync(sync) => {
-                (Some(Error::UnknownMember), sync.assignments.iter().map(|(_, data)| data.len()).sum())
+                let new: usize = sync.assignments.iter().map(|(_, data)| data.len()).sum();
+                let members = group.into_iter().filter(|_| new > 0).flat_map(Group::members);
+                (Some(Error::UnknownMember), new.saturating_sub(members.map(|it| it.assignment.len()).sum()))
             }
             GroupCall::Heartbeat { .. } => (Some(Error::UnknownMember), 0),
             GroupCall::Commit { generation: ..0, .. } => (None, 0),

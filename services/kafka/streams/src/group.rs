@@ -1,4 +1,5 @@
-//! Consumer groups in Kafka's classic protocol: what is stored of them, and the requests to their coordinator.
+//! Consumer groups in Kafka's classic protocol: what is stored of them, and the requests to their
+//! coordinator.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -18,8 +18,8 @@ pub type Call = Task<'static, Result<Response, Error>>;
 /// A member's replicas of the shards and of the catalog. `shard` is the id of such a group. A method that
 /// returns a `Result` fails with [`Error::NotHere`] if the member has no replica, and ends in bounded time.
 pub trait ShardHost: Send + Sync {
-    /// [Answers](crate::ShardState::query) a query. Unless `is_linearizable`, the answer may be stale by a few
-    /// seconds. It may not be staler, or a consumer would wait forever at a member that is cut off.
+    /// [Answers](crate::ShardState::query) a query. Unless `is_linearizable`, the answer may be stale by a
+    /// few seconds. It may not be staler, or a consumer would wait forever at a member that is cut off.
     fn query(&self, shard: u32, query: Query, is_linearizable: bool) -> Task<'_, Result<Answer, Error>>;
 
     /// Answers a query at once, however stale the replica is, and without waking its group.
@@ -39,9 +39,9 @@ pub trait ShardHost: Send + Sync {
     /// earlier. Returns `None` if the member has no replica.
     fn appended(&self, shard: u32, ends: Vec<(PartitionId, i64)>) -> Option<Task<'static, ()>>;
 
-    /// Asks another member to [serve](crate::Streams::serve) a request. The call starts at once, and continues
-    /// whether or not the task is polled. Fails with [`Error::Unavailable`] if the request was not sent, and
-    /// with [`Error::OutcomeUnknown`] if no answer came.
+    /// Asks another member to [serve](crate::Streams::serve) a request. The call starts at once, and
+    /// continues whether or not the task is polled. Fails with [`Error::Unavailable`] if the request was not
+    /// sent, and with [`Error::OutcomeUnknown`] if no answer came.
     fn call(&self, member: u64, request: Request) -> Call;
 
     /// Calls `change` on the member's cache, under a lock. `change` must not call the host.

@@ -51,8 +51,8 @@ pub use records::Fetched;
 pub struct Options {
     /// The size at which a tail is offloaded, and the maximum size of a segment with more than one batch.
     pub segment_bytes: u64,
-    /// The size of all tails of a shard above which shorter tails are offloaded, too. Producers wait while the
-    /// tails have twice this size.
+    /// The size of all tails of a shard above which shorter tails are offloaded, too. Producers wait while
+    /// the tails have twice this size.
     pub tails_bytes: u64,
     pub cache_bytes: usize,
     /// The interval at which a shard applies retention and begins a new epoch.

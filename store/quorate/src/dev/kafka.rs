@@ -14,7 +14,8 @@ const USUAL_PORT: u16 = 9092;
 const PORT_DISTANCE: u16 = 8;
 
 impl Dev {
-    /// Gives the first member its Kafka port. Unless the port was chosen, a free one replaces one that is in use.
+    /// Gives the first member its Kafka port. Unless the port was chosen, a free one replaces one that is in
+    /// use.
     pub(super) fn add_kafka_port(&self, configs: &mut [Config]) -> Result<(), String> {
         let wanted =
             if self.client_port == DEFAULT_PORT { USUAL_PORT } else { self.client_port + PORT_DISTANCE };

@@ -101,8 +101,8 @@ impl Topics<'_> {
     }
 }
 
-/// Runs `act` on the items that have not been refused. Returns, in the order of all items, each item's refusal
-/// or its result.
+/// Runs `act` on the items that have not been refused. Returns, in the order of all items, each item's
+/// refusal or its result.
 pub(super) async fn on_accepted<T, R, E: From<Code>, F: Future<Output = Vec<Result<R, E>>>>(
     items: Vec<Result<T, E>>,
     act: impl FnOnce(Vec<T>) -> F,

@@ -1,5 +1,5 @@
-//! The calls about the committed offsets of consumer groups. Offsets belong to a topic's id, so a topic that is
-//! deleted and created again has none.
+//! The calls about the committed offsets of consumer groups. Offsets belong to a topic's id, so a topic that
+//! is deleted and created again has none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -144,7 +144,8 @@ impl Call<'_> {
         let all = || {
             asked.into_iter().flatten().flat_map(|it| it.indexes.iter().map(move |index| find(it, *index)))
         };
-        // To say "no offset" for a topic that a stale catalog lacks would make the consumer reset its position.
+        // To say "no offset" for a topic that a stale catalog lacks would make the consumer reset its
+        // position.
         all().find(|found| *found == Err(Code::NOT_LEADER_OR_FOLLOWER)).transpose()?;
         let wanted: BTreeSet<PartitionId> = all().flatten().map(|(_, id)| id).collect();
         let read = self.service.streams.offsets(group, asked.map(|_| wanted.into_iter().collect())).await;

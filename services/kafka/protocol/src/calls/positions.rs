@@ -13,7 +13,8 @@ use crate::messages::{delete_records, list_offsets, offset_for_leader_epoch};
 use crate::records;
 use crate::rights::Right;
 
-/// The timestamps of `ListOffsets` that are not times. Lower ones ask about tiered storage, which is not there.
+/// The timestamps of `ListOffsets` that are not times. Lower ones ask about tiered storage, which is not
+/// there.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;

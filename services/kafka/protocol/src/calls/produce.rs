@@ -47,7 +47,8 @@ pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
             reply.pieces.extend(call.reply::<Request>(&response).pieces);
             continue;
         }
-        // Such a producer reads no response. As in Kafka, it learns of a failure by the end of the connection.
+        // Such a producer reads no response. As in Kafka, it learns of a failure by the end of the
+        // connection.
         let has_error = response.topics.iter().flat_map(|it| &it.partitions).any(|it| it.error != Code::NONE);
         call.service.count(Request::API, has_error);
         reply.is_last |= has_error;

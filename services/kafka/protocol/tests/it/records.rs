@@ -72,6 +72,9 @@ fn batches_that_break_the_settings_of_their_topic_are_refused() {
     for timestamp in [NOW_MS - 11, NOW_MS + HOUR_MS + 1] {
         assert_refused(at_time(timestamp), &recent, Code::INVALID_TIMESTAMP, "too far");
     }
+    let undated_and_old =
+        [-1, NOW_MS - 11, NOW_MS].map(|timestamp| records::Record { timestamp, ..Default::default() });
+    assert_refused(records::build(&undated_and_old, None), &recent, Code::INVALID_TIMESTAMP, "too far");
     for timestamp in [NOW_MS - 10, NOW_MS + HOUR_MS, -1] {
         assert!(admit(at_time(timestamp), &settings(&recent), NOW_MS).is_ok(), "{timestamp}");
     }

@@ -1,7 +1,7 @@
 //! Moves the oldest batches of tails into segments. The leader of each shard does this.
 //!
-//! A blob is written first and listed afterwards. If the leader fails in between, or the tail has changed, the
-//! blob is never listed, and the volumes remove it as garbage.
+//! A blob is written first and listed afterwards. If the leader fails in between, or the tail has changed,
+//! the blob is never listed, and the volumes remove it as garbage.
 
 use alloc::vec::Vec;
 
@@ -18,7 +18,8 @@ use crate::topic::SHARDS;
 /// The number of segments that one shard writes at a time.
 const SEGMENTS_AT_ONCE: u32 = 4;
 
-/// The pause before a shard looks for tails again. It doubles from the minimum to the maximum while none is due.
+/// The pause before a shard looks for tails again. It doubles from the minimum to the maximum while none is
+/// due.
 const MIN_PAUSE_MS: u64 = 10;
 const MAX_PAUSE_MS: u64 = 1_000;
 
@@ -42,7 +43,8 @@ impl Streams {
                 Ok(shard) if host.leads(shard.id) => shard.offload().await,
                 _ => Ok(0),
             };
-            // A stale offload is no failure: retention has trimmed the tail, or another member leads by now.
+            // A stale offload is not a failure: retention has trimmed the tail, or another member leads by
+            // now.
             let failure =
                 result.err().filter(|error| ![Error::StaleOffload, Error::NoSuchTopic].contains(error));
             if let Some(error) = failure.filter(|_| failure != last_failure) {

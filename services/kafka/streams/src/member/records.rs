@@ -113,8 +113,9 @@ impl Streams {
         .await
     }
 
-    /// Reads at most `max_bytes` of batches, but at least one batch if there is any. The newest batches may be
-    /// missing, but [`Error::OffsetOutOfRange`] is linearizable: a wrong one would make a consumer skip records.
+    /// Reads at most `max_bytes` of batches, but at least one batch if there is any. The newest batches may
+    /// be missing, but [`Error::OffsetOutOfRange`] is linearizable: a wrong one would make a consumer skip
+    /// records.
     pub async fn fetch(&self, reads: Vec<(u8, Read)>, max_bytes: u32) -> Vec<Result<Fetched, Error>> {
         let mut all = unanswered(reads.len());
         let mut limit = Limit { bytes: max_bytes as usize, has_minimum: true };

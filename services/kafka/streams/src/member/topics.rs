@@ -76,8 +76,8 @@ impl Streams {
         results
     }
 
-    /// Creates topics, and the shards if there are none. Returns the result for each topic. Names and settings
-    /// must have been checked.
+    /// Creates topics, and the shards if there are none. Returns the result for each topic. Names and
+    /// settings must have been checked.
     pub async fn create_topics(&self, topics: Vec<NewTopic>) -> Vec<Result<(), Error>> {
         match self.create_shards().await.and_then(|()| self.named(CATALOG)) {
             Ok(catalog) => {

@@ -60,8 +60,9 @@ impl Shard {
     }
 
     async fn sweep(&self) -> Result<(), Error> {
-        // The time is one that a majority of the clocks has reached, so a clock that is ahead deletes nothing.
-        // It is read before the settings: what expires had already expired under settings that were in force.
+        // The time is one that a majority of the clocks has reached, so a clock that is ahead deletes
+        // nothing. It is read before the settings: what expires had already expired under settings that were
+        // in force.
         let now_ms = self.streams.volumes.reached_ms().await?;
         let rules = self.streams.catalog().await?.topics().filter_map(|it| retention(it, now_ms)).collect();
         let expired = ask!(self, Query::Expired(rules), Answer::Expired(offsets) => offsets)?;

@@ -1,5 +1,5 @@
-//! The keys under which a shard or the catalog keeps its data in the store. Numbers in keys are big-endian, so
-//! that keys sort like them.
+//! The keys under which a shard or the catalog keeps its data in the store. Numbers in keys are big-endian,
+//! so that keys sort like them.
 //!
 //! | first byte | then | value |
 //! |---|---|---|

@@ -1,5 +1,5 @@
-//! What a shard keeps in memory of one partition: its offsets, its segments, and where the batches of its tail
-//! are. The batches themselves are only in the store.
+//! What a shard keeps in memory of one partition: its offsets, its segments, and where the batches of its
+//! tail are. The batches themselves are only in the store.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -138,8 +138,8 @@ impl Partition {
     /// Returns the offset up to which records have expired, if any have.
     ///
     /// Only whole segments and batches expire. Their age counts from the later of their append and their
-    /// greatest timestamp, so records with old timestamps are kept for the whole retention time, too. By size,
-    /// at least `max_bytes` are kept.
+    /// greatest timestamp, so records with old timestamps are kept for the whole retention time, too. By
+    /// size, at least `max_bytes` are kept.
     pub fn expired(&self, retention: &Retention) -> Option<i64> {
         let segments =
             self.segments.iter().map(|it| (it.end_offset, it.blob.size, it.max_timestamp, it.appended_ms));

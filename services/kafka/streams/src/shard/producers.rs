@@ -9,8 +9,8 @@ use crate::batch::Header;
 use crate::error::Error;
 use crate::limits::{MAX_PRODUCERS, PRODUCER_EXPIRY_MS};
 
-/// The number of a producer's latest batches that are recognized as duplicates. Clients keep at most this many
-/// in flight.
+/// The number of a producer's latest batches that are recognized as duplicates. Clients keep at most this
+/// many in flight.
 const REMEMBERED_BATCHES: usize = 5;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,8 +43,8 @@ impl Producers {
     /// Checks whether a batch may be appended. Returns its earlier base offset if it is a duplicate.
     ///
     /// A producer's first batch must have the sequence number 0. Otherwise a second batch could overtake a
-    /// first that was refused. The exception is a producer that may have written before: one that may have been
-    /// forgotten, or whose id is less than `first_new_producer`.
+    /// first that was refused. The exception is a producer that may have written before: one that may have
+    /// been forgotten, or whose id is less than `first_new_producer`.
     pub fn check(&self, batch: &Header, first_new_producer: i64) -> Result<Option<i64>, Error> {
         let expected = match self.known.get(&batch.producer) {
             None if batch.producer < first_new_producer.max(self.first_unforgotten).max(0) => {

@@ -81,8 +81,8 @@ impl<S: Storage> ShardState<S> {
         let mut left = u64::from(read.max_bytes);
         let mut segments = partition.segments_from(read.offset).peekable();
         if segments.peek().is_some() {
-            // A segment is read whole, however little of it the caller needs. So it counts with its whole size,
-            // but the first is returned as long as anything is left of the budget.
+            // A segment is read whole, however little of it the caller needs. So it counts with its whole
+            // size, but the first is returned as long as anything is left of the budget.
             let first = segments.next().filter(|first| budget.overdraw(&mut left, first.blob.size));
             let more = segments.take_while(|next| first.is_some() && budget.take(&mut left, next.blob.size));
             let wanted = first.into_iter().chain(more);
@@ -169,8 +169,8 @@ struct Budget {
 }
 
 impl Budget {
-    /// Takes `bytes` from the budget and from `left`, the rest of one partition's limit. Returns false if they
-    /// do not fit.
+    /// Takes `bytes` from the budget and from `left`, the rest of one partition's limit. Returns false if
+    /// they do not fit.
     fn take(&mut self, left: &mut u64, bytes: u64) -> bool {
         let fits = core::mem::take(&mut self.has_minimum) || bytes <= self.bytes.min(*left);
         if fits {

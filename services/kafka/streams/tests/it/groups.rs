@@ -222,3 +222,14 @@ fn refused_joins_do_not_use_up_the_memory_for_members() {
     }
     assert!(!leader.is_active());
 }
+
+#[test]
+fn a_new_assignment_does_not_count_together_with_the_one_that_it_replaces() {
+    let member = dynamic("a");
+    let mut leader = assigning(&[&member]);
+    let large =
+        vec![(member.id.clone(), Bytes::from(vec![0; quorate_streams::limits::MAX_GROUP_BYTES * 2 / 3]))];
+    assert!(leader.call(sync(&member, 1, large.clone())).is_ok());
+    assert_eq!(joined(Some(leader.call(rejoin(&member)))).group.generation, 2);
+    assert!(leader.call(sync(&member, 2, large)).is_ok());
+}
