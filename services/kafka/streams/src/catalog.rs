@@ -43,10 +43,9 @@ pub struct NewTopic {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CatalogChange {
-    /// `group` is the id of the catalog's group, and `salt` is random: see [`TopicId`] and [`Topic::salt`].
+    /// `salt` is random: see [`Topic::salt`].
     Create {
         topic: NewTopic,
-        group: u32,
         salt: u64,
     },
     /// Raises the number of partitions.
@@ -71,7 +70,6 @@ pub enum CatalogChange {
     /// content.
     BeginRestore {
         topic: NewTopic,
-        group: u32,
         salt: u64,
         origin: Bytes,
     },
@@ -81,7 +79,8 @@ pub enum CatalogChange {
 /// The counters from which the catalog allocates ids and shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counters {
-    topics: u32,
+    /// Greater than the id of every topic so far.
+    next_topic: u64,
     brokers: u32,
     next_shard: u8,
     /// The value of `next_producer` when a topic was last deleted: see [`Topic::first_new_producer`].
@@ -148,9 +147,16 @@ impl Catalog {
         self.ids.values().filter_map(|id| self.by_id(*id))
     }
 
-    /// Returns the topics whose deletion has begun but not ended.
-    pub fn deleted(&self) -> impl Iterator<Item = TopicId> {
-        self.topics.iter().filter(|(_, entry)| entry.is_deleted).map(|(id, _)| *id)
+    /// Returns the topics whose deletion has begun but not ended, as [`CloseTopics`](crate::Command::CloseTopics)
+    /// takes them: each with the first id after that of the listed topic before it. No topic has the ids in
+    /// between, or will ever get them.
+    pub fn deleted(&self) -> impl Iterator<Item = (TopicId, TopicId)> {
+        let firsts =
+            [TopicId(0)].into_iter().chain(self.topics.keys().map(|id| TopicId(id.0.saturating_add(1))));
+        firsts
+            .zip(&self.topics)
+            .filter(|(_, (_, entry))| entry.is_deleted)
+            .map(|(first, (id, _))| (first, *id))
     }
 
     /// Checks that a topic could be created now.
@@ -201,13 +207,18 @@ impl Catalog {
     }
 
     /// Applies a change. `next_producer` is greater than the id of every producer so far.
-    pub(crate) fn change(&mut self, change: CatalogChange, next_producer: i64) -> Result<Touched, Error> {
+    pub(crate) fn change(
+        &mut self,
+        change: CatalogChange,
+        next_producer: i64,
+        time_ms: u64,
+    ) -> Result<Touched, Error> {
         let copy = |id| self.by_id(id).map(|topic| Topic::clone(topic)).ok_or(Error::NoSuchTopic);
         let even_hidden = |id| self.undeleted(id).map(|it| Topic::clone(&it.topic)).ok_or(Error::NoSuchTopic);
         let is_deleted = matches!(change, CatalogChange::Delete(_));
         let mut new_origin = None;
         let topic = match change {
-            CatalogChange::Create { topic, group, salt } => self.create(topic, group, salt)?,
+            CatalogChange::Create { topic, salt } => self.create(topic, salt, time_ms)?,
             CatalogChange::Grow { topic, partitions } => {
                 let topic = copy(topic)?;
                 self.check_grow(&topic, partitions)?;
@@ -221,9 +232,9 @@ impl Catalog {
                 edits.iter().for_each(|(name, edit)| topic.settings.edit(name, edit));
                 topic
             }
-            CatalogChange::BeginRestore { topic, group, salt, origin } => {
+            CatalogChange::BeginRestore { topic, salt, origin } => {
                 new_origin = Some(origin);
-                self.create(topic, group, salt)?
+                self.create(topic, salt, time_ms)?
             }
             CatalogChange::Delete(id) | CatalogChange::FinishRestore(id) => even_hidden(id)?,
             CatalogChange::Forget(id) => {
@@ -245,13 +256,12 @@ impl Catalog {
         Ok(Touched::Topic(id))
     }
 
-    fn create(&mut self, new: NewTopic, group: u32, salt: u64) -> Result<Topic, Error> {
+    fn create(&mut self, new: NewTopic, salt: u64, time_ms: u64) -> Result<Topic, Error> {
         self.check_create(&new)?;
         let NewTopic { name, partitions, settings } = new;
         let Counters { next_shard: first_shard, first_new_producer, .. } = self.counters;
-        self.counters.topics = self.counters.topics.checked_add(1).ok_or(Error::TooManyPartitions)?;
+        let id = TopicId(allocate_id(&mut self.counters.next_topic, time_ms));
         self.counters.next_shard = ((u32::from(first_shard) + partitions) % u32::from(SHARDS)) as u8;
-        let id = TopicId(u64::from(group) << 32 | u64::from(self.counters.topics));
         Ok(Topic { id, name, salt, partitions, first_shard, first_new_producer, settings })
     }
 
@@ -280,6 +290,17 @@ impl Decode for Catalog {
     }
 }
 
+/// Returns the next id of a topic or of a producer, and advances `next` past it.
+///
+/// Ids grow with the cluster's time, by 1,024 for each millisecond. A plain counter would go back when a
+/// recovery loses the catalog's last writes. A new topic would then get the records of an older one, and a new
+/// producer's batches would be dropped as duplicates of an older producer's.
+pub(crate) fn allocate_id(next: &mut u64, time_ms: u64) -> u64 {
+    let id = (*next).max(time_ms.saturating_mul(1024)).min(i64::MAX as u64 - 1);
+    *next = id + 1;
+    id
+}
+
 pub(crate) fn take_shared<T: Decode>(input: &mut Reader) -> Result<Arc<T>, Malformed> {
     T::decode(input).map(Arc::new)
 }
@@ -287,15 +308,15 @@ pub(crate) fn take_shared<T: Decode>(input: &mut Reader) -> Result<Arc<T>, Malfo
 layout!(struct Address { host, port });
 layout!(struct Broker { number, addresses });
 layout!(struct NewTopic { name, partitions, settings });
-layout!(struct Counters { topics, brokers, next_shard, first_new_producer });
+layout!(struct Counters { next_topic, brokers, next_shard, first_new_producer });
 layout!(struct Entry { topic <- take_shared, is_deleted, origin, is_restoring });
 layout!(enum CatalogChange "catalog: unknown change" {
-    1 => Create { topic, group, salt },
+    1 => Create { topic, salt },
     2 => Grow { topic, partitions },
     3 => Configure { topic, edits, is_replacing },
     4 => Delete(topic),
     5 => Forget(topic),
     6 => Announce { member, addresses },
-    7 => BeginRestore { topic, group, salt, origin },
+    7 => BeginRestore { topic, salt, origin },
     8 => FinishRestore(topic),
 });

@@ -19,8 +19,8 @@ pub struct Proposal {
     pub origin: u64,
     /// The number by which that member or the coordinator knows the request.
     pub request: u64,
-    /// The cluster's time when the command was proposed, in milliseconds since the Unix epoch. It is 0 in
-    /// commands that do not append.
+    /// The cluster's time when the command was proposed, in milliseconds since the Unix epoch. It is 0
+    /// unless the command [needs it](Command::needs_time).
     pub time_ms: u64,
     pub command: Command,
 }
@@ -77,14 +77,14 @@ pub enum Command {
     /// Begins the next epoch of the shard's blobs, and forgets the producers and consumer groups that have
     /// been idle for too long. The clocks of a majority of the voters have reached `now_ms`.
     Sweep { now_ms: u64 },
-    /// Removes the partitions of deleted topics and the offsets committed for them, and refuses their ids
-    /// from now on.
-    CloseTopics(Vec<TopicId>),
+    /// Removes the partitions of deleted topics and the offsets committed for them. Each item is a range of ids
+    /// that ends with such a topic: see [`Catalog::deleted`](crate::Catalog::deleted). All these ids are refused
+    /// from now on. Adjacent ranges merge, so a shard keeps at most one more range than there are topics.
+    CloseTopics(Vec<(TopicId, TopicId)>),
     /// Changes the catalog. The outcome is [`Outcome::Each`].
     Catalog(Vec<CatalogChange>),
-    /// Allocates the id of an idempotent producer. `group` is the id of the catalog's group, which becomes
-    /// part of the id. The outcome is [`Outcome::Producer`].
-    NewProducer { group: u32 },
+    /// Allocates the id of an idempotent producer. The outcome is [`Outcome::Producer`].
+    NewProducer,
     /// Saves the members and the assignment of a consumer group.
     StoreGroup { name: String, record: GroupRecord },
     /// Sets a consumer group's offsets, or deletes those that are `None`.
@@ -117,6 +117,11 @@ pub enum Outcome {
 }
 
 impl Command {
+    /// Returns true if the command appends batches or allocates ids.
+    pub fn needs_time(&self) -> bool {
+        matches!(self, Command::Catalog(_) | Command::NewProducer) || self.appended_bytes() > 0
+    }
+
     /// Returns the size of the batches that the command appends.
     pub fn appended_bytes(&self) -> usize {
         match self {
@@ -140,7 +145,7 @@ layout!(enum Command "shard: unknown command" {
     4 => Sweep { now_ms },
     5 => CloseTopics(topics),
     6 => Catalog(changes),
-    7 => NewProducer { group },
+    7 => NewProducer,
     8 => StoreGroup { name, record },
     9 => SetOffsets { group, offsets },
     10 => DeleteGroup(name),

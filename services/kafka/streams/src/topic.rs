@@ -14,8 +14,7 @@ pub const CATALOG: &str = ".catalog";
 
 const MAX_NAME_BYTES: usize = 249;
 
-/// Identifies a topic for all time. The upper half is the id of the catalog's group, so that ids stay unique
-/// even if a lost catalog is replaced.
+/// Identifies a topic for all time. A later topic has a greater id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(pub u64);
 

@@ -44,8 +44,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let offset = Offset { offset: 1, leader_epoch: 0, metadata: "m".into() };
     let new = NewTopic { name: "t".into(), partitions: 2, settings: Default::default() };
     let filling = [
-        Command::Catalog(vec![CatalogChange::Create { topic: new, group: 0, salt: 1 }]),
-        Command::NewProducer { group: 0 },
+        Command::Catalog(vec![CatalogChange::Create { topic: new, salt: 1 }]),
+        Command::NewProducer,
         Command::Append([0, 2, 2, 4].map(append).into()),
         Command::Offload(vec![Offload { partition, base_offset: 0, end_offset: 2, blob }]),
         Command::StoreGroup { name: "g".into(), record: GroupRecord::default() },
@@ -67,7 +67,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     ];
     let emptying = [
         Command::Sweep { now_ms: 1 << 40 },
-        Command::CloseTopics(vec![topic]),
+        Command::CloseTopics(vec![(topic, topic)]),
         Command::Catalog(vec![CatalogChange::Delete(topic), CatalogChange::Forget(topic)]),
         Command::DeleteGroup("g".into()),
     ];

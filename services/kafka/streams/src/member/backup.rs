@@ -18,7 +18,7 @@ use crate::command::{Command, GroupOffset, Import};
 use crate::error::Error;
 use crate::limits::MAX_APPEND_BYTES;
 use crate::query::{Answer, Bounds, Data, Query, Read};
-use crate::topic::{CATALOG, PartitionId, Topic, TopicId, shard_of_group};
+use crate::topic::{PartitionId, Topic, TopicId, shard_of_group};
 
 /// The next records of a partition: one segment, or a part of the tail.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,8 +97,7 @@ impl Streams {
     pub async fn begin_restore(&self, topic: NewTopic, origin: Bytes) -> Result<Option<Arc<Topic>>, Error> {
         self.create_shards().await?;
         let name = topic.name.clone();
-        let group = self.named(CATALOG)?.id;
-        let change = CatalogChange::BeginRestore { topic, group, salt: self.salt(), origin: origin.clone() };
+        let change = CatalogChange::BeginRestore { topic, salt: self.salt(), origin: origin.clone() };
         let created: Result<(), Error> = self.change_catalog([change].into()).await.into_iter().collect();
         let catalog = self.catalog().await?;
         match catalog.origin(&name) == Some(&origin) {

@@ -111,11 +111,10 @@ impl Streams {
                 self.host.query(shard, query, is_linearizable).await.map(Response::Answer)
             }
             Request::Execute { shard, command } => {
-                let mut time_ms = 0;
                 if command.appended_bytes() > 0 {
                     self.wait_for_offloads(shard).await?;
-                    time_ms = self.volumes.stamp_ms().await?;
                 }
+                let time_ms = if command.needs_time() { self.volumes.stamp_ms().await? } else { 0 };
                 self.host.execute(shard, command, time_ms).await.map(Response::Outcome)
             }
             Request::Coordinate { shard, request } => {

@@ -79,9 +79,9 @@ impl Streams {
     /// Creates topics, and the shards if there are none. Returns the result for each topic. Names and
     /// settings must have been checked.
     pub async fn create_topics(&self, topics: Vec<NewTopic>) -> Vec<Result<(), Error>> {
-        match self.create_shards().await.and_then(|()| self.named(CATALOG)) {
-            Ok(catalog) => {
-                let create = |topic| CatalogChange::Create { topic, group: catalog.id, salt: self.salt() };
+        match self.create_shards().await {
+            Ok(()) => {
+                let create = |topic| CatalogChange::Create { topic, salt: self.salt() };
                 self.change_catalog(topics.into_iter().map(create).collect()).await
             }
             Err(error) => topics.iter().map(|_| Err(error)).collect(),
@@ -97,20 +97,24 @@ impl Streams {
     /// same, but its name stays taken until a background task has reached that shard.
     pub async fn delete_topics(&self, topics: &[TopicId]) -> Vec<Result<(), Error>> {
         let results = self.change_catalog(topics.iter().copied().map(CatalogChange::Delete).collect()).await;
-        let deleted = topics.iter().zip(&results).filter(|(_, result)| result.is_ok());
-        _ = self.finish_deletions(deleted.map(|(id, _)| *id).collect()).await;
+        if results.iter().any(Result::is_ok)
+            && let Ok(catalog) = self.catalog().await
+        {
+            _ = self.finish_deletions(&catalog).await;
+        }
         results
     }
 
-    /// Closes topics in all shards, and then frees their names. The catalog must have marked them as deleted.
-    pub(super) async fn finish_deletions(&self, topics: Vec<TopicId>) -> Result<(), Error> {
+    /// Closes the topics that `catalog` marks as deleted in all shards, and then frees their names.
+    pub(super) async fn finish_deletions(&self, catalog: &Catalog) -> Result<(), Error> {
+        let topics: Vec<(TopicId, TopicId)> = catalog.deleted().collect();
         if topics.is_empty() {
             return Ok(());
         }
         let command = &Command::CloseTopics(topics.clone());
         let close = |number| async move { self.shard(number)?.execute(command.clone()).await.map(drop) };
         join_all(0..SHARDS, close).await.into_iter().collect::<Result<(), Error>>()?;
-        self.change_catalog(topics.into_iter().map(CatalogChange::Forget).collect())
+        self.change_catalog(topics.into_iter().map(|(_, id)| CatalogChange::Forget(id)).collect())
             .await
             .into_iter()
             .collect()
@@ -136,8 +140,7 @@ impl Streams {
     /// Fails if no majority of the voters answers.
     pub async fn new_producer(&self) -> Result<i64, Error> {
         self.create_shards().await?;
-        let catalog = self.named(CATALOG)?;
-        match catalog.execute(Command::NewProducer { group: catalog.id }).await? {
+        match self.named(CATALOG)?.execute(Command::NewProducer).await? {
             Outcome::Producer(id) => Ok(id),
             _ => Err(Error::Internal),
         }

@@ -40,7 +40,7 @@ impl Streams {
             let leads = self.named(CATALOG).is_ok_and(|catalog| self.volumes.host().leads(catalog.id));
             // A stale catalog does no harm here, because a deletion is never taken back.
             let Some(catalog) = self.known_catalog().filter(|_| leads) else { continue };
-            if let Err(error) = self.finish_deletions(catalog.deleted().collect()).await {
+            if let Err(error) = self.finish_deletions(&catalog).await {
                 let message = format_args!("the deletion of topics is held up: {error}");
                 self.volumes.host().log(Severity::Warning, message);
             }

@@ -13,14 +13,11 @@ use super::keys;
 use super::partition::{PAGE_SEGMENTS, Partition, TailBatch};
 use super::state::{ShardState, TIME_BYTES, Writes};
 use crate::batch::{self, Header};
-use crate::catalog::{CatalogChange, Touched};
+use crate::catalog::{CatalogChange, Touched, allocate_id};
 use crate::command::{Append, Appended, Command, Offload, Outcome};
 use crate::error::Error;
 use crate::query::Segment;
 use crate::topic::{PartitionId, TopicId};
-
-/// The number of bits of a producer's id that count producers. The bits above hold the catalog's group id.
-const PRODUCER_BITS: u32 = 40;
 
 impl<S: Storage> ShardState<S> {
     /// Executes the command of the log entry with this index.
@@ -43,12 +40,11 @@ impl<S: Storage> ShardState<S> {
             Command::Sweep { now_ms } => self.sweep(now_ms, writes),
             Command::CloseTopics(topics) => self.close(&topics, writes),
             Command::Catalog(all) => {
-                outcome = Outcome::Each(all.into_iter().map(|it| self.change(it, writes).err()).collect());
+                outcome =
+                    Outcome::Each(all.into_iter().map(|it| self.change(it, time_ms, writes).err()).collect());
             }
-            Command::NewProducer { group } => {
-                let id = self.counters.next_producer.max(i64::from(group) << PRODUCER_BITS & i64::MAX);
-                self.counters.next_producer = id.saturating_add(1);
-                outcome = Outcome::Producer(id);
+            Command::NewProducer => {
+                outcome = Outcome::Producer(allocate_id(&mut self.counters.next_producer, time_ms) as i64);
             }
             Command::StoreGroup { name, record } => self.store_group(&name, record, writes),
             Command::SetOffsets { group, offsets } => self.set_offsets(&group, offsets, writes),
@@ -159,16 +155,21 @@ impl<S: Storage> ShardState<S> {
         self.expire_groups(now_ms, writes);
     }
 
-    fn close(&mut self, topics: &[TopicId], writes: &mut Writes) {
-        for &topic in topics {
-            if self.is_closed(topic) {
-                continue;
-            }
-            // Join the id with the ranges that end just before it and begin just after it.
-            let before = self.closed.range(..topic.0).next_back().filter(|(_, last)| **last + 1 == topic.0);
-            let first = before.map_or(topic.0, |(first, _)| *first);
-            let last = topic.0.checked_add(1).and_then(|next| self.closed.remove(&next)).unwrap_or(topic.0);
-            self.closed.insert(first, last);
+    /// Adds a range to the closed ids, and merges it with the ranges that overlap or touch it.
+    fn close_ids(&mut self, mut first: u64, mut last: u64) {
+        while let Some((&start, &end)) = self.closed.range(..=last.saturating_add(1)).next_back()
+            && end.saturating_add(1) >= first
+        {
+            self.closed.remove(&start);
+            first = first.min(start);
+            last = last.max(end);
+        }
+        self.closed.insert(first, last);
+    }
+
+    fn close(&mut self, ranges: &[(TopicId, TopicId)], writes: &mut Writes) {
+        for &(first, topic) in ranges {
+            self.close_ids(first.min(topic).0, topic.0);
             let all = PartitionId { topic, index: 0 }..=PartitionId { topic, index: u32::MAX };
             for id in self.partitions.range(all).map(|(id, _)| *id).collect::<Vec<_>>() {
                 self.remove_segments(id, i64::MAX, writes);
@@ -182,9 +183,9 @@ impl<S: Storage> ShardState<S> {
         self.keys(&[keys::OFFSET], is_closed).into_iter().for_each(|key| writes.remove(key));
     }
 
-    fn change(&mut self, change: CatalogChange, writes: &mut Writes) -> Result<(), Error> {
+    fn change(&mut self, change: CatalogChange, time_ms: u64, writes: &mut Writes) -> Result<(), Error> {
         let catalog = Arc::make_mut(&mut self.catalog);
-        match catalog.change(change, self.counters.next_producer)? {
+        match catalog.change(change, self.counters.next_producer as i64, time_ms)? {
             Touched::Topic(id) => match catalog.entry(id) {
                 Some(entry) => writes.put(keys::numbered(keys::TOPIC, id.0), entry),
                 None => writes.remove(keys::numbered(keys::TOPIC, id.0)),

@@ -37,7 +37,7 @@ pub(super) struct Counters {
     /// The number of commands that have listed or unlisted blobs.
     pub changes: u64,
     /// Greater than the id of every producer so far. Only the catalog allocates these ids.
-    pub next_producer: i64,
+    pub next_producer: u64,
 }
 
 /// See the [module](self).

@@ -69,15 +69,15 @@ fn commands() -> Vec<Command> {
     let other = TopicId(TOPIC.0 + 1);
     let batches = Batch::plain(12).placed(4);
     vec![
-        Command::NewProducer { group: 3 },
+        Command::NewProducer,
         Command::Catalog(vec![
-            CatalogChange::Create { topic: topic("t"), group: 3, salt: 13 },
+            CatalogChange::Create { topic: topic("t"), salt: 13 },
             CatalogChange::Grow { topic: TOPIC, partitions: 4 },
             CatalogChange::Configure { topic: TOPIC, edits, is_replacing: true },
             CatalogChange::Announce { member: 14, addresses: vec![Address { host: "h".into(), port: 9092 }] },
         ]),
         Command::Catalog(vec![
-            CatalogChange::BeginRestore { topic: topic("u"), group: 3, salt: 15, origin: "o".into() },
+            CatalogChange::BeginRestore { topic: topic("u"), salt: 15, origin: "o".into() },
             CatalogChange::FinishRestore(other),
             CatalogChange::Delete(other),
             CatalogChange::Forget(other),
@@ -85,7 +85,7 @@ fn commands() -> Vec<Command> {
         Command::Append(vec![append(0), append(1), append(2)]),
         Command::Trim(vec![(PARTITION, 1)]),
         Command::Offload(vec![Offload { partition: PARTITION, base_offset: 1, end_offset: 2, blob: BLOB }]),
-        Command::CloseTopics(vec![other]),
+        Command::CloseTopics(vec![(other, other)]),
         Command::StoreGroup { name: "g".into(), record: record() },
         Command::SetOffsets {
             group: "g".into(),

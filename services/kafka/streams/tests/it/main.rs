@@ -6,6 +6,7 @@ mod common;
 mod encodings;
 mod groups;
 mod host;
+mod ids;
 mod imports;
 mod leader;
 mod members;

@@ -187,7 +187,7 @@ impl Run {
     fn change_catalog(&mut self) {
         let Answer::Catalog(catalog) = self.shard.state.query(&Query::Catalog) else { unreachable!() };
         let name = format!("t{}", self.below(3));
-        let deleted = catalog.deleted().next().unwrap_or_default();
+        let deleted = catalog.deleted().next().unwrap_or_default().1;
         let topic = catalog.topic(&name).map_or(deleted, |topic| topic.id);
         let partitions = [1, 5, 9_000][self.below(3) as usize];
         let edits = vec![("retention.ms".into(), Edit::Set(self.below(9).to_string()))];
@@ -200,10 +200,10 @@ impl Run {
                 member: self.random.below(3),
                 addresses: vec![Address { host: name, port: partitions }],
             },
-            5 => return drop(self.shard.apply(0, Command::NewProducer { group: 3 })),
+            5 => return drop(self.shard.apply(0, Command::NewProducer)),
             _ => {
                 let topic = NewTopic { name, partitions, settings: Settings::default() };
-                CatalogChange::Create { topic, group: 3, salt: self.random.next_u64() }
+                CatalogChange::Create { topic, salt: self.random.next_u64() }
             }
         };
         self.shard.apply(0, Command::Catalog(vec![change]));
@@ -235,7 +235,7 @@ impl Run {
             _ => {
                 let topic = TopicId(self.random.between(1, 6));
                 self.model.close(topic);
-                self.expect(Command::CloseTopics(vec![topic, topic]), Outcome::Done);
+                self.expect(Command::CloseTopics(vec![(topic, topic); 2]), Outcome::Done);
             }
         }
     }
@@ -362,7 +362,7 @@ fn a_shard_agrees_with_its_model_and_with_its_restored_state() {
             ["NoSuchTopic", "OutOfOrderSequence", "ProducerFenced", "StaleOffload"]
         );
         // Closed topics leave nothing behind but their ids.
-        run.shard.apply(0, Command::CloseTopics((0..7).map(TopicId).collect()));
+        run.shard.apply(0, Command::CloseTopics((0..7).map(|id| (TopicId(0), TopicId(id))).collect()));
         for prefix in [b"i", b"o", b"p", b"r"] {
             let store = run.shard.state.store();
             store.scan_keys(prefix, prefix, store.revision(), &mut |key| panic!("{key:?} is left"));
