@@ -3,6 +3,8 @@
 //! A batch is stored as it comes, but its records are checked first, also if they are compressed. Otherwise
 //! one producer could stop all consumers at a malformed batch, or give its records the offsets of later ones.
 
+use core::ops::Range;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_protocol::codec::Malformed;
 use quorate_streams::batch::{HEADER_BYTES, Header};
@@ -23,6 +25,7 @@ const CONTROL: i16 = 1 << 5;
 const MAGIC_AT: usize = 16;
 const CRC_AT: usize = 17;
 const ATTRIBUTES_AT: usize = 21;
+const LAST_OFFSET_DELTA_AT: usize = 23;
 const MAX_TIMESTAMP_AT: usize = 35;
 
 const NO_TIMESTAMP: i64 = -1;
@@ -122,6 +125,18 @@ pub fn build(records: &[Record<'_>], sequence: Option<Sequence>) -> Bytes {
         put_bytes(Some(&body), &mut out);
     }
     seal(out)
+}
+
+/// Builds a batch without records that ends a gap in a partition's offsets, or returns `None` if the gap is
+/// empty. Consumers continue after such a batch, as they do after compaction. Without it they would never
+/// reach the end of a partition that ends with a gap.
+pub fn build_gap(gap: Range<i64>) -> Option<Bytes> {
+    // A fetch returns the next batch, so it is enough to cover the end of a very long gap.
+    let count = gap.end.checked_sub(gap.start).filter(|count| *count > 0)?.min(i32::MAX.into());
+    let mut batch = BytesMut::from(&build(&[], None)[..]);
+    batch[..8].copy_from_slice(&(gap.end - count).to_be_bytes());
+    batch[LAST_OFFSET_DELTA_AT..][..4].copy_from_slice(&(count as i32 - 1).to_be_bytes());
+    Some(seal(batch))
 }
 
 /// Fills in the length and the checksum of a batch.

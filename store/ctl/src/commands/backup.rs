@@ -211,7 +211,7 @@ fn census<'a>(groups: impl Iterator<Item = Group<'a>>) -> String {
     }
     let parts: Vec<String> = counts.into_iter().map(|(noun, count)| counted(count, noun)).collect();
     match parts.split_last() {
-        None => "no keyspace or bucket".into(),
+        None => "no keyspace, bucket or topic".into(),
         Some((only, [])) => only.clone(),
         Some((last, others)) => format!("{} and {last}", others.join(", ")),
     }

@@ -65,6 +65,7 @@ enum Action {
     Read(read::Read),
     Write(write::Write),
     Groups(groups::Groups),
+    Rewind(groups::Rewind),
     ResetLost(lost::ResetLost),
 }
 
@@ -157,6 +158,7 @@ impl Topics {
             Action::Read(read) => read.run(context).await,
             Action::Write(write) => write.run(context).await,
             Action::Groups(groups) => groups.run(context).await,
+            Action::Rewind(rewind) => rewind.run(context).await,
             Action::ResetLost(reset) => reset.run(context).await,
         }
     }

@@ -103,7 +103,13 @@ impl Call<'_> {
     async fn topic(&self, right: Right, name: &str) -> Result<Arc<Topic>, Status> {
         self.check(right, name)?;
         let catalog = self.streams.catalog().await.map_err(status_of)?;
-        let missing = || Status::not_found(format!("quorate: topic {name:.249} does not exist"));
+        let missing = || match catalog.unfinished(name) {
+            Some(_) => Status::not_found(format!(
+                "quorate: the restore of topic {name} is unfinished: repeat `quorate restore`, or give it up \
+                 with `quorate topic delete`"
+            )),
+            None => Status::not_found(format!("quorate: topic {name:.249} does not exist")),
+        };
         catalog.topic(name).cloned().ok_or_else(missing)
     }
 
@@ -219,6 +225,14 @@ impl pb::streams_server::Streams for StreamsAdmin {
     ) -> Result<Response<pb::ConsumerGroupListResponse>, Status> {
         let (call, request) = self.admit(request)?;
         call.groups(request).await.map(Response::new)
+    }
+
+    async fn offsets_rewind(
+        &self,
+        request: Request<pb::OffsetsRewindRequest>,
+    ) -> Result<Response<pb::OffsetsRewindResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.rewind(request).await.map(Response::new)
     }
 
     async fn shards_reset(

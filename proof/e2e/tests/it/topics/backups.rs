@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use quorate_api::proto::{etcdserverpb, quorate as pb};
-use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use quorate_harness::{Cluster, TIMEOUT, process, wait_until};
 use quorate_kafka::Code;
 use quorate_kafka::messages::delete_records;
 use quorate_streams::{SHARDS, shard_of_group};
@@ -99,6 +100,7 @@ fn topics_are_restored_with_their_offsets() {
     an_interrupted_restore_is_hidden_and_goes_on(&target, folder);
     everything_is_as_it_was(&source, &target);
     nothing_is_overwritten(&target, folder);
+    readers_pass_a_final_gap(&target, folder);
     a_lost_shard_is_named(&mut source, &target, folder);
     tokio::runtime::Runtime::new().expect("a runtime").block_on(only_root_is_served(&target));
 }
@@ -132,7 +134,10 @@ fn an_interrupted_restore_is_hidden_and_goes_on(target: &Cluster, folder: &str) 
     let renamed = ["restore", folder, "--only", ORDERS, "--as", "gap"];
     fails(target, &renamed, &["is damaged"]);
     assert_eq!(client.delete_topic("gap"), Code::NONE);
-    fails(target, &renamed, &["is damaged"]);
+    let output = target.run(&[0], &renamed);
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(!output.status.success() && text.contains("Restored no keyspace, bucket or topic"), "{output:?}");
+    fails(target, &["topic", "show", "gap"], &["the restore of topic gap is unfinished"]);
     target.ok(0, &["topic", "delete", "gap"]);
     target.ok(0, &[&renamed[..], &["--skip-damaged"]].concat());
     let (after_gap, end) = client.fetch("gap", 0, 12).expect("records");
@@ -169,6 +174,30 @@ fn nothing_is_overwritten(target: &Cluster, folder: &str) {
     client.create_topic("taken", 1, &[]);
     fails(target, &["restore", folder, "--only", WIDE, "--as", "taken"], &["exists already"]);
     assert_eq!(client.offset("taken", 0, LATEST), Ok(0));
+}
+
+/// The smallest file has the only record of a partition of `WIDE`.
+fn readers_pass_a_final_gap(target: &Cluster, folder: &str) {
+    let (_, path) = pool(folder).swap_remove(0);
+    let whole = fs::read(&path).expect("read");
+    fs::write(&path, [b"?", &whole[1..]].concat()).expect("written");
+    target.ok(0, &["restore", folder, "--only", WIDE, "--as", "short", "--skip-damaged"]);
+    fs::write(&path, whole).expect("written");
+    let count = usize::from(SHARDS);
+    assert_eq!(target.ok(0, &["topic", "read", "short"]).lines().count(), count - 1);
+    if Command::new("kcat").arg("-V").output().is_ok() {
+        let words = ["-C", "-e", "-t", "short", "-b", &target.kafka_server(0), "-X", "check.crcs=true"];
+        let output = process::output(Command::new("kcat").args(words).args(["-X", "fetch.wait.max.ms=10"]));
+        let lines = String::from_utf8_lossy(&output.stdout).lines().count();
+        assert!(output.status.success() && lines == count - 1, "{output:?}");
+    } else {
+        quorate_harness::skip("kcat is not installed");
+    }
+    let client = &mut client(target, &[0]);
+    for index in 0..SHARDS.into() {
+        assert_eq!(client.produce("short", index, batch(&["new"], 0, None)), Ok(1));
+    }
+    assert_eq!(target.ok(0, &["topic", "read", "short"]).lines().count(), 2 * count - 1);
 }
 
 fn a_lost_shard_is_named(source: &mut Cluster, target: &Cluster, folder: &str) {

@@ -6,6 +6,7 @@ use std::process::Output;
 
 use quorate_harness::{Cluster, TIMEOUT, process, wait_until};
 use quorate_kafka::Code;
+use quorate_streams::shard_of_group;
 use serde_json::{Value, json};
 
 use super::{blocks, client, start};
@@ -96,6 +97,7 @@ fn topics_are_administered_from_the_command_line() {
     assert_refused(cluster, 0, "topic set t --partitions 1 --config retention.ms=1", "can only grow");
     assert_eq!(shown(cluster, 0, "topic show t")["settings"], json!({ "max.message.bytes": "300" }));
     check_records(cluster);
+    check_rewind(cluster);
     ok(cluster, 0, "topic set t --partitions 3 --config cleanup.policy=compact --reset max.message.bytes");
     assert_eq!(shown(cluster, 0, "topic show t")["settings"], json!({ "cleanup.policy": "compact" }));
     assert_refused(cluster, 0, "topic trim t --all", "cleanup.policy");
@@ -134,6 +136,25 @@ fn check_records(cluster: &Cluster) {
     assert_eq!(shown(cluster, 0, "topic list")["topics"][0]["records"], 13);
 }
 
+/// The partitions of `t` end at 1 and 20. A commit past the end leaves what a recovery can leave.
+fn check_rewind(cluster: &Cluster) {
+    let mut kafka = client(cluster, &[0]);
+    for (group, index, offset) in [("g", 0, 4), ("h", 0, 1), ("h", 1, 21)] {
+        assert_eq!(kafka.commit(group, "t", index, offset), Code::NONE);
+    }
+    let mut committed = || ["g", "h"].map(|group| [0, 1].map(|index| kafka.committed(group, "t", index)));
+    assert_eq!(run(cluster, 0, "topic groups").status.code(), Some(1));
+    assert_refused(cluster, 0, "topic groups", "group g has committed offset 4 in partition 0 of topic t");
+    assert_refused(cluster, 0, "topic groups t --offsets", "2 offsets past the end");
+    let plan = "g, t, 0, 4, 1\nh, t, 1, 21, 20\n";
+    assert_eq!(ok(cluster, 0, "topic rewind -w simple"), plan);
+    assert_eq!(committed(), [[4, 5], [1, 21]]);
+    assert_eq!(ok(cluster, 0, "topic rewind --apply -w simple"), plan);
+    assert_eq!(committed(), [[1, 5], [1, 20]]);
+    assert_eq!(shown(cluster, 0, "topic rewind")["offsets"], json!([]));
+    ok(cluster, 0, "topic groups");
+}
+
 fn check_rights(cluster: &Cluster) {
     let setup = ["topic create other", "user add root:r", "user add ann:a", "role add reader"];
     let grants =
@@ -152,6 +173,7 @@ fn check_rights(cluster: &Cluster) {
         "trim t --all",
         "delete t",
         "reset-lost",
+        "rewind",
     ] {
         assert_refused(cluster, 0, &format!("topic {line} --user ann:a"), "permission denied");
     }
@@ -186,9 +208,19 @@ fn topics_are_recovered_after_two_of_five_members_are_lost() {
 
     let plan = cluster.retry(&[left], &words(&format!("recover m0 m{other} --apply")), TIMEOUT);
     let rebuilt = plan.lines().filter(|line| line.starts_with("Continues") && line.ends_with(" of topics"));
-    assert!(rebuilt.count() == stopped.len() && plan.contains("restart the consumers"), "{plan}");
+    assert!(rebuilt.count() == stopped.len() && plan.contains("quorate topic rewind"), "{plan}");
     let numbers: String = (0..12).map(|number| format!("{number}\n")).collect();
     assert_eq!(cluster.retry(&[left], &words("topic read t"), TIMEOUT), numbers);
+}
+
+/// Commits offset 1 in all partitions of `t`, for a group in the shard of this partition. Returns its name.
+fn commit_everywhere(cluster: &Cluster, partition: u64) -> String {
+    let shard = &shown(cluster, 0, "topic show t")["partitions"][partition as usize]["shard"];
+    let mut names = (0..1_000).map(|number| format!("group-{number}"));
+    let group = names.find(|name| *shard == shard_of_group(name)).expect("a name");
+    let mut kafka = client(cluster, &[0]);
+    (0..12).for_each(|index| assert_eq!(kafka.commit(&group, "t", index, 1), Code::NONE));
+    group
 }
 
 #[test]
@@ -198,6 +230,7 @@ fn shards_without_a_replica_are_given_up_and_lost_records_are_named() {
     fill(&cluster);
     let kept = with_replicas(&cluster, &[0], 1);
     let lost = with_replicas(&cluster, &[0], 0);
+    let group = commit_everywhere(&cluster, *kept.first().expect("a partition"));
     // Each of these partitions gets one segment, in a volume on either member.
     let large = format!("{}\n", "x".repeat(200_000)).repeat(6);
     kept.iter().for_each(|number| pipe(&cluster, &format!("topic write t --partition {number}"), &large));
@@ -220,6 +253,10 @@ fn shards_without_a_replica_are_given_up_and_lost_records_are_named() {
     assert_eq!(shown(cluster, 0, "topic reset-lost")["shards"], json!([]));
     wait_until!(silent(cluster, 0) == Some(BTreeSet::new()), TIMEOUT, "{:?}", silent(cluster, 0));
     wait_until!(silent_groups() == "[]", TIMEOUT, "{}", silent_groups());
+    let mut kafka = client(cluster, &[0]);
+    for index in 0..12 {
+        assert_eq!(kafka.committed(&group, "t", index), i64::from(kept.contains(&(index as u64))), "{index}");
+    }
     let emptied = lost.first().expect("a partition");
     ok(cluster, 0, &format!("topic write t --partition {emptied} new"));
     assert_eq!(shown(cluster, 0, &format!("topic read t --partition {emptied}"))["offset"], 0);

@@ -1588,6 +1588,9 @@ pub struct TopicReadRequest {
 pub struct TopicReadResponse {
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<TopicRecord>,
+    /// For the partitions that have a gap at the requested offset, the end of that gap.
+    #[prost(message, repeated, tag = "2")]
+    pub gap_ends: ::prost::alloc::vec::Vec<TopicPosition>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TopicWriteRequest {
@@ -1681,6 +1684,21 @@ pub struct CommittedOffset {
     /// The number of records that the partition has from `offset` on.
     #[prost(uint64, tag = "6")]
     pub lag: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OffsetsRewindRequest {
+    /// Otherwise nothing changes, and the response is the plan.
+    #[prost(bool, tag = "1")]
+    pub apply: bool,
+    /// Empty for the first page, and then the previous response's `page.next`.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OffsetsRewindResponse {
+    /// Has only the offsets that were past the end, with their old values, and those whose ends are not known.
+    #[prost(message, optional, tag = "1")]
+    pub page: ::core::option::Option<ConsumerGroupListResponse>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShardsResetRequest {
@@ -2145,6 +2163,7 @@ pub mod streams_server {
     rpc!(Unary, "/quorate.v1.Streams/TopicWrite", TopicWriteRequest => TopicWriteResponse);
     rpc!(Unary, "/quorate.v1.Streams/TopicLosses", TopicLossesRequest => TopicLossesResponse);
     rpc!(Unary, "/quorate.v1.Streams/ConsumerGroupList", ConsumerGroupListRequest => ConsumerGroupListResponse);
+    rpc!(Unary, "/quorate.v1.Streams/OffsetsRewind", OffsetsRewindRequest => OffsetsRewindResponse);
     rpc!(Unary, "/quorate.v1.Streams/ShardsReset", ShardsResetRequest => ShardsResetResponse);
 
     #[tonic::async_trait]
@@ -2167,7 +2186,9 @@ pub mod streams_server {
         async fn topic_losses(&self, request: Request<TopicLossesRequest>) -> RpcResult<TopicLossesResponse>;
         /// Lists the consumer groups that the caller may use, ordered by name.
         async fn consumer_group_list(&self, request: Request<ConsumerGroupListRequest>) -> RpcResult<ConsumerGroupListResponse>;
-        /// Replaces the shards that have no replica left by empty ones.
+        /// Lowers the committed offsets that are past the end of their partitions to that end.
+        async fn offsets_rewind(&self, request: Request<OffsetsRewindRequest>) -> RpcResult<OffsetsRewindResponse>;
+        /// Replaces the shards that have no replica left by empty ones, after it has set the offsets committed in their partitions to 0.
         async fn shards_reset(&self, request: Request<ShardsResetRequest>) -> RpcResult<ShardsResetResponse>;
     }
 
@@ -2183,6 +2204,7 @@ pub mod streams_server {
             "TopicWrite" => call.unary(|request| async move { service.topic_write(request).await }),
             "TopicLosses" => call.unary(|request| async move { service.topic_losses(request).await }),
             "ConsumerGroupList" => call.unary(|request| async move { service.consumer_group_list(request).await }),
+            "OffsetsRewind" => call.unary(|request| async move { service.offsets_rewind(request).await }),
             "ShardsReset" => call.unary(|request| async move { service.shards_reset(request).await }),
             _ => call.unknown(),
         }

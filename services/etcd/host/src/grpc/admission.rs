@@ -129,7 +129,7 @@ unary! {
 unary! {
     quorate, writes: TopicCreateRequest, TopicSetRequest, TopicTrimRequest, TopicWriteRequest;
     others: TopicListRequest, TopicGetRequest, TopicDeleteRequest, TopicReadRequest, TopicLossesRequest,
-        ConsumerGroupListRequest, ShardsResetRequest,
+        ConsumerGroupListRequest, OffsetsRewindRequest, ShardsResetRequest,
 }
 
 unary! { quorate, writes: ObjectDeleteRequest; others: ObjectListRequest, ObjectReadRequest }

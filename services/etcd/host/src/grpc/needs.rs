@@ -71,7 +71,7 @@ needs! {
         TopicCreateRequest, TopicListRequest, TopicGetRequest, TopicSetRequest, TopicTrimRequest,
         TopicDeleteRequest, TopicReadRequest, TopicWriteRequest, ConsumerGroupListRequest
     }
-    Root: quorate { TopicLossesRequest, ShardsResetRequest }
+    Root: quorate { TopicLossesRequest, OffsetsRewindRequest, ShardsResetRequest }
     Root: quorate { ObjectListRequest, ObjectReadRequest, ObjectDeleteRequest, ActivityListRequest }
     Root: quorate {
         BackupPlanRequest, SettingsRestoreRequest, KeyspaceSaveRequest, BucketHoldRequest, BucketSaveRequest,

@@ -1,9 +1,10 @@
-//! Reaches the coordinators of consumer groups, and reads their offsets.
+//! Reaches the coordinators of consumer groups, and reads and corrects their offsets.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Streams, join_all};
+use crate::command::Command;
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupCall, GroupRequest, Listed, Offset};
 use crate::query::{Answer, Query};
@@ -66,5 +67,23 @@ impl Streams {
         self.create_shards().await?;
         let shard = self.shard(shard_of_group(group))?;
         ask!(shard, Query::Offsets { group: group.into(), partitions }, Answer::Offsets(offsets) => offsets)
+    }
+
+    /// Overwrites offsets of a consumer group for an operator. Unlike a commit, this also works while the
+    /// group has members, as it does for a session timeout after its consumers were killed.
+    ///
+    /// # Errors
+    /// Fails if the group's shard does not answer. The offsets may have been set all the same.
+    pub async fn overwrite_offsets(
+        &self,
+        group: &str,
+        offsets: Vec<(PartitionId, Offset)>,
+    ) -> Result<(), Error> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        let offsets = offsets.into_iter().map(|(id, offset)| (id, Some(offset))).collect();
+        let command = Command::SetOffsets { group: group.into(), offsets };
+        self.shard(shard_of_group(group))?.execute(command).await.map(drop)
     }
 }

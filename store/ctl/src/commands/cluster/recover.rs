@@ -124,7 +124,9 @@ fn of_topics(plan: &pb::RecoverResponse) -> Vec<&'static str> {
     let mut lines = Vec::new();
     if has("shard", Fate::Rebuilt) {
         lines.push(
-            "If a shard lacks its last writes, new records get the offsets of those: restart the consumers",
+            "If a shard lacks its last writes, new records get the offsets of those, and consumers skip them. \
+             Stop producers and consumers before the recovery, and run `quorate topic rewind --apply` before \
+             you start them again",
         );
     }
     if has("shard", Fate::Lost) {

@@ -1,4 +1,4 @@
-//! `quorate topic groups`.
+//! `quorate topic groups` and `quorate topic rewind`.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,14 @@ use serde_json::{Value, json};
 
 use super::{numbered, unanswered};
 use crate::commands::Context;
+use crate::commands::files::counted;
 use crate::commands::output::with_commas;
 
 /// List the consumer groups with their lag
 ///
 /// The lag is the number of records from a group's committed offset to the end of the partition. Partitions
-/// in which a group has never committed an offset do not count.
+/// in which a group has never committed an offset do not count. An offset past the end of its partition is
+/// reported, and the exit code is then 1: see `quorate topic rewind`.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Groups {
     /// List only the groups that have committed offsets in this topic
@@ -21,6 +23,49 @@ pub(super) struct Groups {
     /// Show the offset and the lag in each partition
     #[arg(long)]
     offsets: bool,
+}
+
+/// Lower the committed offsets that are past the end of their partitions
+///
+/// A partition can lose its last records in `quorate recover`. New records then get the offsets of those, and
+/// a group that had read them skips the new ones. Run this before producers and consumers start again: once
+/// the partition has grown past such an offset, it can no longer be found. Without --apply, this only prints
+/// the plan.
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct Rewind {
+    /// Lower each of these offsets to the end of its partition
+    #[arg(long)]
+    apply: bool,
+}
+
+/// Returns the offsets that are past the end of their partitions, each with its group.
+fn past_end(groups: &[pb::ConsumerGroup]) -> Vec<(&pb::ConsumerGroup, &pb::CommittedOffset)> {
+    let all = groups.iter().flat_map(|group| group.offsets.iter().map(move |offset| (group, offset)));
+    all.filter(|(_, it)| it.answers && it.offset > it.end_offset).collect()
+}
+
+/// Reads all pages. Returns their groups, and the shards that have not answered.
+async fn all_pages<F>(page: impl Fn(String) -> F) -> Result<(Vec<pb::ConsumerGroup>, Vec<u32>), ClientError>
+where
+    F: Future<Output = Result<pb::ConsumerGroupListResponse, ClientError>>,
+{
+    let mut groups = Vec::new();
+    let mut silent = BTreeSet::new();
+    let mut position = Some(String::new());
+    while let Some(after) = position {
+        let page = page(after).await?;
+        groups.extend(page.groups);
+        silent.extend(page.silent_shards);
+        position = Some(page.next).filter(|next| !next.is_empty());
+    }
+    Ok((groups, Vec::from_iter(silent)))
+}
+
+fn check_answered(silent: &[u32]) -> Result<(), ClientError> {
+    match silent {
+        [] => Ok(()),
+        _ => Err(unanswered(&format!("the groups in {}", numbered("shard", silent)))),
+    }
 }
 
 /// Returns the sum of the lags, or `None` if one is not known.
@@ -72,18 +117,12 @@ fn offset_rows(group: &pb::ConsumerGroup) -> impl Iterator<Item = Vec<String>> {
 
 impl Groups {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
-        let client = context.client.without_end();
-        let topic = self.topic.unwrap_or_default();
-        let mut groups = Vec::new();
-        let mut silent = BTreeSet::new();
-        let mut position = Some(String::new());
-        while let Some(after) = position {
-            let page = client.read(&pb::ConsumerGroupListRequest { topic: topic.clone(), after }).await?;
-            groups.extend(page.groups);
-            silent.extend(page.silent_shards);
-            position = Some(page.next).filter(|next| !next.is_empty());
-        }
-        let silent = Vec::from_iter(silent);
+        let client = &context.client.without_end();
+        let topic = &self.topic.unwrap_or_default();
+        let page = |after| async move {
+            client.read(&pb::ConsumerGroupListRequest { topic: topic.clone(), after }).await
+        };
+        let (groups, silent) = all_pages(page).await?;
         let json = json!({ "groups": Vec::from_iter(groups.iter().map(in_json)), "silent_shards": silent });
         let (columns, rows): (&[&str], Vec<_>) = match self.offsets {
             true => (
@@ -95,9 +134,77 @@ impl Groups {
             }
         };
         context.output.show_rows(&json, columns, &rows, with_commas)?;
-        match silent.is_empty() {
-            true => Ok(()),
-            false => Err(unanswered(&format!("the groups in {}", numbered("shard", &silent)))),
+        let wrong = past_end(&groups);
+        for (group, pb::CommittedOffset { topic, partition, offset, end_offset, .. }) in &wrong {
+            eprintln!(
+                "warning: group {} has committed offset {offset} in partition {partition} of topic {topic}, which \
+                 ends at {end_offset}",
+                name_of(group)
+            );
+        }
+        check_answered(&silent)?;
+        match wrong.len() as u64 {
+            0 => Ok(()),
+            count => Err(ClientError::Input(format!(
+                "new records will be skipped because of {} past the end: see `quorate topic rewind`",
+                counted(count, "offset")
+            ))),
+        }
+    }
+}
+
+impl Rewind {
+    pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let client = &context.client.without_end();
+        let apply = self.apply;
+        let page = |after| async move {
+            let answer = client.write(&pb::OffsetsRewindRequest { apply, after }).await;
+            answer.map(|answer| answer.page.unwrap_or_default())
+        };
+        let (groups, silent) = all_pages(page).await?;
+        let wrong = past_end(&groups);
+        let mut offsets = Vec::new();
+        let mut rows = Vec::new();
+        for (group, pb::CommittedOffset { topic, partition, offset, end_offset, .. }) in &wrong {
+            offsets.push(json!({
+                "group": group.name,
+                "topic": topic,
+                "partition": partition,
+                "offset": offset,
+                "end_offset": end_offset,
+            }));
+            rows.push(vec![
+                name_of(group),
+                topic.clone(),
+                partition.to_string(),
+                offset.to_string(),
+                end_offset.to_string(),
+            ]);
+        }
+        let json = json!({ "applied": apply, "offsets": offsets, "silent_shards": silent });
+        context.output.show_rows(
+            &json,
+            &["GROUP", "TOPIC", "PARTITION", "OFFSET", "END"],
+            &rows,
+            with_commas,
+        )?;
+        match (wrong.len() as u64, apply) {
+            (0, _) => {}
+            (_, false) => {
+                eprintln!("Nothing has changed. To carry this out, repeat the command with --apply.")
+            }
+            (count, true) => eprintln!("Lowered {} to the end.", counted(count, "offset")),
+        }
+        for group in groups.iter().filter(|it| it.members > 0 && it.offsets.iter().any(|it| it.answers)) {
+            eprintln!(
+                "warning: group {} has members, which may commit their old offsets again",
+                name_of(group)
+            );
+        }
+        check_answered(&silent)?;
+        match groups.iter().flat_map(|group| &group.offsets).find(|it| !it.answers) {
+            Some(it) => Err(unanswered(&format!("partition {} of topic {}", it.partition, it.topic))),
+            None => Ok(()),
         }
     }
 }

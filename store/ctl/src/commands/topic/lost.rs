@@ -14,7 +14,8 @@ use crate::commands::{Context, Force};
 ///
 /// Partitions and consumer groups are spread over twelve shards. A shard has no replica
 /// left when all its members have been removed by `quorate recover` or --force-new-cluster. Until it is
-/// reset, its partitions are unavailable, and no move of volumes can finish. Without --apply, this only
+/// reset, its partitions are unavailable, and no move of volumes can finish. Stop producers and consumers
+/// first. The offsets that groups have committed in these partitions are set to 0. Without --apply, this only
 /// prints the plan.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct ResetLost {
@@ -38,8 +39,8 @@ impl ResetLost {
                 eprintln!("Nothing has changed. To carry this out, repeat the command with --apply.")
             }
             (true, true) => eprintln!(
-                "Reset. Restart the clients of these topics. Set the offsets that groups have committed in these \
-                 partitions back to 0, or the groups may skip new records."
+                "Reset. The offsets that groups had committed in these partitions are now 0. A consumer that was \
+                 still running may commit its old offset again: stop it, and see `quorate topic rewind`."
             ),
         }
         Ok(())

@@ -1,5 +1,7 @@
 //! `quorate topic read`.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_api::proto::quorate as pb;
@@ -11,6 +13,10 @@ use crate::commands::{Context, interrupted};
 
 /// How long the member waits for new records before it answers without any.
 const WAIT_MS: u32 = 500;
+
+/// A replica may lag, so a read that yields nothing before the partition's end is repeated this often.
+const MAX_RETRIES: u32 = 20;
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Print the records of a topic, one value on each line
 ///
@@ -72,11 +78,8 @@ impl Read {
                 silent.push(number);
                 continue;
             }
-            let mut position = [pb::TopicPosition { partition: number, offset: self.first(partition) }];
-            while position[0].offset < partition.end_offset && self.limit != Some(0) {
-                self.print_next(context, &mut position).await?;
-            }
-            positions.extend(position);
+            let first = pb::TopicPosition { partition: number, offset: self.first(partition) };
+            positions.push(self.print_until(context, first, partition.end_offset).await?);
         }
         if !silent.is_empty() {
             return Err(unanswered(&numbered("partition", &silent)));
@@ -87,6 +90,31 @@ impl Read {
             positions.rotate_left(1);
         }
         Ok(())
+    }
+
+    /// Prints the records of one partition up to `end` or the limit, and returns the position after them.
+    async fn print_until(
+        &mut self,
+        context: &Context,
+        mut position: pb::TopicPosition,
+        end: i64,
+    ) -> Result<pb::TopicPosition, ClientError> {
+        let mut retries = 0;
+        while position.offset < end && self.limit != Some(0) {
+            let pb::TopicPosition { partition, offset } = position;
+            self.print_next(context, std::slice::from_mut(&mut position)).await?;
+            if position.offset > offset {
+                retries = 0;
+            } else if retries < MAX_RETRIES {
+                retries += 1;
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            } else {
+                return Err(ClientError::Input(format!(
+                    "partition {partition} ends at offset {end}, but returns no records from offset {offset} on"
+                )));
+            }
+        }
+        Ok(position)
     }
 
     /// Returns the offset at which to begin in a partition.
@@ -103,7 +131,12 @@ impl Read {
     ) -> Result<(), ClientError> {
         let request =
             pb::TopicReadRequest { name: self.name.clone(), from: positions.into(), wait_ms: WAIT_MS };
-        let records = context.client.read(&request).await?.records;
+        let pb::TopicReadResponse { records, gap_ends } = context.client.read(&request).await?;
+        for position in positions.iter_mut() {
+            if let Some(end) = gap_ends.iter().find(|end| end.partition == position.partition) {
+                position.offset = end.offset;
+            }
+        }
         for record in records.iter().take(self.limit.map_or(usize::MAX, |limit| limit as usize)) {
             let key = self.key_separator.as_ref().map(|text| [&record.key[..], text.as_bytes()].concat());
             let line = [&key.unwrap_or_default()[..], &record.value[..], b"\n"].concat();

@@ -1,4 +1,4 @@
-//! Lists consumer groups with their committed offsets and their lag.
+//! Lists consumer groups with their offsets and their lag, and lowers offsets that are past the end.
 
 use futures_util::future::join_all;
 use quorate_api::proto::quorate as pb;
@@ -50,8 +50,39 @@ impl Call<'_> {
 
     pub async fn groups(
         &self,
-        pb::ConsumerGroupListRequest { topic: only, after }: pb::ConsumerGroupListRequest,
+        request: pb::ConsumerGroupListRequest,
     ) -> Result<pb::ConsumerGroupListResponse, Status> {
+        Ok(self.page(request).await?.0)
+    }
+
+    /// The offsets are read before the ends, both linearizably, and ends only grow. So an offset that a
+    /// consumer has reached by reading the present records is never found past the end.
+    pub async fn rewind(
+        &self,
+        request: pb::OffsetsRewindRequest,
+    ) -> Result<pb::OffsetsRewindResponse, Status> {
+        let listing = pb::ConsumerGroupListRequest { topic: String::new(), after: request.after };
+        let (mut page, stored) = self.page(listing).await?;
+        let is_past_end = |it: &pb::CommittedOffset| it.answers && it.offset > it.end_offset;
+        let mut stored = stored.into_iter();
+        for group in &mut page.groups {
+            let wrong = group.offsets.iter().zip(&mut stored).filter(|(it, _)| is_past_end(it));
+            let lowered =
+                Vec::from_iter(wrong.map(|(it, (id, old))| (id, Offset { offset: it.end_offset, ..old })));
+            if request.apply {
+                self.streams.overwrite_offsets(&group.name, lowered).await.map_err(status_of)?;
+            }
+            group.offsets.retain(|it| is_past_end(it) || !it.answers);
+        }
+        page.groups.retain(|group| !group.offsets.is_empty());
+        Ok(pb::OffsetsRewindResponse { page: Some(page) })
+    }
+
+    /// Returns a page of groups, and each offset in that page as it is stored, in the same order.
+    async fn page(
+        &self,
+        pb::ConsumerGroupListRequest { topic: only, after }: pb::ConsumerGroupListRequest,
+    ) -> Result<(pb::ConsumerGroupListResponse, Vec<(PartitionId, Offset)>), Status> {
         if !only.is_empty() {
             self.topic(Right::Describe, &only).await?;
         }
@@ -64,6 +95,7 @@ impl Call<'_> {
         let mut groups = Vec::new();
         // The partition of each offset in `groups`, in the same order.
         let mut partitions = Vec::new();
+        let mut stored = Vec::new();
         for (listed, described) in page.iter().zip(join_all(asked).await) {
             let (mut group, offsets) = match described {
                 Ok(Ok(described)) => described,
@@ -73,7 +105,7 @@ impl Call<'_> {
                     continue;
                 }
             };
-            for (id, Offset { offset, .. }) in offsets {
+            for (id, offset) in offsets {
                 if let Some(topic) = catalog.by_id(id.topic).filter(|it| only.is_empty() || it.name == only)
                     && let Some(partition) = topic.partition(id.index)
                     && self.has(Right::Describe, &topic.name)?
@@ -83,15 +115,16 @@ impl Call<'_> {
                     group.offsets.push(pb::CommittedOffset {
                         topic,
                         partition: id.index,
-                        offset,
+                        offset: offset.offset,
                         ..Default::default()
                     });
+                    stored.push((id, offset));
                 }
             }
             groups.extend((only.is_empty() || !group.offsets.is_empty()).then_some(group));
         }
         self.add_lag(&mut groups, partitions).await;
-        Ok(pb::ConsumerGroupListResponse { groups, silent_shards, next: next.unwrap_or_default() })
+        Ok((pb::ConsumerGroupListResponse { groups, silent_shards, next: next.unwrap_or_default() }, stored))
     }
 
     /// The ends of the partitions are read after the offsets, so that the lag is never too low.

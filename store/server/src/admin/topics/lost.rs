@@ -10,7 +10,7 @@ use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_kafka::Right;
 use quorate_kv::{Command, DirectoryChange, DirectoryEntry, GroupKind};
-use quorate_streams::{CATALOG, Error, SHARDS, Streams, Topic};
+use quorate_streams::{CATALOG, Error, PartitionId, SHARDS, Streams, Topic};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -94,6 +94,27 @@ impl Call<'_> {
         Ok((plan, entries))
     }
 
+    /// Sets the offsets that the groups of the other shards have committed in the lost shards to 0.
+    async fn clear_offsets(&self, lost: &[u32]) -> Result<(), Error> {
+        let is_lost = |shard: u8| lost.contains(&shard.into());
+        // An interrupted reset may have removed a shard without replacing it.
+        self.streams.create_shards().await?;
+        let catalog = self.streams.catalog().await?;
+        let is_reset = |id: &PartitionId| {
+            catalog
+                .by_id(id.topic)
+                .and_then(|it| it.partition(id.index))
+                .is_some_and(|(shard, _)| is_lost(shard))
+        };
+        for group in self.streams.groups_of((0..SHARDS).filter(|it| !is_lost(*it)).collect()).await? {
+            let mut offsets = self.streams.offsets(&group.name, None).await?;
+            offsets.retain(|(id, committed)| committed.offset > 0 && is_reset(id));
+            offsets.iter_mut().for_each(|(_, committed)| committed.offset = 0);
+            self.streams.overwrite_offsets(&group.name, offsets).await?;
+        }
+        Ok(())
+    }
+
     /// A member that was joining a shard may still have a replica on its disk, without running that replica.
     /// So while the directory lists such a member, the reset must be forced. So must the loss of the catalog,
     /// which takes shards with it that still have replicas.
@@ -116,6 +137,15 @@ impl Call<'_> {
                 "quorate: no member runs a replica of these shards, but one that was joining them may have it \
                  on its disk; --force resets them all the same",
             ));
+        }
+        // The offsets come first, because any request may replace a shard as soon as its entry is gone.
+        if !plan.topics.is_empty() {
+            self.clear_offsets(&plan.shards).await.map_err(|error| {
+                Status::failed_precondition(format!(
+                    "quorate: no shard was reset, because not all committed offsets could be set to 0: {error}; \
+                     all other shards must answer, see `quorate status`"
+                ))
+            })?;
         }
         for entry in entries {
             let change = Command::Keyspace(DirectoryChange::Remove { id: entry.id });

@@ -7,6 +7,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_budget::{Client, Standing};
 use quorate_kafka::Right;
 use quorate_kafka::records::{self, MAX_OPENED_BYTES, Record};
+use quorate_streams::batch::Header;
 use quorate_streams::{Append, Error, Fetched, PartitionId, Read, Topic};
 use tonic::Status;
 
@@ -93,6 +94,16 @@ fn open(batches: Vec<(Read, Bytes)>) -> Result<Vec<pb::TopicRecord>, Status> {
     Ok(opened)
 }
 
+/// Returns the end of the gap for each partition whose first batch has no records.
+fn gap_ends(batches: &[(Read, Bytes)]) -> Vec<pb::TopicPosition> {
+    let firsts = batches.chunk_by(|a, b| a.0.partition == b.0.partition).filter_map(<[_]>::first);
+    let gap_end = |(read, batch): &(Read, Bytes)| {
+        let header = Header::parse(batch).filter(|header| header.records == 0)?;
+        Some(pb::TopicPosition { partition: read.partition.index, offset: header.end_offset() })
+    };
+    firsts.filter_map(gap_end).collect()
+}
+
 impl Call<'_> {
     /// Returns the batches at these positions. The failure of one partition is reported only if no other
     /// partition has batches.
@@ -128,13 +139,14 @@ impl Call<'_> {
         if batches.is_empty() {
             return Ok(pb::TopicReadResponse::default());
         }
+        let gap_ends = gap_ends(&batches);
         // Batches are decompressed one at a time, on another thread and within the member's budget.
         let client = Client::default();
         client.set_standing(Standing::Known);
         let lease = self.caller.as_node().node.memory.blocks.acquire(&client, 2 * MAX_OPENED_BYTES).await;
         let lease = lease.map_err(|_| status_of(Error::Overloaded))?;
         let opened = tokio::task::spawn_blocking(move || (open(batches), lease)).await;
-        Ok(pb::TopicReadResponse { records: opened.map_err(|_| status_of(Error::Unavailable))?.0? })
+        Ok(pb::TopicReadResponse { records: opened.map_err(|_| status_of(Error::Unavailable))?.0?, gap_ends })
     }
 
     pub async fn write(&self, request: pb::TopicWriteRequest) -> Result<pb::TopicWriteResponse, Status> {

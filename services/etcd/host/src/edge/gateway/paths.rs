@@ -102,6 +102,7 @@ const PATHS: &[(&str, &str, &str)] = &[
     ("topic/write", "quorate.v1.Streams", "TopicWrite"),
     ("topic/losses", "quorate.v1.Streams", "TopicLosses"),
     ("topic/groups", "quorate.v1.Streams", "ConsumerGroupList"),
+    ("topic/rewind", "quorate.v1.Streams", "OffsetsRewind"),
     ("topic/reset-lost", "quorate.v1.Streams", "ShardsReset"),
 ];
 
