@@ -147,9 +147,9 @@ impl Catalog {
         self.ids.values().filter_map(|id| self.by_id(*id))
     }
 
-    /// Returns the topics whose deletion has begun but not ended, as [`CloseTopics`](crate::Command::CloseTopics)
-    /// takes them: each with the first id after that of the listed topic before it. No topic has the ids in
-    /// between, or will ever get them.
+    /// Returns the topics whose deletion has begun but not ended, as
+    /// [`CloseTopics`](crate::Command::CloseTopics) takes them: each with the first id after that of the
+    /// listed topic before it. No topic has the ids in between, or will ever get them.
     pub fn deleted(&self) -> impl Iterator<Item = (TopicId, TopicId)> {
         let firsts =
             [TopicId(0)].into_iter().chain(self.topics.keys().map(|id| TopicId(id.0.saturating_add(1))));
@@ -293,8 +293,8 @@ impl Decode for Catalog {
 /// Returns the next id of a topic or of a producer, and advances `next` past it.
 ///
 /// Ids grow with the cluster's time, by 1,024 for each millisecond. A plain counter would go back when a
-/// recovery loses the catalog's last writes. A new topic would then get the records of an older one, and a new
-/// producer's batches would be dropped as duplicates of an older producer's.
+/// recovery loses the catalog's last writes. A new topic would then get the records of an older one, and a
+/// new producer's batches would be dropped as duplicates of an older producer's.
 pub(crate) fn allocate_id(next: &mut u64, time_ms: u64) -> u64 {
     let id = (*next).max(time_ms.saturating_mul(1024)).min(i64::MAX as u64 - 1);
     *next = id + 1;

@@ -52,7 +52,7 @@ pub struct Import {
     /// The partition starts at `first_offset`, and loses all earlier records. Otherwise it must end there.
     pub is_start: bool,
     /// Whole batches with their base offsets. Those before `first_offset` are ignored. If the backup has lost
-    /// them there are none, and consumers pass over the gap.
+    /// them, one batch without records spans the gap, so that consumers pass over it.
     pub batches: Bytes,
 }
 
@@ -77,9 +77,10 @@ pub enum Command {
     /// Begins the next epoch of the shard's blobs, and forgets the producers and consumer groups that have
     /// been idle for too long. The clocks of a majority of the voters have reached `now_ms`.
     Sweep { now_ms: u64 },
-    /// Removes the partitions of deleted topics and the offsets committed for them. Each item is a range of ids
-    /// that ends with such a topic: see [`Catalog::deleted`](crate::Catalog::deleted). All these ids are refused
-    /// from now on. Adjacent ranges merge, so a shard keeps at most one more range than there are topics.
+    /// Removes the partitions of deleted topics and the offsets committed for them. Each item is a range of
+    /// ids that ends with such a topic: see [`Catalog::deleted`](crate::Catalog::deleted). All these ids are
+    /// refused from now on. Adjacent ranges merge, so a shard keeps at most one more range than there are
+    /// topics.
     CloseTopics(Vec<(TopicId, TopicId)>),
     /// Changes the catalog. The outcome is [`Outcome::Each`].
     Catalog(Vec<CatalogChange>),
