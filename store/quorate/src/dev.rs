@@ -328,6 +328,8 @@ mod tests {
             write_quorum: None,
             client_port,
             s3_port: None,
+            kafka_port: None,
+            advertise_kafka_url: None,
             aws_env: false,
             tls: false,
             keyspaces: Vec::new(),
