@@ -14,6 +14,7 @@ import pathlib
 import re
 import statistics
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 
@@ -107,8 +108,11 @@ class Load:
     def measure(self, topic: str, settings: list[str], records: int, rounds: int) -> list[float]:
         """Returns the medians of `produce`, after one round to warm up, and the largest server's memory in MB."""
         self.create(topic, *settings)
-        results = [self.produce(topic, records) for _ in range(1 + rounds)][1:]
-        return [*map(statistics.median, zip(*results)), max(map(resident_mb, self.servers))]
+        results = []
+        for _ in range(1 + rounds):
+            results.append(self.produce(topic, records))
+            print(f"{topic}: {results[-1][0]:,.0f} records per second", file=sys.stderr)
+        return [*map(statistics.median, zip(*results[1:])), max(map(resident_mb, self.servers))]
 
 
 def main() -> None:
@@ -120,7 +124,7 @@ def main() -> None:
     columns = []
     base = free_ports(6 * SERVERS)
     with tempfile.TemporaryDirectory() as work, running(members(pathlib.Path(work), base)) as servers:
-        columns.append(Load(options.jars, servers, base).measure("load", [], options.records, options.rounds))
+        columns.append(Load(options.jars, servers, base).measure("quorate", [], options.records, options.rounds))
     base += 3 * SERVERS
     with tempfile.TemporaryDirectory() as work, running(brokers(options.jars, pathlib.Path(work), base)) as servers:
         for topic, settings in ("synced", ["flush.messages=1"]), ("unsynced", []):
