@@ -49,7 +49,8 @@ fn table(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuild
     Ok(match kind {
         GroupKind::Keyspace => Some(Box::new(EtcdBuilder::new(config, &[])?)),
         GroupKind::Bucket => Some(Box::new(RecordsBuilder)),
-        GroupKind::Volume | GroupKind::Shard => None,
+        GroupKind::Shard => Some(Box::new(quorate_kafka_host::KafkaBuilder)),
+        GroupKind::Volume => None,
     })
 }
 

@@ -26,11 +26,13 @@ const FOR_ALL: [(&str, &str); 2] = [
 ];
 
 /// The RPCs that are served even to a user who has no permissions, each with the reason.
-const FOR_USERS: [(&str, &str); 4] = [
+const FOR_USERS: [(&str, &str); 6] = [
     ("LeaseGrant", "a lease alone touches no key"),
     ("MemberList", "clients find the members by it"),
     ("Status", "clients choose a member, and what to ask of it, by it"),
     ("Alarm", "asked what alarms there are"),
+    ("TopicList", "it lists only the topics that the user may see"),
+    ("ConsumerGroupList", "it lists only the consumer groups that the user may see"),
 ];
 
 /// Returns an encoded request for `method` that touches the key `secret`, or the lease 7 to which that
