@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measure topics beside genuine Kafka, with Kafka's own load tools: three members, and three brokers, in turn.
 
-    cargo build --release && benches/kafka.py JARS [--records 300000] [--rounds 3]
+    cargo build --release && benches/kafka.py JARS [--records 200000] [--rounds 3]
 
 JARS is a folder with `kafka_2.13` and `kafka-tools` of Kafka 4 and their dependencies, as Maven's
 `dependency:copy-dependencies` fills it. Prints a Markdown table. Listens on loopback only, and ends what it has
@@ -118,7 +118,7 @@ class Load:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("jars", type=pathlib.Path)
-    parser.add_argument("--records", type=int, default=300_000)
+    parser.add_argument("--records", type=int, default=200_000)
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     columns = []
