@@ -1,5 +1,5 @@
-//! CRC-32C (Castagnoli), the checksum of etcd's `HashKV`. It uses reflected bit order, and both its initial
-//! value and its final XOR value are `0xffffffff`.
+//! CRC-32C (Castagnoli), the checksum of etcd's `HashKV` and of Kafka's batches. It uses reflected bit order,
+//! and both its initial value and its final XOR value are `0xffffffff`.
 //!
 //! Each step processes eight bytes with eight lookup tables ("slicing-by-8"). The tables are computed at
 //! compile time.
@@ -34,6 +34,12 @@ const fn tables() -> [[u32; 256]; 8] {
         slice += 1;
     }
     tables
+}
+
+pub fn crc32c(bytes: &[u8]) -> u32 {
+    let mut crc = Crc32c::new();
+    crc.update(bytes);
+    crc.finish()
 }
 
 /// A running checksum.

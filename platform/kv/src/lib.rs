@@ -58,6 +58,7 @@ pub use command::{
     Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, MemberChange, Op, Publish, Put,
     Range, SortOrder, SortTarget, Txn,
 };
+pub use crc::crc32c;
 pub use error::Error;
 pub use layout::MAX_TXN_DEPTH;
 pub use load::{Load, Loaded};
