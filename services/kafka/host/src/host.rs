@@ -4,10 +4,12 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use quorate_kafka::Users;
+use quorate_kafka::records::Codecs;
 use quorate_kv::Auth;
 use quorate_node::Cluster;
 use quorate_node::replica::apply::KindHost;
 use quorate_node::rpc::Interface;
+use quorate_streams::compaction::Job;
 use quorate_streams::group::{GroupAnswer, GroupRequest};
 use quorate_streams::{
     Answer, Call, Command, Error, Outcome, PartitionId, Query, Request, Response, SegmentCache, ShardHost,
@@ -79,6 +81,13 @@ impl ShardHost for MemberHost {
             cluster.rpc.call::<ShardCalls>(member, &request).await.map_err(quorate_volumes::Error::from)?
         });
         Box::pin(async { call.await.unwrap_or(Err(Error::OutcomeUnknown)) })
+    }
+
+    fn clean(&self, job: Job) -> Task<'_, Result<Job, Error>> {
+        Box::pin(async {
+            let result = tokio::task::spawn_blocking(|| job.run(&Codecs)).await;
+            result.map_err(|_| Error::Unavailable)?.map_err(|_| Error::MalformedBatch)
+        })
     }
 
     fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache)) {

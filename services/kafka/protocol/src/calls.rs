@@ -13,6 +13,8 @@ mod positions;
 mod produce;
 mod sasl;
 mod topics;
+mod transaction_tools;
+mod transactions;
 
 use std::io;
 
@@ -139,5 +141,7 @@ pub(crate) async fn serve(connection: &Connection<'_>, mut requests: Vec<Bytes>)
         describe_configs, alter_configs, incremental_alter_configs,
         find_coordinator, heartbeat, leave_group, describe_groups, list_groups, delete_groups,
         offset_commit, offset_fetch, offset_delete,
+        add_partitions_to_txn, add_offsets_to_txn, txn_offset_commit, end_txn,
+        describe_producers, describe_transactions, list_transactions,
     }
 }

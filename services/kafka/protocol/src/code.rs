@@ -31,6 +31,7 @@ codes! {
     15 COORDINATOR_NOT_AVAILABLE,
     16 NOT_COORDINATOR,
     17 INVALID_TOPIC_EXCEPTION,
+    19 NOT_ENOUGH_REPLICAS,
     21 INVALID_REQUIRED_ACKS,
     22 ILLEGAL_GENERATION,
     23 INCONSISTENT_GROUP_PROTOCOL,
@@ -54,7 +55,13 @@ codes! {
     44 POLICY_VIOLATION,
     45 OUT_OF_ORDER_SEQUENCE_NUMBER,
     47 INVALID_PRODUCER_EPOCH,
+    48 INVALID_TXN_STATE,
+    49 INVALID_PRODUCER_ID_MAPPING,
+    50 INVALID_TRANSACTION_TIMEOUT,
+    51 CONCURRENT_TRANSACTIONS,
+    53 TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
     54 SECURITY_DISABLED,
+    55 OPERATION_NOT_ATTEMPTED,
     56 KAFKA_STORAGE_ERROR,
     58 SASL_AUTHENTICATION_FAILED,
     68 NON_EMPTY_GROUP,
@@ -65,7 +72,10 @@ codes! {
     82 FENCED_INSTANCE_ID,
     86 GROUP_SUBSCRIBED_TO_TOPIC,
     87 INVALID_RECORD,
+    88 UNSTABLE_OFFSET_COMMIT,
+    90 PRODUCER_FENCED,
     100 UNKNOWN_TOPIC_ID,
+    105 TRANSACTIONAL_ID_NOT_FOUND,
     114 MISMATCHED_ENDPOINT_TYPE,
 }
 
@@ -77,14 +87,19 @@ impl Code {
             Error::TopicExists | Error::TopicIsBeingDeleted | Error::TopicIsBeingRestored => {
                 Code::TOPIC_ALREADY_EXISTS
             }
-            Error::TooManyPartitions | Error::TooManyGroups | Error::NoRoomForShards => {
-                Code::POLICY_VIOLATION
-            }
+            Error::TooManyPartitions
+            | Error::TooManyGroups
+            | Error::TooManyTransactions
+            | Error::NoRoomForShards => Code::POLICY_VIOLATION,
             Error::PartitionsCannotShrink => Code::INVALID_PARTITIONS,
             Error::OffsetOutOfRange => Code::OFFSET_OUT_OF_RANGE,
             Error::MalformedBatch => Code::CORRUPT_MESSAGE,
             Error::OutOfOrderSequence => Code::OUT_OF_ORDER_SEQUENCE_NUMBER,
-            Error::ProducerFenced => Code::INVALID_PRODUCER_EPOCH,
+            Error::ProducerFenced | Error::TransactionFenced => Code::INVALID_PRODUCER_EPOCH,
+            Error::UnknownProducer => Code::INVALID_PRODUCER_ID_MAPPING,
+            Error::NotInTransaction => Code::INVALID_TXN_STATE,
+            Error::TransactionIsEnding => Code::CONCURRENT_TRANSACTIONS,
+            Error::TooManyPendingOffsets => Code::INVALID_COMMIT_OFFSET_SIZE,
             Error::NoSuchGroup => Code::GROUP_ID_NOT_FOUND,
             Error::GroupNotEmpty => Code::NON_EMPTY_GROUP,
             Error::GroupSubscribed => Code::GROUP_SUBSCRIBED_TO_TOPIC,
@@ -97,7 +112,9 @@ impl Code {
             Error::Full | Error::Unreadable | Error::Overloaded => Code::KAFKA_STORAGE_ERROR,
             Error::NotHere | Error::Unavailable | Error::NotAllUpgraded => Code::NOT_LEADER_OR_FOLLOWER,
             Error::OutcomeUnknown => Code::REQUEST_TIMED_OUT,
-            Error::StaleOffload | Error::Internal => Code::UNKNOWN_SERVER_ERROR,
+            Error::StaleOffload | Error::SegmentTooLarge | Error::NoProducerId | Error::Internal => {
+                Code::UNKNOWN_SERVER_ERROR
+            }
         }
     }
 
@@ -145,6 +162,7 @@ impl From<Code> for Refusal {
             Code::NOT_LEADER_OR_FOLLOWER => Error::Unavailable.into(),
             Code::TOPIC_AUTHORIZATION_FAILED
             | Code::GROUP_AUTHORIZATION_FAILED
+            | Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
             | Code::CLUSTER_AUTHORIZATION_FAILED => {
                 Refusal::new(code, "the caller has not logged in, or its user lacks the right")
             }

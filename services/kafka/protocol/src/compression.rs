@@ -1,9 +1,10 @@
 //! Decompresses the records of a batch, into a bounded amount of memory.
 
 use std::borrow::Cow;
-use std::io::Read;
+use std::io::{Read, Write};
 
 use quorate_protocol::codec::Malformed;
+use quorate_streams::compaction::Compression;
 
 /// The maximum size of the records of one batch after decompression, and of Zstandard's window.
 pub const MAX_OPENED_BYTES: usize = 32 << 20;
@@ -13,6 +14,20 @@ const TOO_LARGE: Malformed = Malformed("batch: its records exceed 32 MiB after d
 
 /// How Java's Snappy library begins a stream. Two version numbers follow, and then blocks with their lengths.
 const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
+
+/// Gives compaction the four codecs of Kafka.
+pub struct Codecs;
+
+impl Compression for Codecs {
+    fn decompress<'a>(&self, codec: i16, data: &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed> {
+        decompress(codec, data)
+    }
+
+    fn gzip(&self, data: &[u8]) -> Vec<u8> {
+        let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+        encoder.write_all(data).and_then(|()| encoder.finish()).expect("writing to memory cannot fail")
+    }
+}
 
 /// `codec` is the number in the batch's attributes.
 pub(crate) fn decompress(codec: i16, mut data: &[u8]) -> Result<Cow<'_, [u8]>, Malformed> {

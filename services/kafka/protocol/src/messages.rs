@@ -1,13 +1,14 @@
 //! The calls that are served, with their versions, and the layouts of their messages.
 //!
 //! The versions are those of Kafka 4.4, so a client sends both systems the same bytes. Tagged fields are left
-//! out: those of requests are skipped, and responses have none.
+//! out, except for the features in `ApiVersions`.
 
 mod cluster;
 mod groups;
 mod offsets;
 mod records;
 mod topics;
+mod transactions;
 
 use std::ops::RangeInclusive;
 
@@ -69,6 +70,10 @@ apis! {
     21 DeleteRecords records::delete_records 0..=2, flexible 2;
     22 InitProducerId cluster::init_producer_id 0..=5, flexible 2;
     23 OffsetForLeaderEpoch records::offset_for_leader_epoch 2..=4, flexible 4;
+    24 AddPartitionsToTxn transactions::add_partitions_to_txn 0..=3, flexible 3;
+    25 AddOffsetsToTxn transactions::add_offsets_to_txn 0..=4, flexible 3;
+    26 EndTxn transactions::end_txn 0..=5, flexible 3;
+    28 TxnOffsetCommit transactions::txn_offset_commit 0..=6, flexible 3;
     29 DescribeAcls cluster::describe_acls 1..=3, flexible 2;
     32 DescribeConfigs topics::describe_configs 1..=4, flexible 4;
     33 AlterConfigs topics::alter_configs 0..=2, flexible 2;
@@ -79,4 +84,7 @@ apis! {
     44 IncrementalAlterConfigs topics::incremental_alter_configs 0..=1, flexible 1;
     47 OffsetDelete offsets::offset_delete 0..=0, flexible i16::MAX;
     60 DescribeCluster cluster::describe_cluster 0..=2, flexible 0;
+    61 DescribeProducers transactions::describe_producers 0..=0, flexible 0;
+    65 DescribeTransactions transactions::describe_transactions 0..=0, flexible 0;
+    66 ListTransactions transactions::list_transactions 0..=1, flexible 0;
 }

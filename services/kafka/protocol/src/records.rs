@@ -1,48 +1,19 @@
-//! Record batches: checks those of producers, reads their records, and builds them.
+//! Record batches: checks those of producers, and reads the records of compressed ones.
 //!
 //! A batch is stored as it comes, but its records are checked first, also if they are compressed. Otherwise
 //! one producer could stop all consumers at a malformed batch, or give its records the offsets of later ones.
 
-use core::ops::Range;
-
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use quorate_protocol::codec::Malformed;
-use quorate_streams::batch::{HEADER_BYTES, Header};
+pub use quorate_streams::batch::seal;
+use quorate_streams::batch::{self, APPEND_TIME, CHECKSUM_AT, CODEC, HEADER_BYTES, Header};
+use quorate_streams::record::{self, NO_TIMESTAMP};
+pub use quorate_streams::record::{Record, Sequence, build, build_gap, build_transactional};
 use quorate_streams::settings::Settings;
 
 use crate::code::{Code, Refusal};
-pub use crate::compression::MAX_OPENED_BYTES;
 use crate::compression::decompress;
-use crate::wire::{put_varint, take_varint};
-
-/// The bits of a batch's attributes.
-const CODEC: i16 = 0b111;
-const APPEND_TIME: i16 = 1 << 3;
-const TRANSACTIONAL: i16 = 1 << 4;
-const CONTROL: i16 = 1 << 5;
-
-/// The positions of fields in a batch. The checksum covers all from the attributes on.
-const MAGIC_AT: usize = 16;
-const CRC_AT: usize = 17;
-const ATTRIBUTES_AT: usize = 21;
-const LAST_OFFSET_DELTA_AT: usize = 23;
-const MAX_TIMESTAMP_AT: usize = 35;
-
-const NO_TIMESTAMP: i64 = -1;
-
-const BAD_RECORD: Malformed = Malformed("record");
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Record<'a> {
-    pub offset: i64,
-    pub timestamp: i64,
-    pub key: Option<&'a [u8]>,
-    pub value: Option<&'a [u8]>,
-    pub headers: Vec<(&'a [u8], Option<&'a [u8]>)>,
-}
-
-/// The id and the epoch of an idempotent producer, and the sequence number of a batch's first record.
-pub type Sequence = (i64, i16, i32);
+pub use crate::compression::{Codecs, MAX_OPENED_BYTES};
 
 /// Calls `visit` for each record of a batch. This decompresses the batch, which can take long.
 ///
@@ -50,102 +21,8 @@ pub type Sequence = (i64, i16, i32);
 /// Fails if the batch is malformed, or too large after decompression.
 pub fn for_each(batch: &[u8], mut visit: impl FnMut(Record<'_>)) -> Result<(), Malformed> {
     let header = Header::parse(batch).ok_or(Malformed("batch"))?;
-    let data = decompress(header.attributes & CODEC, &batch[HEADER_BYTES..header.bytes])?;
-    let mut rest = &data[..];
-    for _ in 0..header.records {
-        let record = take_bytes(&mut rest).flatten().ok_or(BAD_RECORD)?;
-        visit(parse(record, &header).ok_or(BAD_RECORD)?);
-    }
-    if rest.is_empty() { Ok(()) } else { Err(Malformed("batch: bytes after the last record")) }
-}
-
-fn take_signed(input: &mut &[u8]) -> Option<i64> {
-    take_varint(input).map(|zigzag| (zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
-}
-
-/// Takes a length and that many bytes. The inner `None` is null.
-fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
-    match usize::try_from(take_signed(input)?) {
-        Ok(length) => input.split_off(..length).map(Some),
-        Err(_) => Some(None),
-    }
-}
-
-/// The maximum number of headers of one record that are returned. Further headers are only checked.
-const MAX_HEADERS: usize = 10_000;
-
-fn parse<'a>(mut input: &'a [u8], header: &Header) -> Option<Record<'a>> {
-    let input = &mut input;
-    let _attributes = input.split_off_first()?;
-    let own_timestamp = header.first_timestamp.wrapping_add(take_signed(input)?);
-    let mut record = Record {
-        timestamp: if header.attributes & APPEND_TIME != 0 { header.max_timestamp } else { own_timestamp },
-        offset: header.base_offset.wrapping_add(take_signed(input)?),
-        key: take_bytes(input)?,
-        value: take_bytes(input)?,
-        headers: Vec::new(),
-    };
-    for position in 0..usize::try_from(take_signed(input)?).ok()? {
-        let header = (take_bytes(input)??, take_bytes(input)?);
-        record.headers.extend((position < MAX_HEADERS).then_some(header));
-    }
-    input.is_empty().then_some(record)
-}
-
-/// Builds an uncompressed batch. The records' own offsets are ignored: they get consecutive ones.
-pub fn build(records: &[Record<'_>], sequence: Option<Sequence>) -> Bytes {
-    let put_signed = |value: i64, out: &mut BytesMut| put_varint((value << 1 ^ value >> 63) as u64, out);
-    let put_bytes = |bytes: Option<&[u8]>, out: &mut BytesMut| {
-        put_signed(bytes.map_or(-1, |bytes| bytes.len() as i64), out);
-        out.put_slice(bytes.unwrap_or_default());
-    };
-    let first_timestamp = records.first().map_or(NO_TIMESTAMP, |record| record.timestamp);
-    let (producer, epoch, first_sequence) = sequence.unwrap_or((-1, -1, -1));
-    let mut out = BytesMut::zeroed(ATTRIBUTES_AT);
-    out[MAGIC_AT] = 2;
-    out.put_i16(0);
-    out.put_i32(records.len() as i32 - 1);
-    out.put_i64(first_timestamp);
-    out.put_i64(records.iter().map(|record| record.timestamp).max().unwrap_or(NO_TIMESTAMP));
-    out.put_i64(producer);
-    out.put_i16(epoch);
-    out.put_i32(first_sequence);
-    out.put_i32(records.len() as i32);
-    for (position, record) in records.iter().enumerate() {
-        let mut body = BytesMut::zeroed(1);
-        put_signed(record.timestamp.wrapping_sub(first_timestamp), &mut body);
-        put_signed(position as i64, &mut body);
-        put_bytes(record.key, &mut body);
-        put_bytes(record.value, &mut body);
-        put_signed(record.headers.len() as i64, &mut body);
-        for (name, value) in &record.headers {
-            put_bytes(Some(name), &mut body);
-            put_bytes(*value, &mut body);
-        }
-        put_bytes(Some(&body), &mut out);
-    }
-    seal(out)
-}
-
-/// Builds a batch without records that ends a gap in a partition's offsets, or returns `None` if the gap is
-/// empty. Consumers continue after such a batch, as they do after compaction. Without it they would never
-/// reach the end of a partition that ends with a gap.
-pub fn build_gap(gap: Range<i64>) -> Option<Bytes> {
-    // A fetch returns the next batch, so it is enough to cover the end of a very long gap.
-    let count = gap.end.checked_sub(gap.start).filter(|count| *count > 0)?.min(i32::MAX.into());
-    let mut batch = BytesMut::from(&build(&[], None)[..]);
-    batch[..8].copy_from_slice(&(gap.end - count).to_be_bytes());
-    batch[LAST_OFFSET_DELTA_AT..][..4].copy_from_slice(&(count as i32 - 1).to_be_bytes());
-    Some(seal(batch))
-}
-
-/// Fills in the length and the checksum of a batch.
-pub fn seal(mut batch: BytesMut) -> Bytes {
-    let length = batch.len() as u32 - 12;
-    batch[8..12].copy_from_slice(&length.to_be_bytes());
-    let checksum = crc32c::crc32c(&batch[ATTRIBUTES_AT..]);
-    batch[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&checksum.to_be_bytes());
-    batch.freeze()
+    let opened = decompress(header.attributes & CODEC, &batch[HEADER_BYTES..header.bytes])?;
+    record::for_each(&header, &opened, |record, _| visit(record))
 }
 
 /// Returns true if reading the batch's records decompresses them, which can take long.
@@ -177,10 +54,7 @@ pub fn admit(batch: Bytes, settings: &Settings, now_ms: i64) -> Result<Bytes, Re
     if (attributes, max_timestamp) == (header.attributes, header.max_timestamp) {
         return Ok(batch);
     }
-    let mut changed = BytesMut::from(&batch[..]);
-    changed[ATTRIBUTES_AT..][..2].copy_from_slice(&attributes.to_be_bytes());
-    changed[MAX_TIMESTAMP_AT..][..8].copy_from_slice(&max_timestamp.to_be_bytes());
-    Ok(seal(changed))
+    Ok(batch::assemble(&Header { attributes, max_timestamp, ..header }, &batch[HEADER_BYTES..]))
 }
 
 fn invalid<T>(message: &str) -> Result<T, Refusal> {
@@ -196,13 +70,15 @@ fn check_header(batch: &[u8], settings: &Settings) -> Result<Header, Refusal> {
         let message = format!("the batch has {} bytes, but max.message.bytes allows {limit}", batch.len());
         return Err(Refusal::new(Code::MESSAGE_TOO_LARGE, message));
     }
-    if crc32c::crc32c(&batch[ATTRIBUTES_AT..]).to_be_bytes() != batch[CRC_AT..ATTRIBUTES_AT] {
+    if crc32c::crc32c(&batch[CHECKSUM_AT.end..]).to_be_bytes() != batch[CHECKSUM_AT] {
         return Err(Refusal::new(Code::CORRUPT_MESSAGE, "the batch fails its checksum"));
     }
     match header.attributes {
         bits if bits & CODEC > 4 => invalid("the batch has an unknown compression"),
-        bits if bits & CONTROL != 0 => invalid("producers cannot write control batches"),
-        bits if bits & TRANSACTIONAL != 0 => invalid("transactions are not supported"),
+        _ if header.is_control() => invalid("producers cannot write control batches"),
+        _ if header.is_transactional() && header.producer < 0 => {
+            invalid("a transactional batch needs a producer id")
+        }
         bits if bits & APPEND_TIME != 0 => Err(Refusal::new(
             Code::INVALID_TIMESTAMP,
             "producers cannot set the timestamp type LogAppendTime",

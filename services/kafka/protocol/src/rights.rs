@@ -18,7 +18,7 @@ pub trait Users: Send + Sync {
     fn is_password<'a>(&'a self, auth: &'a Auth, name: &'a str, password: &'a str) -> Task<'a, Option<bool>>;
 }
 
-/// What a caller wants to do with a topic or a consumer group.
+/// What a caller wants to do with a topic, a consumer group or a transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right {
     /// Consume a topic: needs to read `kafka/topic/NAME`.
@@ -31,10 +31,12 @@ pub enum Right {
     Describe,
     /// Do anything with a consumer group: needs to write `kafka/group/NAME`.
     Group,
+    /// Do anything with a transactional id: needs to write `kafka/transaction/NAME`.
+    Transaction,
 }
 
 impl Right {
-    /// Returns true if the principal has this right for the topic or consumer group `name`.
+    /// Returns true if the principal has this right for the topic, consumer group or transactional id `name`.
     pub fn is_granted(self, auth: &Auth, principal: &Principal, name: &str) -> bool {
         let Ok(access) = auth.access(principal) else { return false };
         let key = |folder: &str| KeyRange::single(format!("kafka/{folder}/{name}"));
@@ -44,6 +46,7 @@ impl Right {
             Right::Produce => access.write(&key("topic")).is_ok(),
             Right::Manage => access.write(&key("admin")).is_ok(),
             Right::Group => access.write(&key("group")).is_ok(),
+            Right::Transaction => access.write(&key("transaction")).is_ok(),
             Right::Describe => [Right::Consume, Right::Produce, Right::Manage]
                 .into_iter()
                 .any(|right| right.is_granted(auth, principal, name)),

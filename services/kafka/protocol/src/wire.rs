@@ -3,6 +3,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 pub use quorate_protocol::codec::Malformed;
+use quorate_streams::record::{put_varint, take_varint};
 
 use crate::code::Code;
 use crate::messages::{Api, Request, api_versions};
@@ -24,9 +25,12 @@ pub trait Field: Sized {
 
 /// Defines the structs of a message. Each field has its name, in brackets the versions that have it unless
 /// all do, its type, and its default unless that is the type's. A field has its default in all other
-/// versions.
+/// versions. A tagged field comes last, after `#` and its tag. It is always written in flexible versions.
 macro_rules! structs {
-    ($($Name:ident { $($field:ident $([$versions:pat])?: $Type:ty $(= $default:expr)?,)* })*) => {
+    ($($Name:ident {
+        $($field:ident $([$versions:pat])?: $Type:ty $(= $default:expr)?,)*
+        $(#$tag:literal $tagged:ident: $Tagged:ty $(= $absent:expr)?,)*
+    })*) => {
         #[allow(unused_imports)]
         use {bytes::Bytes, $crate::code::Code, $crate::wire::Records};
         use $crate::wire::{Field, Malformed, Reader, Writer};
@@ -35,13 +39,17 @@ macro_rules! structs {
             #[derive(Clone, Debug, PartialEq)]
             pub struct $Name {
                 $(pub $field: $Type,)*
+                $(pub $tagged: $Tagged,)*
             }
 
             #[allow(clippy::derivable_impls)]
             impl Default for $Name {
                 #[inline]
                 fn default() -> Self {
-                    $Name { $($field: $crate::wire::structs!(@default $($default)?),)* }
+                    $Name {
+                        $($field: $crate::wire::structs!(@default $($default)?),)*
+                        $($tagged: $crate::wire::structs!(@default $($absent)?),)*
+                    }
                 }
             }
 
@@ -53,7 +61,12 @@ macro_rules! structs {
                     $(if true $(&& matches!(input.version(), $versions))? {
                         value.$field = Field::read(input)?;
                     })*
-                    input.skip_tagged_fields()?;
+                    input.tagged_fields(&mut |_tag, _input| {
+                        $(if _tag == $tag {
+                            value.$tagged = Field::read(_input)?;
+                        })*
+                        Ok(())
+                    })?;
                     Ok(value)
                 }
 
@@ -62,7 +75,7 @@ macro_rules! structs {
                     $(if true $(&& matches!(out.version(), $versions))? {
                         self.$field.write(out);
                     })*
-                    out.no_tagged_fields();
+                    out.tagged_fields(&[$(($tag, &|out: &mut Writer| self.$tagged.write(out))),*]);
                 }
             }
         )*
@@ -155,40 +168,27 @@ impl Reader {
         if self.is_flexible { Ok(self.varint()?.checked_sub(1)) } else { Ok(T::read(self)?.try_into().ok()) }
     }
 
-    pub(crate) fn skip_tagged_fields(&mut self) -> Result<(), Malformed> {
+    /// Calls `read` for each tagged field, with its tag and its bytes.
+    pub(crate) fn tagged_fields(
+        &mut self,
+        read: &mut dyn FnMut(usize, &mut Reader) -> Result<(), Malformed>,
+    ) -> Result<(), Malformed> {
         for _ in 0..if self.is_flexible { self.varint()? } else { 0 } {
-            let _tag = self.varint()?;
+            let tag = self.varint()?;
             let length = self.varint()?;
-            self.take(length)?;
+            read(tag, &mut Reader { input: self.take(length)?, ..*self })?;
         }
         Ok(())
+    }
+
+    fn skip_tagged_fields(&mut self) -> Result<(), Malformed> {
+        self.tagged_fields(&mut |_, _| Ok(()))
     }
 }
 
 /// A client must be able to read the header of `ApiVersions` before it knows the broker's versions.
 fn has_tagged_response_header(api: &Api) -> bool {
     api.key != api_versions::Request::API.key
-}
-
-/// Takes an unsigned variable-length integer from the front of `input`.
-pub(crate) fn take_varint(input: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = *input.split_off_first()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
-}
-
-pub(crate) fn put_varint(mut value: u64, out: &mut BytesMut) {
-    while value >= 0x80 {
-        out.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
 }
 
 /// An encoded message, with its length in front.
@@ -198,6 +198,9 @@ pub struct Frame {
     /// The message has an error code other than 0, at any level.
     pub has_error: bool,
 }
+
+/// A tag, and a function that writes its field. That field holds no batches.
+type TaggedField<'a> = (u64, &'a dyn Fn(&mut Writer));
 
 #[derive(Debug, Default)]
 pub struct Writer {
@@ -214,7 +217,7 @@ impl Writer {
         let mut out = Writer { version, is_flexible: version >= R::API.first_flexible, ..Writer::default() };
         header.correlation_id.write(&mut out);
         if has_tagged_response_header(R::API) {
-            out.no_tagged_fields();
+            out.tagged_fields(&[]);
         }
         response.write(&mut out);
         out.finish()
@@ -228,7 +231,7 @@ impl Writer {
         correlation_id.write(&mut out);
         client_id.to_owned().write(&mut out);
         out.is_flexible = version >= R::API.first_flexible;
-        out.no_tagged_fields();
+        out.tagged_fields(&[]);
         request.write(&mut out);
         out.finish()
     }
@@ -258,9 +261,17 @@ impl Writer {
         self.tail.put_slice(text.as_bytes());
     }
 
-    pub(crate) fn no_tagged_fields(&mut self) {
-        if self.is_flexible {
-            self.tail.put_u8(0);
+    pub(crate) fn tagged_fields(&mut self, fields: &[TaggedField<'_>]) {
+        if !self.is_flexible {
+            return;
+        }
+        put_varint(fields.len() as u64, &mut self.tail);
+        for (tag, write) in fields {
+            let mut field = Writer { version: self.version, is_flexible: true, ..Writer::default() };
+            write(&mut field);
+            put_varint(*tag, &mut self.tail);
+            put_varint(field.tail.len() as u64, &mut self.tail);
+            self.tail.put_slice(&field.tail);
         }
     }
 }

@@ -3,9 +3,24 @@
 //! Batches are stored as producers send them. A shard reads only the header, and fills in the base offset and
 //! the leader epoch. The batch's checksum covers neither, so it stays valid.
 
-use bytes::{Bytes, BytesMut};
+use alloc::collections::BTreeMap;
+use core::ops::Range;
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use crate::transaction::Aborted;
 
 pub const HEADER_BYTES: usize = 61;
+
+/// The bits of a batch's attributes. `GZIP` is one of the values of `CODEC`.
+pub const CODEC: i16 = 0b111;
+pub const GZIP: i16 = 1;
+pub const APPEND_TIME: i16 = 1 << 3;
+pub const TRANSACTIONAL: i16 = 1 << 4;
+pub const CONTROL: i16 = 1 << 5;
+
+/// The position of the checksum, which covers all that follows it.
+pub const CHECKSUM_AT: Range<usize> = 17..21;
 
 /// The size of the base offset and the length, which the length does not count.
 const PREFIX_BYTES: usize = 12;
@@ -29,6 +44,20 @@ pub struct Header {
 }
 
 impl Header {
+    /// The header of a batch without records and without a producer.
+    pub(crate) const EMPTY: Header = Header {
+        base_offset: 0,
+        bytes: HEADER_BYTES,
+        attributes: 0,
+        last_offset_delta: 0,
+        first_timestamp: -1,
+        max_timestamp: -1,
+        producer: -1,
+        producer_epoch: -1,
+        first_sequence: -1,
+        records: 0,
+    };
+
     /// Parses the header of the first batch in `data`. Returns `None` unless `data` holds that whole batch.
     pub fn parse(data: &[u8]) -> Option<Header> {
         let header: &[u8; HEADER_BYTES] = data.first_chunk()?;
@@ -60,6 +89,54 @@ impl Header {
     /// Returns the sequence number of the last record. Sequence numbers wrap from `i32::MAX` to 0.
     pub fn last_sequence(&self) -> i32 {
         self.first_sequence.wrapping_add(self.last_offset_delta) & i32::MAX
+    }
+
+    pub fn is_transactional(&self) -> bool {
+        self.attributes & TRANSACTIONAL != 0
+    }
+
+    /// Returns true for the marker that ends a transaction. Applications never see its record.
+    pub fn is_control(&self) -> bool {
+        self.attributes & CONTROL != 0
+    }
+}
+
+/// Builds a batch from its header and from what follows that. The size in the header is ignored.
+pub fn assemble(header: &Header, records: &[u8]) -> Bytes {
+    let mut out = BytesMut::with_capacity(HEADER_BYTES + records.len());
+    out.put_i64(header.base_offset);
+    // The length, the leader epoch, the format and the checksum.
+    out.put_slice(&[0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0]);
+    out.put_i16(header.attributes);
+    out.put_i32(header.last_offset_delta);
+    out.put_i64(header.first_timestamp);
+    out.put_i64(header.max_timestamp);
+    out.put_i64(header.producer);
+    out.put_i16(header.producer_epoch);
+    out.put_i32(header.first_sequence);
+    out.put_i32(header.records);
+    out.put_slice(records);
+    seal(out)
+}
+
+/// Fills in the length and the checksum of a batch.
+pub fn seal(mut batch: BytesMut) -> Bytes {
+    let length = (batch.len() - PREFIX_BYTES) as u32;
+    batch[8..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+    let checksum = quorate_kv::crc32c(&batch[CHECKSUM_AT.end..]);
+    batch[CHECKSUM_AT].copy_from_slice(&checksum.to_be_bytes());
+    batch.freeze()
+}
+
+/// Returns a function that tells whether a batch has records of one of these transactions.
+pub fn aborted_by(transactions: &[Aborted]) -> impl Fn(&Header) -> bool + use<> {
+    let firsts: BTreeMap<(i64, i64), i64> =
+        transactions.iter().map(|it| ((it.producer, it.marker_offset), it.first_offset)).collect();
+    move |batch| {
+        let mut later = firsts.range((batch.producer, batch.base_offset)..=(batch.producer, i64::MAX));
+        batch.is_transactional()
+            && !batch.is_control()
+            && later.next().is_some_and(|(_, first_offset)| *first_offset <= batch.base_offset)
     }
 }
 

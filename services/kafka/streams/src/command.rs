@@ -8,9 +8,11 @@ use quorate_protocol::layout;
 use quorate_volumes::Blob;
 
 use crate::catalog::CatalogChange;
+use crate::compaction::{Due, Replacement};
 use crate::error::Error;
 use crate::group::{GroupRecord, Offset};
 use crate::topic::{PartitionId, TopicId};
+use crate::transaction::{Marker, Step, Ticket, Transaction};
 
 /// An entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +34,8 @@ pub struct Append {
     pub batch: Bytes,
     /// See [`Topic::first_new_producer`](crate::Topic::first_new_producer).
     pub first_new_producer: i64,
+    /// A batch has a ticket if and only if it belongs to a transaction.
+    pub ticket: Option<Ticket>,
 }
 
 /// Says that the batches from `base_offset` up to `end_offset` are durable in a blob.
@@ -74,8 +78,8 @@ pub enum Command {
     /// Raises the start offsets of partitions, and removes the records before them. An offset of -1 means the
     /// end of the partition. The outcome is [`Outcome::Trimmed`].
     Trim(Vec<(PartitionId, i64)>),
-    /// Begins the next epoch of the shard's blobs, and forgets the producers and consumer groups that have
-    /// been idle for too long. The clocks of a majority of the voters have reached `now_ms`.
+    /// Begins the next epoch of the shard's blobs, and forgets the producers, transactional ids and consumer
+    /// groups that have been idle for too long. The clocks of a majority of the voters have reached `now_ms`.
     Sweep { now_ms: u64 },
     /// Removes the partitions of deleted topics and the offsets committed for them. Each item is a range of
     /// ids that ends with such a topic: see [`Catalog::deleted`](crate::Catalog::deleted). All these ids are
@@ -96,6 +100,19 @@ pub enum Command {
     Import(Import),
     /// Sets those offsets of consumer groups that are not set.
     ImportOffsets(Vec<GroupOffset>),
+    /// Aborts the transactions that the imports of a topic have left open.
+    FinishImports(TopicId),
+    /// Takes a step as the coordinator of a transactional id. The outcome is [`Outcome::Transaction`].
+    Transact { id: String, step: Step },
+    /// Adds offsets of a consumer group to a transaction. The outcome is [`Outcome::Each`].
+    HoldOffsets { ticket: Ticket, group: String, offsets: Vec<(PartitionId, Offset)> },
+    /// Ends a transaction in this shard, unless it has ended.
+    Mark(Marker),
+    /// It is refused unless all the old segments are listed, and for a blob that is fenced. The outcome is
+    /// [`Outcome::Each`].
+    Replace(Replacement),
+    /// Records that a compaction is done, and whether it has kept tombstones that a later one should remove.
+    Compacted { done: Due, has_tombstones: bool },
 }
 
 /// Where a batch is, after it was appended or recognized as a duplicate.
@@ -115,12 +132,18 @@ pub enum Outcome {
     /// The error of each item, if it has failed.
     Each(Vec<Option<Error>>),
     Producer(i64),
+    /// The transaction after the step.
+    Transaction(Result<Transaction, Error>),
 }
 
 impl Command {
-    /// Returns true if the command appends batches or allocates ids.
+    /// Returns true if the command stores its time, or allocates ids.
     pub fn needs_time(&self) -> bool {
-        matches!(self, Command::Catalog(_) | Command::NewProducer) || self.appended_bytes() > 0
+        use Command::{Catalog, Compacted, FinishImports, Mark, NewProducer, Transact};
+        matches!(
+            self,
+            Catalog(_) | NewProducer | FinishImports(_) | Transact { .. } | Mark(_) | Compacted { .. }
+        ) || self.appended_bytes() > 0
     }
 
     /// Returns the size of the batches that the command appends.
@@ -134,7 +157,7 @@ impl Command {
 }
 
 layout!(struct Proposal { origin, request, time_ms, command });
-layout!(struct Append { partition, batch, first_new_producer });
+layout!(struct Append { partition, batch, first_new_producer, ticket });
 layout!(struct Offload { partition, base_offset, end_offset, blob });
 layout!(struct Import { partition, first_offset, end_offset, is_start, batches });
 layout!(struct GroupOffset { group, partition, offset });
@@ -152,6 +175,12 @@ layout!(enum Command "shard: unknown command" {
     10 => DeleteGroup(name),
     11 => Import(import),
     12 => ImportOffsets(offsets),
+    13 => FinishImports(topic),
+    14 => Transact { id, step },
+    15 => HoldOffsets { ticket, group, offsets },
+    16 => Mark(marker),
+    17 => Replace(replacement),
+    18 => Compacted { done, has_tombstones },
 });
 layout!(enum Outcome "shard: unknown outcome" {
     1 => Done,
@@ -159,4 +188,5 @@ layout!(enum Outcome "shard: unknown outcome" {
     3 => Trimmed(results),
     4 => Each(errors),
     5 => Producer(id),
+    6 => Transaction(result),
 });

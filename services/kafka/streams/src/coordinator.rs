@@ -19,9 +19,9 @@ use quorate_group::{Context, Replicated};
 use quorate_kv::Storage;
 use quorate_protocol::codec::Writer;
 
-use crate::command::{Command, Proposal};
+use crate::command::{Command, Outcome, Proposal};
 use crate::error::Error;
-use crate::group::{GroupAnswer, GroupCall, GroupRequest, GroupState, Listed};
+use crate::group::{GroupAnswer, GroupCall, GroupRequest, GroupState, Identity, Listed};
 use crate::limits::{MAX_GROUP_BYTES, MAX_GROUPS, MAX_MEMBERSHIP_BYTES, MAX_OFFSETS};
 use crate::shard::{Output, ShardState};
 use crate::topic::PartitionId;
@@ -127,7 +127,9 @@ impl Coordinator {
                 (Some(Error::UnknownMember), new.saturating_sub(members.map(|it| it.assignment.len()).sum()))
             }
             GroupCall::Heartbeat { .. } => (Some(Error::UnknownMember), 0),
-            GroupCall::Commit { generation: ..0, .. } => (None, 0),
+            GroupCall::Commit { generation: ..0, .. }
+            | GroupCall::CommitInTransaction { generation: ..0, .. } => (None, 0),
+            GroupCall::CommitInTransaction { .. } => (Some(Error::IllegalGeneration), 0),
             GroupCall::Commit { .. } => (Some(Error::UnknownMember), 0),
             GroupCall::Leave(_) => (Some(Error::UnknownMember), 0),
             _ => (Some(Error::NoSuchGroup), 0),
@@ -172,23 +174,25 @@ impl Coordinator {
         context.proposals.push(Writer::whole(&proposal));
     }
 
-    pub fn on_applied(&mut self, request: u64, context: &mut Context<Output>) {
-        self.finish(request, true, context);
+    pub fn on_applied(&mut self, request: u64, outcome: Outcome, context: &mut Context<Output>) {
+        let refusal =
+            if let Outcome::Each(errors) = outcome { errors.into_iter().flatten().next() } else { None };
+        self.finish(request, refusal.map_or(Ok(()), Err), context);
     }
 
     pub fn on_dropped(&mut self, request: u64) {
         self.dropped.push(request);
     }
 
-    fn finish(&mut self, request: u64, is_applied: bool, context: &mut Context<Output>) {
+    fn finish(&mut self, request: u64, result: Result<(), Error>, context: &mut Context<Output>) {
         let mut answers = Answers::new();
         match self.in_flight.remove(&request) {
             Some(InFlight::Request(token, answer)) => {
-                answers.push((token, is_applied.then_some(answer).ok_or(Error::Overloaded)));
+                answers.push((token, result.map(|()| answer)));
             }
             Some(InFlight::Record(name, generation)) => {
                 if let Some(mut group) = self.groups.remove(&name) {
-                    group.on_stored(generation, is_applied, &mut answers);
+                    group.on_stored(generation, result.is_ok(), &mut answers);
                     self.settle(name, group, &mut answers, context);
                 }
             }
@@ -199,7 +203,7 @@ impl Coordinator {
 
     pub fn tick(&mut self, context: &mut Context<Output>) {
         for request in core::mem::take(&mut self.dropped) {
-            self.finish(request, false, context);
+            self.finish(request, Err(Error::Overloaded), context);
         }
         let mut answers = Answers::new();
         for (name, mut group) in core::mem::take(&mut self.groups) {
@@ -227,11 +231,15 @@ impl Coordinator {
 /// Refuses a commit that adds offsets to a shard that has as many as it may have.
 fn check_offsets<S: Storage>(state: &ShardState<S>, group: &str, call: &GroupCall) -> Result<(), Error> {
     match call {
-        GroupCall::Commit { offsets, .. } if state.offset_count() >= MAX_OFFSETS => offsets
-            .iter()
-            .all(|(id, _)| state.has_offset(group, *id))
-            .then_some(())
-            .ok_or(Error::TooManyGroups),
+        GroupCall::Commit { offsets, .. } | GroupCall::CommitInTransaction { offsets, .. }
+            if state.offset_count() >= MAX_OFFSETS =>
+        {
+            offsets
+                .iter()
+                .all(|(id, _)| state.has_offset(group, *id))
+                .then_some(())
+                .ok_or(Error::TooManyGroups)
+        }
         _ => Ok(()),
     }
 }
@@ -259,6 +267,13 @@ fn serve(
             group.check_commit(&identity, generation, now_ms)?;
             let offsets = offsets.into_iter().map(|(id, offset)| (id, Some(offset))).collect();
             return Ok(Some((Command::SetOffsets { group: name.into(), offsets }, GroupAnswer::Done)));
+        }
+        GroupCall::CommitInTransaction { identity, generation, offsets, ticket } => {
+            if generation >= 0 || identity != Identity::default() {
+                group.renew(&identity, generation, now_ms)?;
+            }
+            let command = Command::HoldOffsets { ticket, group: name.into(), offsets };
+            return Ok(Some((command, GroupAnswer::Done)));
         }
         GroupCall::DeleteOffsets(partitions) => return delete_offsets(name, group, &partitions).map(Some),
         GroupCall::Describe => GroupAnswer::Described { state: group.state(), group: group.record() },

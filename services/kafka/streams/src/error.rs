@@ -22,8 +22,22 @@ pub enum Error {
     OutOfOrderSequence,
     /// The partition has seen a newer epoch of this producer.
     ProducerFenced,
-    /// The tail has changed, or the blob is too old, so an offload was not applied.
+    /// The partition has changed, or the blob is too old, so an offload or a replacement was not applied.
     StaleOffload,
+    /// A compaction would make a segment larger than a batch may be.
+    SegmentTooLarge,
+    /// The transactional id is unknown, or belongs to another producer id.
+    UnknownProducer,
+    /// The transactional id has a newer producer, or the transaction has ended.
+    TransactionFenced,
+    /// The producer has no ongoing transaction, or that does not include what the request writes to.
+    NotInTransaction,
+    /// The markers of the producer's previous transaction are still being sent.
+    TransactionIsEnding,
+    TooManyTransactions,
+    TooManyPendingOffsets,
+    /// See [`Step`](crate::transaction::Step). Used only between members.
+    NoProducerId,
     NoSuchGroup,
     GroupNotEmpty,
     /// An offset cannot be deleted, because a member of the group subscribes to its topic.
@@ -88,6 +102,20 @@ impl fmt::Display for Error {
             Error::OutOfOrderSequence => "the batch does not continue the producer's sequence numbers",
             Error::ProducerFenced => "a newer epoch of this producer has written to the partition",
             Error::StaleOffload => "the partition has changed while its records were moved to the volumes",
+            Error::SegmentTooLarge => {
+                "what is left of a segment exceeds 8 MiB when it is compressed with gzip"
+            }
+            Error::UnknownProducer => "the transactional id is unknown, or belongs to another producer",
+            Error::TransactionFenced => {
+                "the transaction has timed out, or a newer producer has the same transactional id"
+            }
+            Error::NotInTransaction => "the producer has no ongoing transaction that includes this request",
+            Error::TransactionIsEnding => "the producer's previous transaction is still ending: try again",
+            Error::TooManyTransactions => {
+                "there are too many transactional ids: producers should reuse theirs"
+            }
+            Error::TooManyPendingOffsets => "the offsets in the transaction exceed 2 MiB",
+            Error::NoProducerId => "the transactional id needs a new producer id",
             Error::NoSuchGroup => "the consumer group does not exist",
             Error::GroupNotEmpty => "the consumer group has members: stop them first",
             Error::GroupSubscribed => "a member of the consumer group subscribes to the topic",
@@ -148,4 +176,12 @@ layout!(enum Error "error: unknown kind" {
     28 => NoRoomForShards,
     29 => Internal,
     30 => TopicIsBeingRestored,
+    31 => SegmentTooLarge,
+    32 => UnknownProducer,
+    33 => TransactionFenced,
+    34 => NotInTransaction,
+    35 => TransactionIsEnding,
+    36 => TooManyTransactions,
+    37 => TooManyPendingOffsets,
+    38 => NoProducerId,
 });

@@ -1,6 +1,7 @@
 //! Consumer groups in Kafka's classic protocol: what is stored of them, and the requests to their
 //! coordinator.
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -9,6 +10,7 @@ use quorate_protocol::layout;
 
 use crate::error::Error;
 use crate::topic::PartitionId;
+use crate::transaction::Ticket;
 
 /// The position that a consumer group has committed in a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +18,15 @@ pub struct Offset {
     pub offset: i64,
     pub leader_epoch: i32,
     pub metadata: String,
+}
+
+/// The offsets of a consumer group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupOffsets {
+    pub committed: Vec<(PartitionId, Offset)>,
+    /// The partitions for which an open transaction holds another offset. A consumer that must not repeat the
+    /// work of that transaction waits for its end (KIP-447).
+    pub pending: BTreeSet<PartitionId>,
 }
 
 /// Names a member of a consumer group.
@@ -97,6 +108,13 @@ pub enum GroupCall {
         identity: Identity,
         generation: i32,
         offsets: Vec<(PartitionId, Offset)>,
+    },
+    /// Adds offsets to a transaction. Producers that name neither a member nor a generation are not checked.
+    CommitInTransaction {
+        identity: Identity,
+        generation: i32,
+        offsets: Vec<(PartitionId, Offset)>,
+        ticket: Ticket,
     },
     /// Deletes offsets. Each partition comes with the name of its topic, which no member may subscribe to.
     DeleteOffsets(Vec<(String, PartitionId)>),
@@ -180,6 +198,7 @@ impl GroupState {
 }
 
 layout!(struct Offset { offset, leader_epoch, metadata });
+layout!(struct GroupOffsets { committed, pending });
 layout!(struct Identity { id, instance });
 layout!(struct Member { identity, client_id, client_host, session_timeout_ms, rebalance_timeout_ms, protocols, assignment });
 layout!(struct GroupRecord { generation, protocol_type, protocol, leader, members });
@@ -204,6 +223,7 @@ layout!(enum GroupCall "group: unknown call" {
     7 => Describe,
     8 => Delete,
     9 => List,
+    10 => CommitInTransaction { identity, generation, offsets, ticket },
 });
 layout!(enum GroupAnswer "group: unknown answer" {
     1 => Done,

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use quorate_volumes::Task;
 
 use crate::command::{Command, Outcome};
+use crate::compaction::Job;
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupRequest};
 use crate::member::SegmentCache;
@@ -43,6 +44,10 @@ pub trait ShardHost: Send + Sync {
     /// continues whether or not the task is polled. Fails with [`Error::Unavailable`] if the request was not
     /// sent, and with [`Error::OutcomeUnknown`] if no answer came.
     fn call(&self, member: u64, request: Request) -> Call;
+
+    /// [Runs](Job::run) a step of a compaction where it holds up no other task. Fails with
+    /// [`Error::MalformedBatch`] if the job does.
+    fn clean(&self, job: Job) -> Task<'_, Result<Job, Error>>;
 
     /// Calls `change` on the member's cache, under a lock. `change` must not call the host.
     fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache));

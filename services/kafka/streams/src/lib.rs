@@ -1,4 +1,4 @@
-//! Topics, without the wire protocol: partitions of record batches, and consumer groups.
+//! Topics, without the wire protocol: partitions of record batches, consumer groups and transactions.
 //!
 //! | term | meaning |
 //! |---|---|
@@ -16,6 +16,8 @@
 //! 2. A batch leaves the tail only in the command that lists its segment, or that trims the partition.
 //! 3. A batch of an idempotent producer is appended at most once, and in the order of its sequence numbers.
 //! 4. A topic's id is never used again, and its name is freed only after all shards refuse that id.
+//! 5. A [transaction] ends in the same way in all its partitions, and none takes its batches after its marker.
+//! 6. [Compaction](compaction) keeps the newest committed record of each key, unless that is an old tombstone.
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -24,6 +26,7 @@ extern crate alloc;
 pub mod batch;
 mod catalog;
 mod command;
+pub mod compaction;
 mod coordinator;
 mod error;
 pub mod group;
@@ -32,9 +35,11 @@ pub mod limits;
 mod member;
 mod message;
 mod query;
+pub mod record;
 pub mod settings;
 mod shard;
 mod topic;
+pub mod transaction;
 
 pub use catalog::{Address, Broker, Catalog, CatalogChange, NewTopic};
 pub use command::{Append, Appended, Command, GroupOffset, Import, Offload, Outcome, Proposal};
@@ -42,7 +47,7 @@ pub use error::Error;
 pub use host::{Call, ShardHost};
 pub use member::{Exported, Fetched, Options, SegmentCache, Streams};
 pub use message::{Request, Response};
-pub use query::{Answer, Bounds, Data, Query, Read, Retention, Seek, Segment, Tail};
+pub use query::{Answer, Bounds, Data, Found, Query, Read, Retention, Seek, Segment, Tail};
 pub use quorate_volumes::Task;
 pub use shard::{Output, ShardKind, ShardState};
 pub use topic::{CATALOG, PartitionId, SHARDS, Topic, TopicId, check_topic_name, shard_of_group};

@@ -42,4 +42,19 @@ pub const MAX_OFFSET_METADATA_BYTES: usize = 4_096;
 /// The range of session timeouts that a consumer may ask for. These are Kafka's defaults.
 pub const SESSION_TIMEOUT_MS: core::ops::RangeInclusive<u32> = 6_000..=1_800_000;
 
+/// The maximum number of transactional ids in one shard.
+pub const MAX_TRANSACTIONAL_IDS: u64 = 20_000;
+
+/// The maximum length of a transactional id.
+pub const MAX_TRANSACTIONAL_ID_BYTES: usize = 1_024;
+
+/// How long a transactional id is kept after its last use.
+pub const TRANSACTIONAL_ID_EXPIRY_MS: u64 = 7 * DAY_MS;
+
+/// The range of timeouts that a transaction may have. The maximum is Kafka's default.
+pub const TRANSACTION_TIMEOUT_MS: core::ops::RangeInclusive<u32> = 1..=900_000;
+
+/// The maximum size of the offsets that one transaction commits in one shard.
+pub const MAX_PENDING_OFFSET_BYTES: usize = 2 << 20;
+
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;

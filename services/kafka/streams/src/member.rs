@@ -8,8 +8,10 @@
 //! | `records` | appends, fetches and trims |
 //! | `cache` | keeps the segments that were written or read last |
 //! | `groups` | reaches the coordinators of consumer groups |
+//! | `transactions` | takes transactions through their steps, and ends those that their producers have left |
 //! | `backup` | reads topics for a backup, and restores them |
 //! | `offload` | moves tails into segments |
+//! | `compaction` | compacts partitions by key |
 //! | `upkeep` | runs retention and sweeps, and finishes deletions |
 //! | `losses` | finds the records whose blocks are lost |
 //! | `owner` | tells the volumes which blobs a shard needs |
@@ -27,6 +29,7 @@ macro_rules! ask {
 
 mod backup;
 mod cache;
+mod compaction;
 mod groups;
 mod losses;
 mod offload;
@@ -34,6 +37,7 @@ mod owner;
 mod records;
 mod routing;
 mod topics;
+mod transactions;
 mod upkeep;
 
 use alloc::boxed::Box;
@@ -43,9 +47,13 @@ use alloc::vec::Vec;
 use quorate_volumes::{Task, Volumes};
 
 use crate::host::ShardHost;
+use crate::topic::SHARDS;
 pub use backup::Exported;
 pub use cache::SegmentCache;
 pub use records::Fetched;
+
+/// How often a worker checks whether the shards have been created.
+const SHARDS_CHECK_MS: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
@@ -55,13 +63,21 @@ pub struct Options {
     /// the tails have twice this size.
     pub tails_bytes: u64,
     pub cache_bytes: usize,
+    /// The memory for the keys of the partition that this member compacts.
+    pub compaction_bytes: usize,
     /// The interval at which a shard applies retention and begins a new epoch.
     pub sweep_ms: u64,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Options { segment_bytes: 1 << 20, tails_bytes: 32 << 20, cache_bytes: 64 << 20, sweep_ms: 60_000 }
+        Options {
+            segment_bytes: 1 << 20,
+            tails_bytes: 32 << 20,
+            cache_bytes: 64 << 20,
+            compaction_bytes: 64 << 20,
+            sweep_ms: 60_000,
+        }
     }
 }
 
@@ -90,7 +106,17 @@ impl Streams {
             ("offload", Box::pin(self.clone().run_offloads())),
             ("retention", Box::pin(self.clone().run_sweeps())),
             ("topic-deletion", Box::pin(self.clone().run_deletions())),
+            ("transactions", Box::pin(self.clone().run_transactions())),
+            ("compaction", Box::pin(self.clone().run_compactions())),
         ]
+    }
+
+    /// Waits until the shards exist, and then runs `act` for all their numbers at once.
+    async fn for_each_shard<F: Future>(&self, act: impl FnMut(u8) -> F) {
+        while !self.has_shards() {
+            self.sleep(SHARDS_CHECK_MS).await;
+        }
+        join_all(0..SHARDS, act).await;
     }
 
     async fn sleep(&self, ms: u64) {

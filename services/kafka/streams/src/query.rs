@@ -10,9 +10,11 @@ use quorate_volumes::{Blob, BlobId};
 
 use crate::catalog::{Catalog, take_shared};
 use crate::command::GroupOffset;
+use crate::compaction::{Due, Rule};
 use crate::error::Error;
-use crate::group::Offset;
+use crate::group::GroupOffsets;
 use crate::topic::{PartitionId, TopicId};
+use crate::transaction::{Aborted, ActiveProducer, Enlistment, Ticket, Transaction};
 
 /// Asks for the batches of a partition, beginning with the one that holds `offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub struct Read {
     pub partition: PartitionId,
     pub offset: i64,
     pub max_bytes: u32,
+    /// The read ends at the [stable offset](Bounds::stable_offset), and learns of aborted transactions.
+    pub is_committed: bool,
 }
 
 /// Asks for the first batches that may hold a record at or after `offset` with a timestamp of at least
@@ -82,6 +86,21 @@ pub enum Query {
         topic: TopicId,
         from: Bytes,
     },
+    /// Asks for the number of the ongoing transaction, provided that it includes all of an enlistment.
+    Enlisted(Enlistment),
+    /// Asks for the latest transaction of a transactional id.
+    Transaction(String),
+    /// Asks for a page of the transactional ids that the shard coordinates.
+    Transactions {
+        after: String,
+    },
+    /// Asks for those of them that are ongoing or ending. The answer is [`Answer::Transactions`].
+    ActiveTransactions,
+    /// Asks for the transactions that are open in the shard as a participant. The answer is
+    /// [`Answer::Tickets`].
+    OpenTransactions,
+    Producers(PartitionId),
+    DueCompactions(Vec<Rule>),
 }
 
 /// The offsets and the size of a partition.
@@ -90,7 +109,16 @@ pub struct Bounds {
     pub start_offset: i64,
     /// The offset that the next record gets.
     pub end_offset: i64,
+    /// The last stable offset: the offset at which the oldest open transaction begins, or else the end.
+    pub stable_offset: i64,
     pub bytes: u64,
+}
+
+impl Bounds {
+    /// Returns the offset at which a read ends that is, or is not, [committed](Read::is_committed).
+    pub fn readable_offset(&self, is_committed: bool) -> i64 {
+        if is_committed { self.stable_offset } else { self.end_offset }
+    }
 }
 
 /// Consecutive batches of one partition in one blob.
@@ -121,6 +149,15 @@ impl Data {
     }
 }
 
+/// What a read or a seek has found in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Found {
+    pub bounds: Bounds,
+    pub data: Data,
+    /// For a [committed](Read::is_committed) read, the aborted transactions that overlap `data`.
+    pub aborted: Vec<Aborted>,
+}
+
 /// The oldest batches of a tail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tail {
@@ -133,21 +170,28 @@ pub struct Tail {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Catalog(Arc<Catalog>),
-    Data(Vec<Result<(Bounds, Data), Error>>),
+    Data(Vec<Result<Found, Error>>),
     Bounds(Vec<Result<Bounds, Error>>),
     Expired(Vec<(PartitionId, i64)>),
     Tails(Vec<Tail>),
     Summary { tail_bytes: u64, epoch: u32, changes: u64 },
-    Offsets(Vec<(PartitionId, Offset)>),
+    Offsets(GroupOffsets),
     Blobs(Vec<(BlobId, u32)>),
     Unlisted { blobs: Vec<BlobId>, epoch: u32 },
     TopicOffsets { offsets: Vec<GroupOffset>, next: Option<Bytes> },
+    Enlisted(Result<u64, Error>),
+    Transaction(Option<(Transaction, Vec<PartitionId>)>),
+    Transactions(Vec<(String, Transaction)>),
+    Tickets(Vec<Ticket>),
+    Producers(Result<Vec<ActiveProducer>, Error>),
+    DueCompactions(Vec<Due>),
 }
 
-layout!(struct Read { partition, offset, max_bytes });
+layout!(struct Read { partition, offset, max_bytes, is_committed });
 layout!(struct Seek { partition, offset, timestamp });
 layout!(struct Retention { topic, since_ms, max_bytes });
-layout!(struct Bounds { start_offset, end_offset, bytes });
+layout!(struct Bounds { start_offset, end_offset, stable_offset, bytes });
+layout!(struct Found { bounds, data, aborted });
 layout!(struct Segment { blob, end_offset, max_timestamp, appended_ms });
 layout!(struct Tail { partition, base_offset, end_offset, batches });
 layout!(enum Data "shard: unknown data" { 1 => Batches(batches), 2 => Segments(segments) });
@@ -163,6 +207,13 @@ layout!(enum Query "shard: unknown query" {
     9 => Blobs { volumes, after },
     10 => Unlisted(blobs),
     11 => TopicOffsets { topic, from },
+    12 => Enlisted(enlistment),
+    13 => Transaction(id),
+    14 => Transactions { after },
+    15 => ActiveTransactions,
+    16 => OpenTransactions,
+    17 => Producers(partition),
+    18 => DueCompactions(rules),
 });
 layout!(enum Answer "shard: unknown answer" {
     1 => Catalog(catalog <- take_shared),
@@ -175,4 +226,10 @@ layout!(enum Answer "shard: unknown answer" {
     8 => Blobs(blobs),
     9 => Unlisted { blobs, epoch },
     10 => TopicOffsets { offsets, next },
+    11 => Enlisted(number),
+    12 => Transaction(found),
+    13 => Transactions(page),
+    14 => Tickets(tickets),
+    15 => Producers(producers),
+    16 => DueCompactions(all),
 });

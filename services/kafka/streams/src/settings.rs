@@ -226,6 +226,19 @@ impl Settings {
         self.limit("retention.bytes").filter(|_| self.can_delete())
     }
 
+    pub fn min_compaction_lag_ms(&self) -> u64 {
+        self.limit("min.compaction.lag.ms").unwrap_or(0)
+    }
+
+    pub fn delete_retention_ms(&self) -> u64 {
+        self.limit("delete.retention.ms").unwrap_or(u64::MAX)
+    }
+
+    /// Returns `min.cleanable.dirty.ratio`, in percent.
+    pub fn min_dirty_percent(&self) -> u8 {
+        self.get("min.cleanable.dirty.ratio").trim().parse().map_or(100, |ratio: f64| (ratio * 100.0) as u8)
+    }
+
     pub fn max_batch_bytes(&self) -> usize {
         self.limit("max.message.bytes").unwrap_or(0).min(MAX_BATCH_BYTES as u64) as usize
     }

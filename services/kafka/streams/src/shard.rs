@@ -3,14 +3,18 @@
 //! The replicated part is [`ShardState`]. The volatile part is the group coordinator, which runs only on the
 //! leader.
 
+mod aborted;
 mod apply;
+mod compaction;
 mod groups;
 mod import;
 mod keys;
+mod participant;
 mod partition;
 mod producers;
 mod read;
 mod state;
+mod transactions;
 
 use alloc::vec::Vec;
 use core::marker::PhantomData;
@@ -69,12 +73,16 @@ impl<S: Storage> Kind for ShardKind<S> {
         context: &mut Context<Output>,
     ) {
         let Proposal { origin, request, time_ms, command } = proposal;
-        if let Command::Append(appends) = &command {
-            context.outputs.push(Output::Appended(appends.iter().map(|append| append.partition).collect()));
-        }
+        context.outputs.extend(match &command {
+            Command::Append(appends) => {
+                Some(Output::Appended(appends.iter().map(|it| it.partition).collect()))
+            }
+            Command::Mark(marker) => Some(Output::Appended(state.written_by(marker.producer.id))),
+            _ => None,
+        });
         let outcome = state.apply(index, time_ms, command);
         match (origin, &mut self.coordinator) {
-            (0, Some(coordinator)) => coordinator.on_applied(request, context),
+            (0, Some(coordinator)) => coordinator.on_applied(request, outcome, context),
             (0, None) => {}
             _ => context.outputs.push(Output::Applied { origin, request, outcome }),
         }

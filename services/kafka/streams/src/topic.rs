@@ -1,6 +1,7 @@
 //! Topics and their partitions, and the shard in which each partition and each consumer group lives.
 
 use alloc::string::String;
+use core::ops::RangeInclusive;
 
 use quorate_protocol::layout;
 
@@ -22,6 +23,12 @@ pub struct TopicId(pub u64);
 pub struct PartitionId {
     pub topic: TopicId,
     pub index: u32,
+}
+
+impl TopicId {
+    pub(crate) fn all_partitions(self) -> RangeInclusive<PartitionId> {
+        PartitionId { topic: self, index: 0 }..=PartitionId { topic: self, index: u32::MAX }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +60,8 @@ impl Topic {
     }
 }
 
-/// Returns the number of the shard that coordinates a consumer group. The hash is FNV-1a, and must never
-/// change.
+/// Returns the number of the shard that coordinates a consumer group or a transactional id. The hash is
+/// FNV-1a, and must never change.
 pub fn shard_of_group(name: &str) -> u8 {
     let step = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
     (name.bytes().fold(0x811c_9dc5, step) % u32::from(SHARDS)) as u8

@@ -22,6 +22,10 @@ const BROKER_ENDPOINTS: i8 = 1;
 /// The maximum number of topics that one `Metadata` request creates. Clients ask again for the others.
 const MAX_CREATED: usize = 1_000;
 
+/// The features of the cluster, each with its level. Clients use KIP-890 if `transaction.version` is 2. Tools
+/// take the release from `metadata.version`, in which 29 stands for Kafka 4.2.
+const FEATURES: [(&str, i16); 2] = [("metadata.version", 29), ("transaction.version", 2)];
+
 /// Kafka's operations on a topic for each right, as bits: read; write and create; delete, alter and alter
 /// configs; describe and describe configs.
 const OPERATIONS: [(Right, i32); 4] = [
@@ -33,14 +37,32 @@ const OPERATIONS: [(Right, i32); 4] = [
 
 impl Call<'_> {
     pub(super) async fn api_versions(mut self, reader: Reader) -> io::Result<Reply> {
-        use api_versions::{Request, Response, ResponseApiKey};
+        use api_versions::{
+            Request, Response, ResponseApiKey, ResponseFinalizedFeature, ResponseSupportedFeature,
+        };
         let range = |api: &&Api| ResponseApiKey {
             api_key: api.key,
             // librdkafka compresses only if `Produce` is announced from version 0 on (KAFKA-18659).
             min_version: if api.key == produce::Request::API.key { 0 } else { *api.versions.start() },
             max_version: *api.versions.end(),
         };
-        let mut response = Response { api_keys: APIS.iter().map(range).collect(), ..Response::default() };
+        let supported = |(name, level): (&str, i16)| ResponseSupportedFeature {
+            name: name.into(),
+            min_version: level,
+            max_version: level,
+        };
+        let finalized = |(name, level): (&str, i16)| ResponseFinalizedFeature {
+            name: name.into(),
+            min_level: level,
+            max_level: level,
+        };
+        let mut response = Response {
+            api_keys: APIS.iter().map(range).collect(),
+            supported_features: FEATURES.map(supported).into(),
+            finalized_features_epoch: 0,
+            finalized_features: FEATURES.map(finalized).into(),
+            ..Response::default()
+        };
         if Request::API.versions.contains(&self.version()) {
             decode::<Request>(reader)?;
         } else {

@@ -13,7 +13,9 @@ use tokio::time::Instant;
 use super::lookup::{Key, code_of, map_errors, on_accepted};
 use super::{Call, Reply, decode};
 use crate::code::Code;
-use crate::messages::fetch::{Request, RequestPartition, Response, ResponsePartition, ResponseTopic};
+use crate::messages::fetch::{
+    Request, RequestPartition, Response, ResponseAbortedTransaction, ResponsePartition, ResponseTopic,
+};
 use crate::rights::Right;
 use crate::wire::{Reader, Records};
 
@@ -30,7 +32,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// them again after each append.
 const GATHER_PAUSE: Duration = Duration::from_millis(20);
 
-const READ_COMMITTED: i8 = 1;
+pub(super) const READ_COMMITTED: i8 = 1;
 
 /// The result of reading all partitions of a request once.
 struct Attempt {
@@ -52,7 +54,7 @@ impl Call<'_> {
         loop {
             let attempt = self.read(&request).await;
             let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() || attempt.is_enough(request.min_bytes) {
+            if left.is_zero() || attempt.is_enough(&request) {
                 let response = respond(&request, attempt.results);
                 return Ok(Reply { lease: attempt.lease, ..self.reply::<Request>(&response) });
             }
@@ -82,13 +84,14 @@ impl Call<'_> {
             || request.topics.iter().map(|topic| (Key::of(&topic.name, topic.topic_id), &topic.partitions));
         let named = topics().flat_map(|(key, partitions)| partitions.iter().map(move |it| (key, it.index)));
         let known = self.topics_with(named.collect()).await;
+        let is_committed = request.isolation_level == READ_COMMITTED;
         let mut reads = Vec::new();
         for (key, partitions) in topics() {
             let topic = known.topic(key, Right::Consume);
             reads.extend(partitions.iter().map(|asked| {
                 let (shard, partition) = known.partition(topic, asked.index)?;
                 let max_bytes = asked.partition_max_bytes.max(0) as u32;
-                Ok((shard, Read { partition, offset: asked.fetch_offset, max_bytes }))
+                Ok((shard, Read { partition, offset: asked.fetch_offset, max_bytes, is_committed }))
             }));
         }
         let max_bytes = MAX_BYTES.min(request.max_bytes.max(0) as u32);
@@ -116,13 +119,14 @@ impl Attempt {
     }
 
     /// Returns true if waiting is pointless: there is an error, enough data, or more data than fits.
-    fn is_enough(&self, min_bytes: i32) -> bool {
+    fn is_enough(&self, request: &Request) -> bool {
+        let is_committed = request.isolation_level == READ_COMMITTED;
         let is_cut_short = |fetched: &Fetched| {
             let last = fetched.batches.last().and_then(|batch| Header::parse(batch));
-            last.is_some_and(|last| last.end_offset() < fetched.bounds.end_offset)
+            last.is_some_and(|last| last.end_offset() < fetched.bounds.readable_offset(is_committed))
         };
         self.results.is_empty()
-            || self.bytes() >= min_bytes.max(0) as usize
+            || self.bytes() >= request.min_bytes.max(0) as usize
             || self.results.iter().any(|result| result.as_ref().map_or(true, is_cut_short))
     }
 }
@@ -131,14 +135,18 @@ fn respond(request: &Request, results: Vec<Result<Fetched, Code>>) -> Response {
     let mut results = results.into_iter();
     let answer = |(asked, result): (&RequestPartition, Result<Fetched, Code>)| {
         let bounds = result.as_ref().ok().map(|fetched| fetched.bounds);
-        let end_offset = bounds.map_or(-1, |bounds| bounds.end_offset);
+        let aborted = result
+            .iter()
+            .flat_map(|fetched| &fetched.aborted)
+            .map(|it| ResponseAbortedTransaction { producer_id: it.producer, first_offset: it.first_offset });
         ResponsePartition {
             index: asked.index,
             error: code_of(&result),
-            high_watermark: end_offset,
-            last_stable_offset: end_offset,
+            high_watermark: bounds.map_or(-1, |bounds| bounds.end_offset),
+            last_stable_offset: bounds.map_or(-1, |bounds| bounds.stable_offset),
             log_start_offset: bounds.map_or(-1, |bounds| bounds.start_offset),
-            aborted_transactions: (request.isolation_level == READ_COMMITTED).then(Vec::new),
+            aborted_transactions: (request.isolation_level == READ_COMMITTED)
+                .then(|| by_first_offset(aborted.collect())),
             preferred_read_replica: -1,
             records: Records(result.map(|fetched| fetched.batches).unwrap_or_default()),
         }
@@ -149,4 +157,10 @@ fn respond(request: &Request, results: Vec<Result<Fetched, Code>>) -> Response {
         partitions: topic.partitions.iter().zip(&mut results).map(answer).collect(),
     });
     Response { topics: topics.collect(), ..Response::default() }
+}
+
+/// Some clients go through the aborted transactions in the order in which they are listed.
+fn by_first_offset(mut aborted: Vec<ResponseAbortedTransaction>) -> Vec<ResponseAbortedTransaction> {
+    aborted.sort_unstable_by_key(|it| it.first_offset);
+    aborted
 }

@@ -17,8 +17,9 @@ use crate::messages::{
 use crate::rights::Right;
 use crate::wire::Reader;
 
-/// The type of key with which `FindCoordinator` asks for a consumer group.
+/// The types of key with which `FindCoordinator` asks for a consumer group and for a transactional id.
 const GROUP_KEY: i8 = 0;
+const TRANSACTION_KEY: i8 = 1;
 
 /// The maximum number of assignment protocols that a member may offer.
 const MAX_PROTOCOLS: usize = 16;
@@ -54,13 +55,11 @@ impl Call<'_> {
         self.prepare().await;
         let brokers = self.brokers(&self.service.streams.known_catalog().unwrap_or_default()).await;
         let find = |key: &str| {
-            if request.key_type != GROUP_KEY {
-                return Err(Refusal::new(
-                    Code::INVALID_REQUEST,
-                    "transactions and share groups are not supported",
-                ));
+            match request.key_type {
+                GROUP_KEY => self.check_group(key)?,
+                TRANSACTION_KEY => self.check_transactional_id(key)?,
+                _ => return Err(Refusal::new(Code::INVALID_REQUEST, "share groups are not supported")),
             }
-            self.check_group(key)?;
             let leader = brokers.shards[usize::from(shard_of_group(key))].leader;
             leader
                 .and_then(|id| brokers.alive.get_key_value(&id))
@@ -261,19 +260,22 @@ impl Call<'_> {
         response
     }
 
-    /// Clients ask every broker and join the lists, so each group is listed only by its coordinator.
-    pub(super) async fn list_groups(&self, request: list_groups::Request) -> list_groups::Response {
-        use list_groups::{Response, ResponseGroup};
-        let streams = &self.service.streams;
-        let brokers = self.brokers(&streams.known_catalog().unwrap_or_default()).await;
+    /// Returns the shards whose consumer groups and transactions this broker lists. Clients ask every broker
+    /// and join the lists, so those are the shards that it leads.
+    pub(super) async fn own_shards(&self) -> Vec<u8> {
+        let brokers = self.brokers(&self.service.streams.known_catalog().unwrap_or_default()).await;
         // A shard without a majority is asked by all brokers, so that the list is not silently incomplete.
         let is_own =
             |number: &u8| brokers.shards[usize::from(*number)].leader.is_none_or(|id| id == brokers.own);
-        let own = (0..quorate_streams::SHARDS).filter(is_own).filter(|_| self.rights.is_known()).collect();
+        (0..quorate_streams::SHARDS).filter(is_own).filter(|_| self.rights.is_known()).collect()
+    }
+
+    pub(super) async fn list_groups(&self, request: list_groups::Request) -> list_groups::Response {
+        use list_groups::{Response, ResponseGroup};
         let passes = |filter: &[String], name: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         };
-        match streams.groups_of(own).await {
+        match self.service.streams.groups_of(self.own_shards().await).await {
             Ok(groups) => {
                 let groups = groups.into_iter().filter(|group| {
                     self.rights.has(Right::Group, &group.name)

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_streams::PartitionId;
-use quorate_streams::group::{GroupAnswer, GroupCall, Identity, Offset};
+use quorate_streams::group::{GroupAnswer, GroupCall, GroupOffsets, Identity, Offset};
 use quorate_streams::limits::MAX_OFFSET_METADATA_BYTES;
 
 use super::Call;
@@ -23,8 +23,27 @@ const MAX_COMMIT_BYTES: usize = 1 << 20;
 const MAX_FETCHED_BYTES: usize = 8 << 20;
 
 /// Converts the code for a catalog that cannot be read into the one that clients expect from a coordinator.
-fn for_coordinator(code: Code) -> Code {
+pub(super) fn for_coordinator(code: Code) -> Code {
     if code == Code::NOT_LEADER_OR_FOLLOWER { Code::COORDINATOR_LOAD_IN_PROGRESS } else { code }
+}
+
+/// Checks one offset of a commit.
+pub(super) fn admit(
+    partition: Result<(u8, PartitionId), Code>,
+    offset: i64,
+    leader_epoch: i32,
+    metadata: &Option<String>,
+) -> Result<(PartitionId, Offset), Code> {
+    let (_, id) = partition.map_err(for_coordinator)?;
+    match metadata.clone().unwrap_or_default() {
+        metadata if metadata.len() > MAX_OFFSET_METADATA_BYTES => Err(Code::OFFSET_METADATA_TOO_LARGE),
+        metadata => Ok((id, Offset { offset, leader_epoch, metadata })),
+    }
+}
+
+pub(super) fn check_size(offsets: &[(PartitionId, Offset)]) -> Result<(), Code> {
+    let bytes: usize = offsets.iter().map(|(_, offset)| offset.metadata.len()).sum();
+    if bytes > MAX_COMMIT_BYTES { Err(Code::INVALID_COMMIT_OFFSET_SIZE) } else { Ok(()) }
 }
 
 impl Call<'_> {
@@ -38,25 +57,14 @@ impl Call<'_> {
         for (key, partitions) in topics() {
             let topic = self.check_group(&request.group).and(known.topic(key, Right::Consume));
             offsets.extend(partitions.iter().map(|asked| {
-                let (_, id) = known.partition(topic, asked.index).map_err(for_coordinator)?;
-                let metadata = asked.committed_metadata.clone().unwrap_or_default();
-                if metadata.len() > MAX_OFFSET_METADATA_BYTES {
-                    return Err(Code::OFFSET_METADATA_TOO_LARGE);
-                }
-                Ok((
-                    id,
-                    Offset {
-                        offset: asked.committed_offset,
-                        leader_epoch: asked.committed_leader_epoch,
-                        metadata,
-                    },
-                ))
+                let id = known.partition(topic, asked.index);
+                admit(id, asked.committed_offset, asked.committed_leader_epoch, &asked.committed_metadata)
             }));
         }
         let commit = |offsets: Vec<(PartitionId, Offset)>| async {
             let count = offsets.len();
-            if offsets.iter().map(|(_, offset)| offset.metadata.len()).sum::<usize>() > MAX_COMMIT_BYTES {
-                return vec![Err(Code::INVALID_COMMIT_OFFSET_SIZE); count];
+            if let Err(code) = check_size(&offsets) {
+                return vec![Err(code); count];
             }
             let identity = Identity { id: request.member_id.clone(), instance: request.instance_id.clone() };
             let call = GroupCall::Commit { identity, generation: request.generation, offsets };
@@ -89,7 +97,8 @@ impl Call<'_> {
                 response.groups.push(ResponseGroup { group: asked.group.clone(), error, topics: Vec::new() });
                 continue;
             }
-            let group = self.offsets_of(&known, &asked.group, asked.topics.as_deref()).await;
+            let group =
+                self.offsets_of(&known, &asked.group, asked.topics.as_deref(), request.require_stable).await;
             let offsets = group.topics.iter().flat_map(|topic| &topic.partitions);
             bytes += offsets
                 .map(|it| size_of_val(it) + it.metadata.as_ref().map_or(0, String::len))
@@ -102,7 +111,8 @@ impl Call<'_> {
         // Earlier versions ask for one group, in other structs.
         let convert = |RequestTopic { name, indexes }| RequestGroupTopic { name, topic_id: 0, indexes };
         let asked: Option<Vec<_>> = request.topics.map(|topics| topics.into_iter().map(convert).collect());
-        let mut group = self.offsets_of(&known, &request.group, asked.as_deref()).await;
+        let mut group =
+            self.offsets_of(&known, &request.group, asked.as_deref(), request.require_stable).await;
         if self.version() < 2 && group.error != Code::NONE {
             group.topics = asked.iter().flatten().map(|topic| answer(topic, |_| Err(group.error))).collect();
         }
@@ -125,8 +135,9 @@ impl Call<'_> {
         known: &Topics<'_>,
         group: &str,
         asked: Option<&[RequestGroupTopic]>,
+        requires_stable: bool,
     ) -> ResponseGroup {
-        let topics = self.read_offsets(known, group, asked).await.map_err(for_coordinator);
+        let topics = self.read_offsets(known, group, asked, requires_stable).await.map_err(for_coordinator);
         ResponseGroup { group: group.into(), error: code_of(&topics), topics: topics.unwrap_or_default() }
     }
 
@@ -136,6 +147,7 @@ impl Call<'_> {
         known: &Topics<'_>,
         group: &str,
         asked: Option<&[RequestGroupTopic]>,
+        requires_stable: bool,
     ) -> Result<Vec<ResponseGroupTopic>, Code> {
         self.check_group(group)?;
         let find = |topic: &RequestGroupTopic, index| {
@@ -149,7 +161,8 @@ impl Call<'_> {
         all().find(|found| *found == Err(Code::NOT_LEADER_OR_FOLLOWER)).transpose()?;
         let wanted: BTreeSet<PartitionId> = all().flatten().map(|(_, id)| id).collect();
         let read = self.service.streams.offsets(group, asked.map(|_| wanted.into_iter().collect())).await;
-        let mut offsets: BTreeMap<PartitionId, Offset> = read.map_err(Code::of_group)?.into_iter().collect();
+        let GroupOffsets { committed, pending } = read.map_err(Code::of_group)?;
+        let mut offsets = BTreeMap::from_iter(committed);
         let mut committed: Vec<RequestGroupTopic> = Vec::new();
         if asked.is_none() {
             let ids: Vec<&PartitionId> = offsets.keys().collect();
@@ -164,6 +177,7 @@ impl Call<'_> {
         }
         let answer_for = |topic: &RequestGroupTopic| {
             answer(topic, |index| match find(topic, index) {
+                Ok((_, id)) if requires_stable && pending.contains(&id) => Err(Code::UNSTABLE_OFFSET_COMMIT),
                 // The metadata is moved, so a request that repeats a partition cannot multiply it.
                 Ok((_, id)) => Ok(offsets
                     .get_mut(&id)

@@ -6,6 +6,7 @@ use quorate_streams::batch::Header;
 use quorate_streams::{Bounds, Error, PartitionId, Seek};
 
 use super::Call;
+use super::fetch::READ_COMMITTED;
 use super::lookup::{Key, code_of, map_errors, on_accepted};
 use super::topics::refuse_duplicates;
 use crate::code::Code;
@@ -27,7 +28,10 @@ const NOT_FOUND: Position = (-1, -1);
 
 impl Call<'_> {
     /// Finds the partitions with these topics and indexes, and reads their bounds.
-    async fn bounds(&self, named: Vec<(Key<'_>, i32)>) -> Vec<Result<(u8, PartitionId, Bounds), Code>> {
+    pub(super) async fn bounds(
+        &self,
+        named: Vec<(Key<'_>, i32)>,
+    ) -> Vec<Result<(u8, PartitionId, Bounds), Code>> {
         let known = self.topics_with(named.clone()).await;
         let find = |(key, index)| known.partition(known.topic(key, Right::Describe), index);
         let read = |partitions: Vec<(u8, PartitionId)>| async {
@@ -46,6 +50,7 @@ impl Call<'_> {
         let named: Vec<(Key<'_>, i32)> = named.collect();
         let once = refuse_duplicates(named.clone().into_iter());
         let mut found = self.bounds(named).await.into_iter();
+        let is_committed = request.isolation_level == READ_COMMITTED;
         let mut response = Response::default();
         for topic in &request.topics {
             let mut partitions = Vec::new();
@@ -53,14 +58,17 @@ impl Call<'_> {
                 let position = match (found, asked.timestamp) {
                     _ if once((Key::Name(&topic.name), asked.index)).is_err() => Err(Code::INVALID_REQUEST),
                     (Err(code), _) => Err(code),
-                    (Ok((.., bounds)), LATEST) => Ok((bounds.end_offset, -1)),
+                    (Ok((.., bounds)), LATEST) => Ok((bounds.readable_offset(is_committed), -1)),
                     (Ok((.., bounds)), EARLIEST | EARLIEST_LOCAL) => Ok((bounds.start_offset, -1)),
                     (Ok(_), ..EARLIEST_LOCAL) => Ok(NOT_FOUND),
-                    (Ok((shard, partition, _)), time) => {
+                    (Ok((shard, partition, bounds)), time) => {
                         let seek =
                             Seek { partition, offset: 0, timestamp: (time != MAX_TIMESTAMP).then_some(time) };
                         let found = self.connection.while_open(self.search(shard, seek)).await;
-                        found.unwrap_or(Err(Error::Unavailable)).map_err(Code::of_read)
+                        let found = found.unwrap_or(Err(Error::Unavailable)).map_err(Code::of_read);
+                        found.map(
+                            |it| if is_committed && it.0 >= bounds.stable_offset { NOT_FOUND } else { it },
+                        )
                     }
                 };
                 let (offset, timestamp) = position.unwrap_or(NOT_FOUND);

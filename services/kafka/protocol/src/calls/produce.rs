@@ -1,18 +1,29 @@
-//! `Produce` and `InitProducerId`. Every batch is on the disks of a majority before it is acknowledged, so
+//! `Produce`. Every batch is on the disks of a majority before it is acknowledged, so
 //! `acks=1` means the same as `acks=all`.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_streams::batch::Header;
+use quorate_streams::transaction::{Enlistment, Producer, Ticket};
 use quorate_streams::{Append, Appended, Error, Topic};
 
 use super::lookup::{Key, Topics, map_errors, on_accepted};
 use super::{Call, Reply};
 use crate::code::{Code, Refusal, report};
+use crate::messages::Request as _;
 use crate::messages::produce::{Request, RequestPartition, Response, ResponsePartition, ResponseTopic};
-use crate::messages::{Request as _, init_producer_id};
 use crate::records::{self, MAX_OPENED_BYTES};
 use crate::rights::Right;
+
+/// From this version on, a batch adds its partition to the transaction by itself (KIP-890).
+const ENLISTING_VERSION: i16 = 12;
+
+/// Returns the producer of a transactional batch.
+fn writer_of(append: &Append) -> Option<Producer> {
+    let header = Header::parse(&append.batch).filter(Header::is_transactional)?;
+    Some(Producer { id: header.producer, epoch: header.producer_epoch })
+}
 
 /// Serves consecutive requests of one connection together.
 pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
@@ -28,6 +39,7 @@ pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
     };
     let mut appends = Vec::new();
     for (call, request) in &requests {
+        let first_of_request = appends.len();
         for topic in &request.topics {
             let found = match request.acks {
                 -1..=1 => known.topic(Key::of(&topic.name, topic.topic_id), Right::Produce),
@@ -37,6 +49,7 @@ pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
                 appends.push(call.admit(&known, found, partition, now_ms).await);
             }
         }
+        call.add_tickets(request, &mut appends[first_of_request..]).await;
     }
     let append = |appends| async { map_errors(streams.append(appends).await, Refusal::from) };
     let mut results = on_accepted(appends, append).await.into_iter();
@@ -108,7 +121,49 @@ impl Call<'_> {
             }
             false => records::admit(batch, &topic.settings, now_ms)?,
         };
-        Ok((shard, Append { partition, batch, first_new_producer: topic.first_new_producer }))
+        Ok((shard, Append { partition, batch, first_new_producer: topic.first_new_producer, ticket: None }))
+    }
+
+    /// Gives the transactional batches of a request their ticket, or refuses them.
+    async fn add_tickets(&self, request: &Request, appends: &mut [Result<(u8, Append), Refusal>]) {
+        let transactional = || appends.iter().flatten().filter_map(|it| Some((writer_of(&it.1)?, it)));
+        let Some((producer, _)) = transactional().next() else { return };
+        let enlistment = Enlistment {
+            id: request.transactional_id.clone().unwrap_or_default(),
+            producer,
+            shards: transactional().map(|(_, (shard, _))| *shard).collect(),
+            partitions: transactional().map(|(_, (_, append))| append.partition).collect(),
+        };
+        let ticket = match transactional().all(|(writer, _)| writer == producer) {
+            true => self.ticket_for_batches(enlistment).await,
+            false => {
+                Err(Refusal::new(Code::INVALID_RECORD, "the transactional batches have several producers"))
+            }
+        };
+        for item in appends.iter_mut().filter(|item| item.as_ref().is_ok_and(|it| writer_of(&it.1).is_some()))
+        {
+            match &ticket {
+                Ok(ticket) => item.iter_mut().for_each(|(_, append)| append.ticket = Some(ticket.clone())),
+                Err(refusal) => *item = Err(refusal.clone()),
+            }
+        }
+    }
+
+    async fn ticket_for_batches(&self, enlistment: Enlistment) -> Result<Ticket, Refusal> {
+        if enlistment.id.is_empty() {
+            let message = "a request with transactional batches needs a transactional id";
+            return Err(Refusal::new(Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, message));
+        }
+        self.check_transactional_id(&enlistment.id)?;
+        let ticket = self.service.streams.enlist(enlistment, self.version() >= ENLISTING_VERSION).await;
+        ticket.map_err(|error| match Code::of_group(error) {
+            // Producers retry this code. They do not expect those of a coordinator here.
+            Code::COORDINATOR_NOT_AVAILABLE
+            | Code::NOT_COORDINATOR
+            | Code::COORDINATOR_LOAD_IN_PROGRESS
+            | Code::CONCURRENT_TRANSACTIONS => Refusal::new(Code::NOT_ENOUGH_REPLICAS, error.to_string()),
+            _ => error.into(),
+        })
     }
 
     /// Runs work that decompresses batches one at a time, on another thread and within the member's budget.
@@ -120,21 +175,5 @@ impl Call<'_> {
         let lease = lease.map_err(|_| Error::Overloaded)?;
         let work = tokio::task::spawn_blocking(move || (work(), lease));
         work.await.map(|(result, _)| result).map_err(|_| Error::Unavailable)
-    }
-
-    /// An idempotent producer always gets a new id, also if it asks for a new epoch of its old one.
-    pub(super) async fn init_producer_id(
-        &self,
-        request: init_producer_id::Request,
-    ) -> init_producer_id::Response {
-        let id = match request.transactional_id {
-            _ if !self.rights.is_known() => Err(Code::CLUSTER_AUTHORIZATION_FAILED),
-            Some(_) => Err(Code::INVALID_REQUEST),
-            None => self.service.streams.new_producer().await.map_err(|_| Code::COORDINATOR_LOAD_IN_PROGRESS),
-        };
-        match id {
-            Ok(producer_id) => init_producer_id::Response { producer_id, ..Default::default() },
-            Err(error) => init_producer_id::Response { error, producer_epoch: -1, ..Default::default() },
-        }
     }
 }

@@ -14,6 +14,19 @@ pub mod api_versions {
             error: Code,
             api_keys: Vec<ResponseApiKey>,
             throttle_ms [1..]: i32,
+            #0 supported_features: Vec<ResponseSupportedFeature>,
+            #1 finalized_features_epoch: i64 = -1,
+            #2 finalized_features: Vec<ResponseFinalizedFeature>,
+        }
+        ResponseSupportedFeature {
+            name: String,
+            min_version: i16,
+            max_version: i16,
+        }
+        ResponseFinalizedFeature {
+            name: String,
+            max_level: i16,
+            min_level: i16,
         }
         ResponseApiKey {
             api_key: i16,

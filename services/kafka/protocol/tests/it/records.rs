@@ -45,7 +45,7 @@ fn malformed_batches_are_refused() {
         (patched(&good, 16, &[1]), "format 2"),
         (records::build(&[], None), "at least one record"),
         (with_attributes(5), "unknown compression"),
-        (with_attributes(1 << 4), "transactions"),
+        (records::build_transactional(&samples(), (-1, -1, -1)), "needs a producer id"),
         (with_attributes(1 << 5), "control batches"),
         (patched(&good, 57, &4_i32.to_be_bytes()), "number of records"),
         (records::build(&samples(), Some((1, 0, -1))), "sequence number"),

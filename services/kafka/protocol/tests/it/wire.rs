@@ -73,7 +73,8 @@ fn all_versions_of_all_messages_survive_round_trips_and_damage() {
         leave_group sync_group describe_groups list_groups sasl_handshake api_versions create_topics
         delete_topics delete_records init_producer_id offset_for_leader_epoch describe_acls describe_configs
         alter_configs describe_log_dirs sasl_authenticate create_partitions delete_groups
-        incremental_alter_configs offset_delete describe_cluster
+        incremental_alter_configs offset_delete describe_cluster add_partitions_to_txn add_offsets_to_txn
+        end_txn txn_offset_commit describe_producers describe_transactions list_transactions
     };
     assert_eq!(checked, APIS.iter().map(|api| api.key).collect());
 }
@@ -104,7 +105,8 @@ fn requests_have_the_bytes_of_the_specification() {
 #[test]
 fn only_the_response_to_api_versions_has_no_tagged_fields_in_its_header() {
     let versions = body(Writer::response::<api_versions::Request>(&header(18, 3), &Default::default()));
-    assert_eq!(versions, b"\0\0\0\x07\0\0\x01\0\0\0\0\0"[..]);
+    let features = b"\x03\0\x01\x01\x01\x08\xff\xff\xff\xff\xff\xff\xff\xff\x02\x01\x01";
+    assert_eq!(versions, [&b"\0\0\0\x07\0\0\x01\0\0\0\0"[..], features].concat());
     let produced = body(Writer::response::<produce::Request>(&header(0, 9), &Default::default()));
     assert_eq!(produced, b"\0\0\0\x07\0\x01\0\0\0\0\0"[..]);
     for error in [Code::NONE, Code::CORRUPT_MESSAGE] {

@@ -17,8 +17,8 @@ use crate::catalog::{CatalogChange, NewTopic};
 use crate::command::{Command, GroupOffset, Import};
 use crate::error::Error;
 use crate::limits::MAX_APPEND_BYTES;
-use crate::query::{Answer, Bounds, Data, Query, Read};
-use crate::topic::{PartitionId, Topic, TopicId, shard_of_group};
+use crate::query::{Answer, Bounds, Data, Found, Query, Read};
+use crate::topic::{PartitionId, SHARDS, Topic, TopicId, shard_of_group};
 
 /// The next records of a partition: one segment, or a part of the tail.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,9 +54,9 @@ impl Streams {
     pub async fn export(&self, number: u8, partition: PartitionId, offset: i64) -> Result<Exported, Error> {
         let shard = self.shard(number)?;
         let mut first_offset = offset;
-        let (bounds, data) = loop {
+        let Found { bounds, data, .. } = loop {
             let max_bytes = MAX_APPEND_BYTES as u32;
-            let reads = [Read { partition, offset: first_offset, max_bytes }].into();
+            let reads = [Read { partition, offset: first_offset, max_bytes, is_committed: false }].into();
             let query = Query::Read { reads, max_bytes, has_minimum: true };
             match ask!(shard, query, Answer::Data(mut found) => found.pop())?.ok_or(Error::Internal)? {
                 Err(Error::OffsetOutOfRange) => {}
@@ -147,11 +147,17 @@ impl Streams {
         join_all(by_shard, import).await.into_iter().collect()
     }
 
-    /// Reveals a restored topic to clients.
+    /// Aborts the transactions that were open when a topic was saved, and reveals the topic to clients.
     ///
     /// # Errors
-    /// Fails if the topic has been deleted, or if no majority of the voters answers.
-    pub async fn finish_restore(&self, topic: TopicId) -> Result<(), Error> {
-        self.change_catalog([CatalogChange::FinishRestore(topic)].into()).await.into_iter().collect()
+    /// Fails if the topic has been deleted, or if a shard or the catalog does not answer.
+    pub async fn finish_restore(&self, topic: &Topic) -> Result<(), Error> {
+        let finish = |(number, _)| async move {
+            self.shard(number)?.execute(Command::FinishImports(topic.id)).await.map(drop)
+        };
+        let one_of_each_shard = (0..SHARDS.into()).map_while(|index| topic.partition(index));
+        let finished = join_all(Vec::from_iter(one_of_each_shard), finish).await;
+        finished.into_iter().collect::<Result<(), Error>>()?;
+        self.change_catalog([CatalogChange::FinishRestore(topic.id)].into()).await.into_iter().collect()
     }
 }

@@ -46,13 +46,18 @@ impl Streams {
         if let Some(data) = cached {
             return Ok(data);
         }
+        let data = self.download_segment(shard, blob).await?;
+        self.cache(shard, blob.id, &data);
+        Ok(data)
+    }
+
+    /// Like `read_segment`, but leaves the cache to consumers.
+    pub(super) async fn download_segment(&self, shard: u32, blob: Blob) -> Result<Bytes, Error> {
         let mut download = self.volumes.download(shard, &[blob], 0..blob.size);
         let mut pieces = Vec::new();
         while let Some(piece) = download.next().await? {
             pieces.push(piece);
         }
-        let data = if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() };
-        self.cache(shard, blob.id, &data);
-        Ok(data)
+        Ok(if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() })
     }
 }

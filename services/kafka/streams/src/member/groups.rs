@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::{Streams, join_all};
 use crate::command::Command;
 use crate::error::Error;
-use crate::group::{GroupAnswer, GroupCall, GroupRequest, Listed, Offset};
+use crate::group::{GroupAnswer, GroupCall, GroupOffsets, GroupRequest, Listed, Offset};
 use crate::query::{Answer, Query};
 use crate::topic::{PartitionId, SHARDS, shard_of_group};
 
@@ -63,7 +63,7 @@ impl Streams {
         &self,
         group: &str,
         partitions: Option<Vec<PartitionId>>,
-    ) -> Result<Vec<(PartitionId, Offset)>, Error> {
+    ) -> Result<GroupOffsets, Error> {
         self.create_shards().await?;
         let shard = self.shard(shard_of_group(group))?;
         ask!(shard, Query::Offsets { group: group.into(), partitions }, Answer::Offsets(offsets) => offsets)

@@ -6,7 +6,7 @@ use core::ops::Range;
 use super::Streams;
 use super::routing::Shard;
 use crate::error::Error;
-use crate::query::{Answer, Data, Query, Read, Segment};
+use crate::query::{Data, Read, Segment};
 use crate::topic::PartitionId;
 
 /// The size of the segments that one call examines.
@@ -26,10 +26,11 @@ impl Streams {
     ) -> Result<(Vec<Range<i64>>, Option<i64>), Error> {
         let shard = self.shard(number)?;
         // A read of one byte returns the first segment, but no batch. So a tail is not copied in vain.
-        if shard.segments_of(Read { partition, offset, max_bytes: 1 }).await?.is_empty() {
+        if shard.segments_of(Read { partition, offset, max_bytes: 1, is_committed: false }).await?.is_empty()
+        {
             return Ok((Vec::new(), None));
         }
-        let read = Read { partition, offset, max_bytes: PAGE_BYTES };
+        let read = Read { partition, offset, max_bytes: PAGE_BYTES, is_committed: false };
         let segments = shard.segments_of(read).await?;
         let unreadable = self.volumes.unreadable(shard.id, segments.iter().map(|segment| segment.blob)).await;
         if !unreadable.is_empty() {
@@ -47,11 +48,9 @@ impl Streams {
 
 impl Shard {
     async fn segments_of(&self, read: Read) -> Result<Vec<Segment>, Error> {
-        let query = Query::Read { reads: [read].into(), max_bytes: read.max_bytes, has_minimum: false };
-        let mut found = ask!(self, query, Answer::Data(found) => found)?;
-        match found.pop().ok_or(Error::Internal)?? {
-            (_, Data::Segments(segments)) => Ok(segments),
-            (_, Data::Batches(_)) => Ok(Vec::new()),
+        match self.find(read).await?.data {
+            Data::Segments(segments) => Ok(segments),
+            Data::Batches(_) => Ok(Vec::new()),
         }
     }
 }

@@ -6,14 +6,13 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use quorate_volumes::{Hints, Severity};
+use quorate_volumes::{Blob, Hints, Severity};
 
 use super::routing::Shard;
 use super::{Streams, join_all};
 use crate::command::{Command, Offload};
 use crate::error::Error;
 use crate::query::{Answer, Query, Tail};
-use crate::topic::SHARDS;
 
 /// The number of segments that one shard writes at a time.
 const SEGMENTS_AT_ONCE: u32 = 4;
@@ -28,10 +27,7 @@ const BACK_PRESSURE_MS: u64 = 5_000;
 
 impl Streams {
     pub(super) async fn run_offloads(self) {
-        while !self.has_shards() {
-            self.sleep(MAX_PAUSE_MS).await;
-        }
-        join_all(0..SHARDS, |number| self.run_offloads_of(number)).await;
+        self.for_each_shard(|number| self.run_offloads_of(number)).await;
     }
 
     async fn run_offloads_of(&self, number: u8) {
@@ -103,10 +99,15 @@ impl Shard {
     async fn write_segment(&self, tail: Tail) -> Result<(Offload, Hints), Error> {
         let Tail { partition, base_offset, end_offset, batches } = tail;
         let data = Bytes::from(batches.concat());
-        let mut writer = self.streams.volumes.writer(self.clone(), data.len() as u64);
-        writer.write(&data).await?;
-        let (_, blob, hints) = writer.finish().await?;
+        let (blob, hints) = self.write_blob(&data).await?;
         self.streams.cache(self.id, blob.id, &data);
         Ok((Offload { partition, base_offset, end_offset, blob }, hints))
+    }
+
+    pub(super) async fn write_blob(&self, data: &Bytes) -> Result<(Blob, Hints), Error> {
+        let mut writer = self.streams.volumes.writer(self.clone(), data.len() as u64);
+        writer.write(data).await?;
+        let (_, blob, hints) = writer.finish().await?;
+        Ok((blob, hints))
     }
 }

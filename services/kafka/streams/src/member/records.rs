@@ -4,6 +4,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::future::poll_fn;
+use core::ops::Range;
 use core::task::Poll;
 
 use bytes::Bytes;
@@ -15,8 +16,9 @@ use crate::batch;
 use crate::command::{Append, Appended, Command, Outcome};
 use crate::error::Error;
 use crate::limits::MAX_APPEND_BYTES;
-use crate::query::{Answer, Bounds, Data, Query, Read, Seek};
+use crate::query::{Answer, Bounds, Data, Found, Query, Read, Seek};
 use crate::topic::PartitionId;
+use crate::transaction::Aborted;
 
 /// How often a fetch that waits for records asks a shard of which this member has no replica.
 const POLL_MS: u64 = 50;
@@ -27,6 +29,8 @@ pub struct Fetched {
     pub bounds: Bounds,
     /// Each item is one batch.
     pub batches: Vec<Bytes>,
+    /// For a [committed](Read::is_committed) read, the aborted transactions that overlap the batches.
+    pub aborted: Vec<Aborted>,
 }
 
 impl Fetched {
@@ -154,8 +158,9 @@ impl Streams {
     pub async fn seek(&self, number: u8, seek: Seek) -> Result<Fetched, Error> {
         let shard = self.shard(number)?;
         let mut found = ask!(shard, Query::Seek(seek), Answer::Data(results) => results)?;
-        let (bounds, data) = found.pop().ok_or(Error::Internal)??;
-        Ok(Fetched { bounds, batches: shard.load(data, seek.offset.max(bounds.start_offset)).await? })
+        let Found { bounds, data, aborted } = found.pop().ok_or(Error::Internal)??;
+        let batches = shard.load(data, seek.offset.max(bounds.start_offset)..bounds.end_offset).await?;
+        Ok(Fetched { bounds, batches, aborted })
     }
 }
 
@@ -196,13 +201,14 @@ impl Shard {
             Answer::Data(found) if !found.contains(&Err(Error::OffsetOutOfRange)) => found,
             _ => ask!(self, query, Answer::Data(found) => found)?,
         };
-        let loaded_bytes: usize = found.iter().flatten().map(|(_, data)| data.bytes()).sum();
+        let loaded_bytes: usize = found.iter().flatten().map(|found| found.data.bytes()).sum();
         let left = limit.bytes.saturating_sub(loaded_bytes);
-        let load = |(offset, found): (i64, Result<(Bounds, Data), Error>)| async move {
-            let (bounds, data) = found?;
-            Ok(Fetched { bounds, batches: self.load(data, offset).await? })
+        let load = |(read, found): (Read, Result<Found, Error>)| async move {
+            let Found { bounds, data, aborted } = found?;
+            let batches = self.load(data, read.offset..bounds.readable_offset(read.is_committed)).await?;
+            Ok(Fetched { bounds, batches, aborted })
         };
-        let found: Vec<_> = reads.iter().map(|read| read.offset).zip(found).collect();
+        let found: Vec<_> = reads.iter().copied().zip(found).collect();
         let mut results: Vec<Result<Fetched, Error>> = join_all(found, load).await;
         for (result, read) in results.iter_mut().zip(&reads) {
             result.iter_mut().for_each(|fetched| limit.truncate(fetched, read.max_bytes as usize));
@@ -212,8 +218,14 @@ impl Shard {
         Ok(results)
     }
 
-    /// Returns the batches in `data` that have records at or after `offset`.
-    async fn load(&self, data: Data, offset: i64) -> Result<Vec<Bytes>, Error> {
+    /// Serves one read linearizably, without loading its segments.
+    pub(super) async fn find(&self, read: Read) -> Result<Found, Error> {
+        let query = Query::Read { reads: [read].into(), max_bytes: read.max_bytes, has_minimum: false };
+        ask!(self, query, Answer::Data(mut found) => found.pop())?.ok_or(Error::Internal)?
+    }
+
+    /// Returns the batches in `data` that overlap these offsets.
+    async fn load(&self, data: Data, offsets: Range<i64>) -> Result<Vec<Bytes>, Error> {
         let segments = match data {
             Data::Batches(batches) => return Ok(batches),
             Data::Segments(segments) => segments,
@@ -222,7 +234,9 @@ impl Shard {
         for segment in segments {
             match self.streams.read_segment(self.id, segment.blob).await {
                 Ok(data) => {
-                    let wanted = batch::split(data).filter(|(header, _)| header.end_offset() > offset);
+                    let from =
+                        batch::split(data).skip_while(|(header, _)| header.end_offset() <= offsets.start);
+                    let wanted = from.take_while(|(header, _)| header.base_offset < offsets.end);
                     batches.extend(wanted.map(|(_, batch)| batch));
                 }
                 // The consumer gets the records before an unreadable segment, and the error when it is there.
@@ -254,5 +268,7 @@ impl Limit {
         };
         let count = fetched.batches.iter().take_while(fits).count();
         fetched.batches.truncate(count);
+        let last = fetched.batches.last().and_then(|batch| batch::Header::parse(batch));
+        fetched.aborted.retain(|it| last.is_some_and(|last| it.first_offset < last.end_offset()));
     }
 }

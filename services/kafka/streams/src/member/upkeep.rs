@@ -69,7 +69,10 @@ impl Shard {
         if !expired.is_empty() {
             self.execute(Command::Trim(expired)).await?;
         }
-        self.execute(Command::Sweep { now_ms }).await.map(drop)
+        self.execute(Command::Sweep { now_ms }).await?;
+        // This fails while a coordinator does not answer, which that shard's own sweep reports.
+        _ = self.end_orphans().await;
+        Ok(())
     }
 }
 

@@ -1,7 +1,7 @@
 //! Applies the commands of a shard or of the catalog.
 //!
-//! Records are removed by three commands only: an offload, which lists their segment in the same revision; a
-//! trim; and the closing of a deleted topic.
+//! Records are removed by four commands only: an offload, which lists their segment in the same revision; a
+//! trim; the replacement of segments by a compaction; and the closing of a deleted topic.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use quorate_kv::Storage;
 
 use super::keys;
-use super::partition::{PAGE_SEGMENTS, Partition, TailBatch};
+use super::partition::{Partition, TailBatch};
 use super::state::{ShardState, TIME_BYTES, Writes};
 use crate::batch::{self, Header};
 use crate::catalog::{CatalogChange, Touched, allocate_id};
@@ -18,6 +18,7 @@ use crate::command::{Append, Appended, Command, Offload, Outcome};
 use crate::error::Error;
 use crate::query::Segment;
 use crate::topic::{PartitionId, TopicId};
+use crate::transaction::Producer;
 
 impl<S: Storage> ShardState<S> {
     /// Executes the command of the log entry with this index.
@@ -51,6 +52,18 @@ impl<S: Storage> ShardState<S> {
             Command::DeleteGroup(name) => self.delete_group(&name, writes),
             Command::Import(it) => outcome = Outcome::Each([self.import(&it, time_ms, writes).err()].into()),
             Command::ImportOffsets(offsets) => self.import_offsets(offsets, writes),
+            Command::FinishImports(topic) => self.abort_imported(topic, time_ms, writes),
+            Command::Transact { id, step } => {
+                outcome = Outcome::Transaction(self.step_transaction(id, step, time_ms, writes));
+            }
+            Command::HoldOffsets { ticket, group, offsets } => {
+                outcome = Outcome::Each([self.hold_offsets(&ticket, &group, offsets, writes).err()].into());
+            }
+            Command::Mark(marker) => self.mark(marker, time_ms, writes),
+            Command::Replace(it) => outcome = Outcome::Each([self.replace(&it, writes).err()].into()),
+            Command::Compacted { done, has_tombstones } => {
+                self.finish_compaction(&done, has_tombstones, time_ms, writes);
+            }
         }
         if self.counters != counters {
             writes.put([keys::COUNTERS], &self.counters);
@@ -60,22 +73,47 @@ impl<S: Storage> ShardState<S> {
     }
 
     fn append(&mut self, append: &Append, time_ms: u64, writes: &mut Writes) -> Result<Appended, Error> {
-        let Append { partition: id, batch, first_new_producer } = append;
-        let header =
-            Header::parse(batch).filter(|it| it.bytes == batch.len()).ok_or(Error::MalformedBatch)?;
+        let Append { partition: id, batch, first_new_producer, ticket } = append;
+        let is_valid = |header: &Header| {
+            let producer = Producer { id: header.producer, epoch: header.producer_epoch };
+            header.bytes == batch.len()
+                && !header.is_control()
+                && header.is_transactional().then_some(producer) == ticket.as_ref().map(|it| it.producer)
+        };
+        let header = Header::parse(batch).filter(is_valid).ok_or(Error::MalformedBatch)?;
+        if let Some(ticket) = ticket {
+            self.open_transaction(ticket, time_ms, writes)?;
+        }
         let head = &self.partition(*id)?.head;
         let start_offset = head.start_offset;
-        if let Some(base_offset) = head.producers.check(&header, *first_new_producer)? {
-            return Ok(Appended { base_offset, start_offset });
-        }
-        let base_offset = head.end_offset;
+        let base_offset = match head.producers.check(&header, *first_new_producer)? {
+            Some(earlier_offset) => earlier_offset,
+            // Consumers would take such a batch for a part of the transaction.
+            None if ticket.is_none() && head.open.contains_key(&header.producer) => {
+                return Err(Error::NotInTransaction);
+            }
+            None => self.store_batch(*id, batch, time_ms, writes),
+        };
+        Ok(Appended { base_offset, start_offset })
+    }
+
+    /// Adds a well-formed batch to a tail, and returns its base offset.
+    pub(super) fn store_batch(
+        &mut self,
+        id: PartitionId,
+        batch: &[u8],
+        time_ms: u64,
+        writes: &mut Writes,
+    ) -> i64 {
+        let partition = self.partitions.entry(id).or_default();
+        let base_offset = partition.head.end_offset;
         let mut value = BytesMut::with_capacity(TIME_BYTES + batch.len());
         value.extend_from_slice(&time_ms.to_le_bytes());
         batch::place(batch, base_offset, &mut value);
-        writes.put_bytes(keys::batch(*id, base_offset), value.freeze());
-        let partition = self.partitions.entry(*id).or_default();
-        self.tail_weight += partition.push_batch(&Header { base_offset, ..header }, time_ms);
-        Ok(Appended { base_offset, start_offset })
+        let header = Header::parse(&value[TIME_BYTES..]).expect("the batch is well-formed");
+        writes.put_bytes(keys::batch(id, base_offset), value.freeze());
+        self.tail_weight += partition.push_batch(&header, time_ms);
+        base_offset
     }
 
     fn offload(&mut self, offload: &Offload, writes: &mut Writes) -> Result<(), Error> {
@@ -95,8 +133,9 @@ impl<S: Storage> ShardState<S> {
         };
         self.remove_batches(id, end_offset, writes);
         let partition = self.partitions.entry(id).or_default();
-        let page = partition.push_segment(segment);
-        writes.put(keys::page(id, page), &partition.page(page));
+        let page = partition.next_page();
+        partition.push_segment(page, segment);
+        partition.write_pages(id, [page], writes);
         writes.put(keys::head(id), &partition.head);
         self.blobs.insert(blob.id, blob.block_count());
         self.counters.changes += 1;
@@ -112,8 +151,7 @@ impl<S: Storage> ShardState<S> {
         if offset <= bounds.start_offset {
             return Ok(bounds.start_offset);
         }
-        self.remove_segments(id, offset, writes);
-        self.remove_batches(id, offset, writes);
+        self.remove_records(id, offset, writes);
         let head = &mut self.partitions.entry(id).or_default().head;
         head.start_offset = offset;
         writes.put(keys::head(id), head);
@@ -127,22 +165,16 @@ impl<S: Storage> ShardState<S> {
         removed.iter().for_each(|batch| writes.remove(keys::batch(id, batch.base_offset)));
     }
 
-    /// Unlists the segments that end at or before `offset`. The caller must then write the head.
-    fn remove_segments(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) {
+    /// Removes the segments, batches and aborted transactions that end at or before `offset`. The caller must
+    /// then write the head.
+    fn remove_records(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) {
+        self.remove_batches(id, offset, writes);
+        self.remove_aborted(id, offset, writes);
         let partition = self.partitions.entry(id).or_default();
-        let first_page = partition.head.first_segment / PAGE_SEGMENTS;
-        let removed = partition.pop_segments(offset);
-        if removed.is_empty() {
-            return;
-        }
-        for number in first_page..=partition.head.first_segment / PAGE_SEGMENTS {
-            match partition.page(number) {
-                page if page.is_empty() => writes.remove(keys::page(id, number)),
-                page => writes.put(keys::page(id, number), &page),
-            }
-        }
+        let (pages, removed) = partition.pop_segments(offset);
+        partition.write_pages(id, pages, writes);
         removed.iter().for_each(|segment| _ = self.blobs.remove(&segment.blob.id));
-        self.counters.changes += 1;
+        self.counters.changes += u64::from(!removed.is_empty());
     }
 
     fn sweep(&mut self, now_ms: u64, writes: &mut Writes) {
@@ -153,6 +185,8 @@ impl<S: Storage> ShardState<S> {
             }
         }
         self.expire_groups(now_ms, writes);
+        self.expire_transactions(now_ms, writes);
+        self.expire_ended(now_ms, writes);
     }
 
     /// Adds a range to the closed ids, and merges it with the ranges that overlap or touch it.
@@ -170,10 +204,8 @@ impl<S: Storage> ShardState<S> {
     fn close(&mut self, ranges: &[(TopicId, TopicId)], writes: &mut Writes) {
         for &(first, topic) in ranges {
             self.close_ids(first.min(topic).0, topic.0);
-            let all = PartitionId { topic, index: 0 }..=PartitionId { topic, index: u32::MAX };
-            for id in self.partitions.range(all).map(|(id, _)| *id).collect::<Vec<_>>() {
-                self.remove_segments(id, i64::MAX, writes);
-                self.remove_batches(id, i64::MAX, writes);
+            for id in self.partitions.range(topic.all_partitions()).map(|(id, _)| *id).collect::<Vec<_>>() {
+                self.remove_records(id, i64::MAX, writes);
                 self.partitions.remove(&id);
                 writes.remove(keys::head(id));
             }

@@ -8,7 +8,7 @@ use quorate_protocol::layout;
 
 use super::keys;
 use super::state::{ShardState, Writes};
-use crate::group::{GroupRecord, Offset};
+use crate::group::{GroupOffsets, GroupRecord, Offset};
 use crate::limits::OFFSET_EXPIRY_MS;
 use crate::topic::PartitionId;
 
@@ -26,8 +26,7 @@ impl<S: Storage> ShardState<S> {
     }
 
     pub(crate) fn group_names(&self) -> Vec<String> {
-        let name = |key: Vec<u8>| String::from_utf8_lossy(&key[1..]).into_owned();
-        self.keys(&[keys::GROUP], |_| true).into_iter().map(name).collect()
+        self.keys(&[keys::GROUP], |_| true).iter().map(|key| keys::name_in(key)).collect()
     }
 
     pub(crate) fn group_count(&self) -> u64 {
@@ -42,21 +41,18 @@ impl<S: Storage> ShardState<S> {
         self.value(&keys::offset(group, id)).is_some()
     }
 
-    fn count(&self, prefix: u8) -> u64 {
+    pub(super) fn count(&self, prefix: u8) -> u64 {
         let [key, end] = [prefix, prefix + 1].map(|byte| Vec::from([byte]).into());
         self.store.count(&KeyRange { key, end })
     }
 
-    pub(super) fn offsets(
-        &self,
-        group: &str,
-        partitions: Option<&[PartitionId]>,
-    ) -> Vec<(PartitionId, Offset)> {
+    pub(super) fn offsets(&self, group: &str, partitions: Option<&[PartitionId]>) -> GroupOffsets {
         let keys = match partitions {
             Some(partitions) => partitions.iter().map(|id| keys::offset(group, *id)).collect(),
             None => self.keys(&keys::offsets(group), |_| true),
         };
-        keys.iter().filter_map(|key| Some((keys::partition_in(key)?, self.get(key)?))).collect()
+        let committed = keys.iter().filter_map(|key| Some((keys::partition_in(key)?, self.get(key)?)));
+        GroupOffsets { committed: committed.collect(), pending: self.pending_offsets(group).collect() }
     }
 
     pub(super) fn store_group(&self, name: &str, record: GroupRecord, writes: &mut Writes) {

@@ -5,6 +5,7 @@
 //!
 //! The producers of imported batches are not remembered. Their ids come from another cluster, and this one
 //! may give the same id to a new producer, whose first batches would then be dropped as duplicates.
+//! Their transactions are followed, so aborted ones stay aborted.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -19,7 +20,9 @@ use crate::command::{GroupOffset, Import};
 use crate::error::Error;
 use crate::group::Offset;
 use crate::query::Answer;
+use crate::record::is_abort_marker;
 use crate::topic::TopicId;
+use crate::transaction::Aborted;
 
 /// A page of offsets ends after this many keys of any topic, or once its offsets take this many bytes.
 const PAGE_KEYS: usize = 50_000;
@@ -60,15 +63,23 @@ impl<S: Storage> ShardState<S> {
             self.trim(id, reached, writes)?;
             self.partitions.entry(id).or_default().head.start_offset = first_offset;
         }
-        let partition = self.partitions.entry(id).or_default();
         // The head includes the batches before they are pushed, so their producers are not recorded.
-        partition.head.end_offset = end_offset;
-        writes.put(keys::head(id), &partition.head);
+        self.partitions.entry(id).or_default().head.end_offset = end_offset;
         for (header, batch) in batches {
+            if let Some(first_offset) = self.first_offset_of(id, header.producer)
+                && is_abort_marker(&header, &batch)
+            {
+                let aborted =
+                    Aborted { producer: header.producer, first_offset, marker_offset: header.base_offset };
+                self.store_aborted(id, aborted, writes);
+            }
             let value = [&time_ms.to_le_bytes()[..], &batch].concat();
             writes.put_bytes(keys::batch(id, header.base_offset), value.into());
+            let partition = self.partitions.entry(id).or_default();
+            partition.head.track_transaction(&header, true);
             self.tail_weight += partition.push_batch(&header, time_ms);
         }
+        writes.put(keys::head(id), &self.partitions.entry(id).or_default().head);
         Ok(())
     }
 

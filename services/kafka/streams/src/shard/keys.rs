@@ -5,15 +5,20 @@
 //! |---|---|---|
 //! | `s` | | the shard's counters |
 //! | `x` | | the ranges of the ids of closed topics |
-//! | `p` | partition | its start and end offsets and its producers, as of the last offload, trim or expiry |
+//! | `p` | partition | its offsets, producers and open transactions, as of the last offload, trim or expiry |
 //! | `i` | partition, page number | up to 64 segments |
 //! | `r` | partition, base offset | the time of the append, and a batch of the tail |
+//! | `a` | partition, offset of the marker | an aborted transaction |
+//! | `e` | transactional id | its producer and its latest transaction |
+//! | `n` | producer id | its open transaction, with the offsets that this holds |
+//! | `u` | producer id | the number of its last transaction that has ended |
 //! | `g` | name | a consumer group |
 //! | `o` | length of the name, name, partition | an offset of a consumer group |
 //! | `c` | | the catalog's counters |
 //! | `t` | topic id | a topic |
 //! | `b` | member id | a broker |
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::topic::{PartitionId, TopicId};
@@ -23,6 +28,10 @@ pub const CLOSED: u8 = b'x';
 pub const HEAD: u8 = b'p';
 pub const PAGE: u8 = b'i';
 pub const BATCH: u8 = b'r';
+pub const ABORTED: u8 = b'a';
+pub const TRANSACTION: u8 = b'e';
+pub const OPEN: u8 = b'n';
+pub const ENDED: u8 = b'u';
 pub const GROUP: u8 = b'g';
 pub const OFFSET: u8 = b'o';
 pub const CATALOG_COUNTERS: u8 = b'c';
@@ -47,6 +56,19 @@ pub fn batch(id: PartitionId, base_offset: i64) -> Vec<u8> {
     with_partition(&[BATCH], id, &base_offset.to_be_bytes())
 }
 
+pub fn aborted(id: PartitionId, marker_offset: i64) -> Vec<u8> {
+    with_partition(&[ABORTED], id, &marker_offset.to_be_bytes())
+}
+
+pub fn transaction(id: &str) -> Vec<u8> {
+    [&[TRANSACTION], id.as_bytes()].concat()
+}
+
+/// Returns the name in the key of a consumer group or of a transactional id.
+pub fn name_in(key: &[u8]) -> String {
+    String::from_utf8_lossy(key.get(1..).unwrap_or_default()).into_owned()
+}
+
 pub fn group(name: &str) -> Vec<u8> {
     [&[GROUP], name.as_bytes()].concat()
 }
@@ -65,7 +87,7 @@ pub fn group_in(key: &[u8]) -> Option<&[u8]> {
     key.get(1 + size_of::<u32>()..key.len().checked_sub(PARTITION_BYTES)?)
 }
 
-/// Returns the key of a topic or a broker.
+/// Returns the key of a topic, a broker or a producer's transaction.
 pub fn numbered(prefix: u8, number: u64) -> Vec<u8> {
     [&[prefix], &number.to_be_bytes()[..]].concat()
 }
@@ -75,7 +97,7 @@ pub fn number_in(key: &[u8]) -> Option<u64> {
     key.last_chunk().copied().map(u64::from_be_bytes)
 }
 
-/// Returns the partition in the key of a head, a page, a batch or an offset.
+/// Returns the partition in the key of a head, a page, a batch, an aborted transaction or an offset.
 pub fn partition_in(key: &[u8]) -> Option<PartitionId> {
     let at = if key.first() == Some(&OFFSET) { key.len().checked_sub(PARTITION_BYTES)? } else { 1 };
     let (topic, rest) = key.get(at..)?.split_first_chunk()?;

@@ -1,17 +1,23 @@
 //! What a shard keeps in memory of one partition: its offsets, its segments, and where the batches of its
 //! tail are. The batches themselves are only in the store.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use quorate_protocol::layout;
+use quorate_volumes::BlobId;
 
+use super::aborted::AbortedIndex;
+use super::keys;
 use super::producers::Producers;
+use super::state::Writes;
 use crate::batch::Header;
+use crate::compaction::Tombstones;
 use crate::query::{Bounds, Retention, Segment};
+use crate::topic::PartitionId;
 
-/// The number of segments in one key of the store.
-pub const PAGE_SEGMENTS: u64 = 64;
+/// The maximum number of segments in a page, which is one key of the store.
+const PAGE_SEGMENTS: usize = 64;
 
 /// The memory that a batch of the tail takes besides its bytes, mostly for its key in the store's index.
 const BATCH_OVERHEAD_BYTES: u64 = 300;
@@ -22,9 +28,34 @@ const BATCH_OVERHEAD_BYTES: u64 = 300;
 pub struct Head {
     pub start_offset: i64,
     pub end_offset: i64,
-    /// The number of segments that have been removed. The oldest remaining segment has this number.
-    pub first_segment: u64,
     pub producers: Producers,
+    /// The transactions that have batches here but no marker, by producer id.
+    pub open: BTreeMap<i64, Unmarked>,
+    /// Compaction has left no key twice before this offset.
+    pub cleaned_offset: i64,
+    pub tombstones: Option<Tombstones>,
+}
+
+/// A transaction that has no marker in a partition yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unmarked {
+    pub first_offset: i64,
+    pub epoch: i16,
+    /// The batches come from a backup, so no marker of this cluster's coordinators applies to them.
+    pub is_imported: bool,
+}
+
+impl Head {
+    /// Opens or ends the transaction of a batch that has its base offset.
+    pub fn track_transaction(&mut self, batch: &Header, is_imported: bool) {
+        if batch.is_control() {
+            self.open.remove(&batch.producer);
+        } else if batch.is_transactional() {
+            let first =
+                Unmarked { first_offset: batch.base_offset, epoch: batch.producer_epoch, is_imported };
+            self.open.entry(batch.producer).or_insert(first);
+        }
+    }
 }
 
 /// A batch of the tail, without its bytes.
@@ -40,7 +71,9 @@ pub struct TailBatch {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
     pub head: Head,
-    segments: VecDeque<Segment>,
+    pub aborted: AbortedIndex,
+    /// Each segment with the number of its page.
+    segments: VecDeque<(u64, Segment)>,
     tail: VecDeque<TailBatch>,
     /// The size of all segments and batches.
     bytes: u64,
@@ -57,12 +90,33 @@ impl TailBatch {
 
 impl Partition {
     pub const fn new() -> Self {
-        let head = Head { start_offset: 0, end_offset: 0, first_segment: 0, producers: Producers::new() };
-        Partition { head, segments: VecDeque::new(), tail: VecDeque::new(), bytes: 0, tail_weight: 0 }
+        let head = Head {
+            start_offset: 0,
+            end_offset: 0,
+            producers: Producers::new(),
+            open: BTreeMap::new(),
+            cleaned_offset: 0,
+            tombstones: None,
+        };
+        Partition {
+            head,
+            aborted: AbortedIndex::new(),
+            segments: VecDeque::new(),
+            tail: VecDeque::new(),
+            bytes: 0,
+            tail_weight: 0,
+        }
     }
 
     pub fn bounds(&self) -> Bounds {
-        Bounds { start_offset: self.head.start_offset, end_offset: self.head.end_offset, bytes: self.bytes }
+        let Head { start_offset, end_offset, ref open, .. } = self.head;
+        let first_open = open.values().map(|it| it.first_offset.max(start_offset)).min();
+        Bounds {
+            start_offset,
+            end_offset,
+            stable_offset: first_open.unwrap_or(end_offset),
+            bytes: self.bytes,
+        }
     }
 
     pub fn tail_weight(&self) -> u64 {
@@ -71,7 +125,12 @@ impl Partition {
 
     /// Returns the segments that have records at or after `offset`.
     pub fn segments_from(&self, offset: i64) -> impl Iterator<Item = &Segment> + Clone {
-        self.segments.range(self.segments.partition_point(|segment| segment.end_offset <= offset)..)
+        self.segments.range(self.segments_until(offset)..).map(|(_, segment)| segment)
+    }
+
+    /// Returns the number of segments that end at or before `offset`.
+    fn segments_until(&self, offset: i64) -> usize {
+        self.segments.partition_point(|(_, segment)| segment.end_offset <= offset)
     }
 
     /// Returns the batches of the tail that have records at or after `offset`.
@@ -92,6 +151,7 @@ impl Partition {
         if batch.end_offset > self.head.end_offset {
             self.head.end_offset = batch.end_offset;
             self.head.producers.record(header, appended_ms);
+            self.head.track_transaction(header, false);
         }
         self.bytes += batch.bytes;
         self.tail_weight += batch.weight();
@@ -111,28 +171,57 @@ impl Partition {
         removed
     }
 
-    /// Adds a segment, and returns the number of its page.
-    pub fn push_segment(&mut self, segment: Segment) -> u64 {
-        self.bytes += segment.blob.size;
-        self.segments.push_back(segment);
-        (self.head.first_segment + self.segments.len() as u64 - 1) / PAGE_SEGMENTS
+    /// Returns the number of the page that takes the next segment.
+    pub fn next_page(&self) -> u64 {
+        let last = self.segments.back().map_or(0, |(page, _)| *page);
+        last + u64::from(self.page(last).len() >= PAGE_SEGMENTS)
     }
 
-    /// Removes the segments that end at or before `offset`, and returns them.
-    pub fn pop_segments(&mut self, offset: i64) -> Vec<Segment> {
-        let count = self.segments.partition_point(|segment| segment.end_offset <= offset);
-        let removed: Vec<Segment> = self.segments.drain(..count).collect();
-        self.bytes -= removed.iter().map(|segment| segment.blob.size).sum::<u64>();
-        self.head.first_segment += count as u64;
+    pub fn push_segment(&mut self, page: u64, segment: Segment) {
+        self.bytes += segment.blob.size;
+        self.segments.push_back((page, segment));
+    }
+
+    /// Removes the segments that end at or before `offset`. Returns their pages, and the segments.
+    pub fn pop_segments(&mut self, offset: i64) -> (BTreeSet<u64>, Vec<Segment>) {
+        let removed: (_, Vec<Segment>) = self.segments.drain(..self.segments_until(offset)).unzip();
+        self.bytes -= removed.1.iter().map(|segment| segment.blob.size).sum::<u64>();
         removed
     }
 
-    /// Returns the segments in the page with this number.
-    pub fn page(&self, number: u64) -> Vec<Segment> {
-        let position = |page: u64| {
-            ((page * PAGE_SEGMENTS).saturating_sub(self.head.first_segment) as usize).min(self.segments.len())
-        };
-        self.segments.range(position(number)..position(number + 1)).copied().collect()
+    /// Replaces the consecutive segments with the blobs `old` by one that ends where the last of them does.
+    /// Returns the pages that have changed, or `None` if there are no such segments.
+    pub fn replace_segments(&mut self, old: &[BlobId], new: Segment) -> Option<BTreeSet<u64>> {
+        let end = self.segments_until(new.end_offset);
+        let start = end.checked_sub(old.len())?;
+        let replaced = self.segments.range(start..end);
+        let &(page, last) = replaced.clone().next_back()?;
+        if last.end_offset != new.end_offset || !replaced.map(|(_, it)| &it.blob.id).eq(old) {
+            return None;
+        }
+        let (pages, removed): (_, Vec<Segment>) = self.segments.drain(start..end).unzip();
+        self.segments.insert(start, (page, new));
+        self.bytes = self.bytes + new.blob.size - removed.iter().map(|it| it.blob.size).sum::<u64>();
+        Some(pages)
+    }
+
+    fn page(&self, number: u64) -> Vec<Segment> {
+        let from = self.segments.range(self.segments.partition_point(|(page, _)| *page < number)..);
+        from.map_while(|(page, segment)| (*page == number).then_some(*segment)).collect()
+    }
+
+    pub(super) fn write_pages(
+        &self,
+        id: PartitionId,
+        numbers: impl IntoIterator<Item = u64>,
+        writes: &mut Writes,
+    ) {
+        for number in numbers {
+            match self.page(number) {
+                page if page.is_empty() => writes.remove(keys::page(id, number)),
+                page => writes.put(keys::page(id, number), &page),
+            }
+        }
     }
 
     /// Returns the offset up to which records have expired, if any have.
@@ -141,8 +230,10 @@ impl Partition {
     /// greatest timestamp, so records with old timestamps are kept for the whole retention time, too. By
     /// size, at least `max_bytes` are kept.
     pub fn expired(&self, retention: &Retention) -> Option<i64> {
-        let segments =
-            self.segments.iter().map(|it| (it.end_offset, it.blob.size, it.max_timestamp, it.appended_ms));
+        let segments = self
+            .segments
+            .iter()
+            .map(|(_, it)| (it.end_offset, it.blob.size, it.max_timestamp, it.appended_ms));
         let batches = self.tail.iter().map(|it| (it.end_offset, it.bytes, it.max_timestamp, it.appended_ms));
         let mut left = self.bytes;
         let expired = segments.chain(batches).take_while(|&(_, bytes, max_timestamp, appended_ms)| {
@@ -154,4 +245,5 @@ impl Partition {
     }
 }
 
-layout!(struct Head { start_offset, end_offset, first_segment, producers });
+layout!(struct Head { start_offset, end_offset, producers, open, cleaned_offset, tombstones });
+layout!(struct Unmarked { first_offset, epoch, is_imported });

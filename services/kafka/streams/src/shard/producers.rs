@@ -8,6 +8,7 @@ use quorate_protocol::layout;
 use crate::batch::Header;
 use crate::error::Error;
 use crate::limits::{MAX_PRODUCERS, PRODUCER_EXPIRY_MS};
+use crate::transaction::{self, ActiveProducer};
 
 /// The number of a producer's latest batches that are recognized as duplicates. Clients keep at most this
 /// many in flight.
@@ -51,8 +52,11 @@ impl Producers {
                 return Ok(None);
             }
             None => 0,
-            Some(producer) if batch.producer_epoch < producer.epoch => return Err(Error::ProducerFenced),
-            Some(producer) if batch.producer_epoch > producer.epoch => 0,
+            // A ticket proves that its epoch is the current one, even if a recovery has taken that back.
+            Some(producer) if batch.producer_epoch < producer.epoch && !batch.is_transactional() => {
+                return Err(Error::ProducerFenced);
+            }
+            Some(producer) if batch.producer_epoch != producer.epoch => 0,
             Some(producer) => {
                 let sequences = (batch.first_sequence, batch.last_sequence());
                 let is_same = |old: &&Remembered| (old.first_sequence, old.last_sequence) == sequences;
@@ -67,7 +71,7 @@ impl Producers {
 
     /// Records a batch that has been appended and has its base offset.
     pub fn record(&mut self, batch: &Header, time_ms: u64) {
-        if batch.producer < 0 {
+        if batch.producer < 0 || batch.is_control() {
             return;
         }
         if self.known.len() >= MAX_PRODUCERS && !self.known.contains_key(&batch.producer) {
@@ -89,6 +93,16 @@ impl Producers {
             last_sequence: batch.last_sequence(),
             base_offset: batch.base_offset,
         });
+    }
+
+    /// Lists the producers, without their transactions.
+    pub fn list(&self) -> impl Iterator<Item = ActiveProducer> {
+        self.known.iter().map(|(&id, known)| ActiveProducer {
+            producer: transaction::Producer { id, epoch: known.epoch },
+            last_sequence: known.batches.last().map_or(-1, |last| last.last_sequence),
+            appended_ms: known.appended_ms,
+            transaction_offset: None,
+        })
     }
 
     /// Forgets the producers that have been idle for too long. Returns true if there were any.

@@ -13,8 +13,9 @@ use super::keys;
 use super::partition::{Partition, TailBatch};
 use super::state::{ShardState, TIME_BYTES};
 use crate::error::Error;
-use crate::query::{Answer, Bounds, Data, Query, Read, Retention, Seek, Tail};
+use crate::query::{Answer, Bounds, Data, Found, Query, Read, Retention, Seek, Tail};
 use crate::topic::PartitionId;
+use crate::transaction::ActiveProducer;
 
 /// The number of blobs in one page of [`Query::Blobs`].
 const PAGE_BLOBS: usize = 4096;
@@ -50,6 +51,17 @@ impl<S: Storage> ShardState<S> {
                 let blobs = blobs.iter().copied().filter(|id| !self.blobs.contains_key(id)).collect();
                 Answer::Unlisted { blobs, epoch }
             }
+            Query::Enlisted(enlistment) => Answer::Enlisted(self.enlisted(enlistment)),
+            Query::Transaction(id) => Answer::Transaction(
+                self.transaction(id).map(|(it, partitions)| (it, Vec::from_iter(partitions))),
+            ),
+            Query::Transactions { after } => self.transactions_after(after),
+            Query::ActiveTransactions => Answer::Transactions(Vec::from_iter(self.active.clone())),
+            Query::OpenTransactions => {
+                Answer::Tickets(self.open.values().map(|it| it.ticket.clone()).collect())
+            }
+            Query::Producers(id) => Answer::Producers(self.producers(*id)),
+            Query::DueCompactions(rules) => Answer::DueCompactions(self.due_compactions(rules)),
         }
     }
 
@@ -72,27 +84,47 @@ impl<S: Storage> ShardState<S> {
         value.expect("every batch of a tail has a key").slice(TIME_BYTES..)
     }
 
-    fn read(&self, read: &Read, budget: &mut Budget) -> Result<(Bounds, Data), Error> {
+    fn producers(&self, id: PartitionId) -> Result<Vec<ActiveProducer>, Error> {
+        let with_transaction = |it: ActiveProducer| ActiveProducer {
+            transaction_offset: self.first_offset_of(id, it.producer.id),
+            ..it
+        };
+        Ok(self.partition(id)?.head.producers.list().map(with_transaction).collect())
+    }
+
+    fn read(&self, read: &Read, budget: &mut Budget) -> Result<Found, Error> {
         let partition = self.partition(read.partition)?;
         let bounds = partition.bounds();
         if !(bounds.start_offset..=bounds.end_offset).contains(&read.offset) {
             return Err(Error::OffsetOutOfRange);
         }
+        let limit = bounds.readable_offset(read.is_committed);
         let mut left = u64::from(read.max_bytes);
+        // The end of what is returned.
+        let mut end = read.offset;
         let mut segments = partition.segments_from(read.offset).peekable();
-        if segments.peek().is_some() {
-            // A segment is read whole, however little of it the caller needs. So it counts with its whole
-            // size, but the first is returned as long as anything is left of the budget.
-            let first = segments.next().filter(|first| budget.overdraw(&mut left, first.blob.size));
-            let more = segments.take_while(|next| first.is_some() && budget.take(&mut left, next.blob.size));
-            let wanted = first.into_iter().chain(more);
-            return Ok((bounds, Data::Segments(wanted.copied().collect())));
-        }
-        let wanted = partition.tail_from(read.offset).take_while(|batch| budget.take(&mut left, batch.bytes));
-        Ok((bounds, Data::Batches(wanted.map(|batch| self.batch(read.partition, batch)).collect())))
+        let data = if segments.peek().is_some() {
+            let wanted = segments.take_while(|segment| {
+                // A segment is read whole, however little of it the caller needs. So it counts with its whole
+                // size, but the first is returned as long as anything is left of the budget.
+                let take = if end == read.offset { Budget::overdraw } else { Budget::take };
+                let is_taken = end < limit && take(budget, &mut left, segment.blob.size);
+                end = if is_taken { segment.end_offset } else { end };
+                is_taken
+            });
+            Data::Segments(wanted.copied().collect())
+        } else {
+            let batches = partition.tail_from(read.offset).take_while(|_| read.offset < limit);
+            let wanted = batches.take_while(|it| it.base_offset < limit && budget.take(&mut left, it.bytes));
+            let wanted = wanted.inspect(|batch| end = batch.end_offset);
+            Data::Batches(wanted.map(|batch| self.batch(read.partition, batch)).collect())
+        };
+        let aborted =
+            if read.is_committed { partition.aborted.overlapping(read.offset..end) } else { Vec::new() };
+        Ok(Found { bounds, data, aborted })
     }
 
-    fn seek(&self, seek: &Seek) -> Result<(Bounds, Data), Error> {
+    fn seek(&self, seek: &Seek) -> Result<Found, Error> {
         let partition = self.partition(seek.partition)?;
         let offset = seek.offset.max(partition.head.start_offset);
         let mut segments = partition.segments_from(offset);
@@ -108,13 +140,12 @@ impl<S: Storage> ShardState<S> {
                 Data::Batches(found.into_iter().map(|batch| self.batch(seek.partition, batch)).collect())
             }
         };
-        Ok((partition.bounds(), data))
+        Ok(Found { bounds: partition.bounds(), data, aborted: Vec::new() })
     }
 
     fn expired(&self, rule: &Retention) -> impl Iterator<Item = (PartitionId, i64)> {
-        let topic = rule.topic;
-        let all = PartitionId { topic, index: 0 }..=PartitionId { topic, index: u32::MAX };
-        self.partitions.range(all).filter_map(|(id, partition)| Some((*id, partition.expired(rule)?)))
+        let partitions = self.partitions.range(rule.topic.all_partitions());
+        partitions.filter_map(|(id, partition)| Some((*id, partition.expired(rule)?)))
     }
 
     fn due_tails(&self, count: usize, segment_bytes: u64, total_bytes: u64) -> Vec<Tail> {

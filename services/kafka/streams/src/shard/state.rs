@@ -5,6 +5,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -17,12 +18,15 @@ use quorate_volumes::BlobId;
 
 use super::groups::StoredGroup;
 use super::keys;
+use super::participant::{Ended, Open};
 use super::partition::Partition;
+use super::transactions::Stored;
 use crate::batch::Header;
 use crate::catalog::Catalog;
 use crate::group::Offset;
 use crate::query::Segment;
 use crate::topic::{PartitionId, TopicId};
+use crate::transaction::Transaction;
 
 /// A shard needs no history, so the store is compacted whenever it has this many revisions.
 const COMPACTION_REVISIONS: i64 = 1_000;
@@ -54,6 +58,10 @@ pub struct ShardState<S> {
     pub(super) blobs: BTreeMap<BlobId, u32>,
     /// The memory that all tails take.
     pub(super) tail_weight: u64,
+    /// The transactions that this shard coordinates and that are ongoing or ending, by transactional id.
+    pub(super) active: BTreeMap<String, Transaction>,
+    /// The transactions that are open in this shard, by producer id.
+    pub(super) open: BTreeMap<i64, Open>,
 }
 
 /// The writes of one command; `None` removes a key.
@@ -124,9 +132,10 @@ impl<S: Storage> ShardState<S> {
             keys::CLOSED => self.closed = Reader::whole(value)?,
             keys::HEAD => self.partitions.entry(partition()?).or_default().head = Reader::whole(value)?,
             keys::PAGE => {
+                let page = keys::number_in(key).ok_or(KEY)?;
                 for segment in Reader::whole::<Vec<Segment>>(value)? {
                     self.blobs.insert(segment.blob.id, segment.blob.block_count());
-                    self.partitions.entry(partition()?).or_default().push_segment(segment);
+                    self.partitions.entry(partition()?).or_default().push_segment(page, segment);
                 }
             }
             keys::BATCH => {
@@ -135,6 +144,17 @@ impl<S: Storage> ShardState<S> {
                 let partition = self.partitions.entry(partition()?).or_default();
                 self.tail_weight += partition.push_batch(&header, u64::from_le_bytes(*time));
             }
+            keys::ABORTED => {
+                self.partitions.entry(partition()?).or_default().aborted.push(Reader::whole(value)?)
+            }
+            keys::TRANSACTION => {
+                self.track_transaction(keys::name_in(key), &Reader::whole::<Stored>(value)?.0)
+            }
+            keys::OPEN => {
+                let open: Open = Reader::whole(value)?;
+                self.open.insert(open.ticket.producer.id, open);
+            }
+            keys::ENDED => _ = Reader::whole::<Ended>(value)?,
             keys::GROUP => drop(Reader::whole::<StoredGroup>(value)?),
             keys::OFFSET => drop(Reader::whole::<Offset>(value)?),
             keys::CATALOG_COUNTERS => Arc::make_mut(&mut self.catalog).counters = Reader::whole(value)?,
@@ -162,6 +182,8 @@ impl<S: Storage> Replicated for ShardState<S> {
             partitions: BTreeMap::new(),
             blobs: BTreeMap::new(),
             tail_weight: 0,
+            active: BTreeMap::new(),
+            open: BTreeMap::new(),
         };
         state.keys(&[], |key| !key.is_empty()).iter().try_for_each(|key| state.load(key))?;
         Ok(state)
@@ -181,7 +203,7 @@ impl<S> PartialEq for ShardState<S> {
     fn eq(&self, other: &Self) -> bool {
         (self.counters, &self.catalog, &self.closed) == (other.counters, &other.catalog, &other.closed)
             && (&self.partitions, &self.blobs) == (&other.partitions, &other.blobs)
-            && self.tail_weight == other.tail_weight
+            && (self.tail_weight, &self.active, &self.open) == (other.tail_weight, &other.active, &other.open)
     }
 }
 

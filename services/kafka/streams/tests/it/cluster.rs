@@ -11,7 +11,8 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use quorate_kv::{Directory, DirectoryEntry};
 use quorate_protocol::Random;
-use quorate_streams::{Command, Options, Outcome, Streams, Task};
+use quorate_streams::settings::{Edit, Settings};
+use quorate_streams::{Command, NewTopic, Options, Outcome, Streams, Task, Topic};
 use quorate_volumes::{BlockId, Volumes};
 
 use crate::common::Shard;
@@ -30,6 +31,9 @@ pub enum Plant {
     ReadsFromStaleReplicas,
     CallsAllBlobsUnlisted,
     ReadsItsOwnClockForAll,
+    CommitsInOneShardOnly,
+    CommitsWhatIsAborted,
+    DropsTombstonesFirst,
 }
 
 /// The committed commands of a group with their times, and the state to which they lead.
@@ -83,6 +87,11 @@ impl World {
         for (time_ms, command) in self.log(group).entries.split_at(applied).1.to_vec() {
             self.replica(member, group).apply(time_ms, command);
         }
+    }
+
+    /// Checks that each group's state is what a restart makes of its store.
+    pub fn check_restores(&self) {
+        assert!(self.logs.values().all(|log| log.shard.restored().state == log.shard.state));
     }
 
     pub fn is_lost(&mut self) -> bool {
@@ -181,8 +190,13 @@ impl Runner {
             ..quorate_volumes::Options::default()
         };
         let volumes = Volumes::new(process.clone(), options);
-        let options =
-            Options { segment_bytes: 1_000, cache_bytes: 2_000, sweep_ms: SWEEP_MS, ..Options::default() };
+        let options = Options {
+            segment_bytes: 1_000,
+            cache_bytes: 2_000,
+            compaction_bytes: 1_000,
+            sweep_ms: SWEEP_MS,
+            ..Options::default()
+        };
         let streams = Streams::new(volumes.clone(), process, options);
         self.tasks.retain(|(member, _)| *member != id);
         self.tasks.extend(volumes.workers().into_iter().chain(streams.workers()).map(|(_, task)| (id, task)));
@@ -208,6 +222,30 @@ impl Runner {
             self.cluster.elapsed_ms.fetch_add(TICK_MS, Ordering::Relaxed);
         }
         panic!("it does not end");
+    }
+
+    /// Creates a topic.
+    pub fn create(&mut self, name: &str, partitions: u32, settings: &[(&str, &str)]) -> Arc<Topic> {
+        let mut topic = NewTopic { name: name.into(), partitions, settings: Settings::default() };
+        settings.iter().for_each(|(name, value)| topic.settings.edit(name, &Edit::Set((*value).into())));
+        let streams = self.cluster.member(2);
+        self.run(streams.create_topics(vec![topic])).remove(0).unwrap();
+        self.run(streams.catalog()).unwrap().topic(name).unwrap().clone()
+    }
+
+    /// Lets time pass, while one member after the other is down for a while and a tenth of the answers is lost.
+    pub fn suffer(&mut self, outages: u64) {
+        let cluster = self.cluster.clone();
+        cluster.world().loss_percent = 10;
+        for _ in 0..outages {
+            self.pass(2 * SWEEP_MS);
+            let member = cluster.world().random.between(1, MEMBERS.len() as u64);
+            let down_ms = cluster.world().random.below(4 * SWEEP_MS);
+            cluster.world().down.insert(member);
+            self.pass(down_ms);
+            self.restart(member);
+        }
+        cluster.world().loss_percent = 0;
     }
 
     pub fn pass(&mut self, ms: u64) {

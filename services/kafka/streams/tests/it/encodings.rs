@@ -7,8 +7,11 @@ use bytes::Bytes;
 use quorate_golden::encodings::{self, Form};
 use quorate_group::Replicated;
 use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
+use quorate_streams::compaction::{Due, Replacement, Rule};
 use quorate_streams::group::*;
+use quorate_streams::record::{Record, build_transactional};
 use quorate_streams::settings::{Edit, Settings};
+use quorate_streams::transaction::{Enlistment, Marker, Producer, Step, Ticket};
 use quorate_streams::*;
 use quorate_volumes::{Blob, BlobId};
 
@@ -64,7 +67,7 @@ fn commands() -> Vec<Command> {
     let edits = edits.map(|edit| ("cleanup.policy".into(), edit)).into();
     let append = |sequence| {
         let batch = Batch { producer: 9, epoch: 1, sequence, timestamp: 10, ..Batch::plain(11) }.sent();
-        Append { partition: PARTITION, batch, first_new_producer: 6 }
+        Append { partition: PARTITION, batch, first_new_producer: 6, ticket: None }
     };
     let other = TopicId(TOPIC.0 + 1);
     let batches = Batch::plain(12).placed(4);
@@ -108,8 +111,47 @@ fn commands() -> Vec<Command> {
     ]
 }
 
+const PRODUCER: Producer = Producer { id: 21, epoch: 0 };
+
+fn ticket(number: u64) -> Ticket {
+    Ticket { id: "e".into(), producer: PRODUCER, number }
+}
+
+/// Like `commands`, for transactions and compaction.
+fn later_commands() -> Vec<Command> {
+    let transact = |step| Command::Transact { id: "e".into(), step };
+    let append = |sequence, number| {
+        let batch = build_transactional(&[Record::default()], (PRODUCER.id, PRODUCER.epoch, sequence));
+        Command::Append(vec![Append {
+            partition: PARTITION,
+            batch,
+            first_new_producer: 0,
+            ticket: Some(ticket(number)),
+        }])
+    };
+    let blob = Blob { id: BlobId { volume: 22, ..BLOB.id }, ..BLOB };
+    let new = Segment { blob, end_offset: 2, max_timestamp: 23, appended_ms: 24 };
+    let done =
+        Due { partition: PARTITION, start_offset: 1, dirty_offset: 1, end_offset: 2, tombstones_offset: 0 };
+    vec![
+        transact(Step::Init { timeout_ms: 25, current: None, spare_id: Some(PRODUCER.id) }),
+        transact(Step::Enlist { producer: PRODUCER, shards: [3].into(), partitions: [PARTITION].into() }),
+        transact(Step::Expire(26)),
+        transact(Step::End { producer: PRODUCER, is_commit: false, number: 26 }),
+        transact(Step::EndAndRenew { producer: PRODUCER, is_commit: true, spare_id: None }),
+        transact(Step::Complete(27)),
+        append(0, 28),
+        Command::Mark(Marker { producer: PRODUCER, number: 28, is_commit: false }),
+        append(1, 29),
+        Command::HoldOffsets { ticket: ticket(29), group: "g".into(), offsets: vec![(PARTITION, offset())] },
+        Command::FinishImports(TOPIC),
+        Command::Replace(Replacement { partition: PARTITION, old: vec![BLOB.id], new, cleaned_offset: 2 }),
+        Command::Compacted { done, has_tombstones: true },
+    ]
+}
+
 fn queries() -> Vec<Query> {
-    let read = |offset| Read { partition: PARTITION, offset, max_bytes: 1_000 };
+    let read = |offset| Read { partition: PARTITION, offset, max_bytes: 1_000, is_committed: true };
     vec![
         Query::Catalog,
         Query::Read { reads: vec![read(0), read(1), read(2)], max_bytes: 2_000, has_minimum: true },
@@ -122,19 +164,37 @@ fn queries() -> Vec<Query> {
         Query::Blobs { volumes: vec![4], after: Some(BlobId::default()) },
         Query::Unlisted(vec![BLOB.id, BlobId::default()]),
         Query::TopicOffsets { topic: TOPIC, from: "o".into() },
+        Query::Enlisted(Enlistment {
+            id: "e".into(),
+            producer: PRODUCER,
+            shards: [3].into(),
+            partitions: [PARTITION].into(),
+        }),
+        Query::Transaction("e".into()),
+        Query::Transactions { after: "a".into() },
+        Query::ActiveTransactions,
+        Query::OpenTransactions,
+        Query::Producers(PARTITION),
+        Query::DueCompactions(vec![Rule {
+            topic: TOPIC,
+            appended_until_ms: 30,
+            dirty_percent: 31,
+            tombstones_since_ms: 32,
+        }]),
     ]
 }
 
 fn filled() -> (Shard, Vec<Outcome>) {
     let mut shard = Shard::new();
-    let outcomes = commands().into_iter().map(|command| shard.apply(17, command)).collect();
+    let outcomes =
+        commands().into_iter().chain(later_commands()).map(|command| shard.apply(17, command)).collect();
     (shard, outcomes)
 }
 
 #[test]
 fn commands_and_outcomes_keep_their_encodings() {
     let proposal = |command| Proposal { origin: 1, request: 2, time_ms: 3, command };
-    check("commands", commands().into_iter().map(proposal));
+    check("commands", commands().into_iter().chain(later_commands()).map(proposal));
     check("outcomes", filled().1);
 }
 
@@ -157,6 +217,12 @@ fn requests_and_responses_keep_their_encodings() {
         GroupCall::Describe,
         GroupCall::Delete,
         GroupCall::List,
+        GroupCall::CommitInTransaction {
+            identity: identity(),
+            generation: 3,
+            offsets: vec![(PARTITION, offset())],
+            ticket: ticket(4),
+        },
     ];
     let coordinate =
         |call| Request::Coordinate { shard: 5, request: GroupRequest { group: "g".into(), call } };
@@ -211,7 +277,7 @@ fn stored_keys_and_values_keep_their_encodings() {
         pairs.push((Bytes::copy_from_slice(key), store.at(key, store.revision()).unwrap().value));
         true
     });
-    assert_eq!(BTreeSet::from_iter(pairs.iter().map(|(key, _)| key[0])), BTreeSet::from(*b"bcgioprstx"));
+    assert_eq!(BTreeSet::from_iter(pairs.iter().map(|(key, _)| key[0])), BTreeSet::from(*b"abceginoprstux"));
     assert!(shard.restored().state == shard.state);
     check("stored", pairs);
 }

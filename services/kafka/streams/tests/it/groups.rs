@@ -63,7 +63,7 @@ fn stable(members: &[&Identity]) -> Leader {
 
 fn offset_count(leader: &Leader) -> usize {
     match leader.shard.state.query(&Query::Offsets { group: GROUP.into(), partitions: None }) {
-        Answer::Offsets(offsets) => offsets.len(),
+        Answer::Offsets(offsets) => offsets.committed.len(),
         answer => panic!("{answer:?}"),
     }
 }

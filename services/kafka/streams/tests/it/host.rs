@@ -1,5 +1,6 @@
 //! The hosts of one member of the [test cluster](crate::cluster).
 
+use std::borrow::Cow;
 use std::future::{poll_fn, ready};
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
@@ -7,6 +8,8 @@ use std::task::Poll;
 use bytes::Bytes;
 use quorate_group::Now;
 use quorate_kv::{Directory, DirectoryChange, GroupKind, Member, Members};
+use quorate_protocol::codec::Malformed;
+use quorate_streams::compaction::{Compression, Job};
 use quorate_streams::group::{GroupAnswer, GroupRequest};
 use quorate_streams::*;
 use quorate_volumes::{
@@ -22,6 +25,18 @@ pub struct Process {
     members: Arc<Members>,
     state: Mutex<MemberState>,
     cache: Mutex<SegmentCache>,
+}
+
+/// No test of this crate compresses its batches.
+struct Uncompressed;
+
+impl Compression for Uncompressed {
+    fn decompress<'a>(&self, _: i16, data: &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed> {
+        Ok(Cow::Borrowed(data))
+    }
+    fn gzip(&self, _: &[u8]) -> Vec<u8> {
+        unreachable!()
+    }
 }
 
 fn at_once<T: Send + 'static>(value: T) -> Task<'static, T> {
@@ -93,6 +108,13 @@ impl Process {
         if let (Command::Append(appends), Some(Plant::ReordersAppends)) = (&mut command, world.plant) {
             appends.reverse();
         }
+        match (&mut command, world.plant) {
+            (Command::Mark(marker), Some(Plant::CommitsInOneShardOnly)) => {
+                marker.is_commit &= shard.is_multiple_of(2)
+            }
+            (Command::Mark(marker), Some(Plant::CommitsWhatIsAborted)) => marker.is_commit = true,
+            _ => {}
+        }
         if !world.is_lost() {
             let mut outcome = world.commit(shard, time_ms, command);
             if let (Outcome::Appended(results), Some(Plant::ReordersAppends)) = (&mut outcome, world.plant) {
@@ -121,7 +143,15 @@ impl ShardHost for Process {
     fn query_local(&self, shard: u32, query: &Query) -> Result<Answer, Error> {
         let mut world = self.cluster.world();
         self.check_replica(&world, shard)?;
-        Ok(world.replica(self.id, shard).state.query(query))
+        match world.replica(self.id, shard).state.query(query) {
+            Answer::DueCompactions(mut all) if world.plant == Some(Plant::DropsTombstonesFirst) => {
+                // The older records of their keys are not looked at.
+                all.iter_mut()
+                    .for_each(|due| (due.start_offset, due.tombstones_offset) = (due.dirty_offset, i64::MAX));
+                Ok(Answer::DueCompactions(all))
+            }
+            answer => Ok(answer),
+        }
     }
     fn execute(&self, shard: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
         at_once(self.propose(shard, command, time_ms))
@@ -142,6 +172,9 @@ impl ShardHost for Process {
     fn call(&self, member: u64, request: Request) -> Call {
         let streams = self.cluster.member(member);
         self.send(member, async move { streams.serve(request).await })
+    }
+    fn clean(&self, job: Job) -> Task<'_, Result<Job, Error>> {
+        at_once(job.run(&Uncompressed).map_err(|_| Error::MalformedBatch))
     }
     fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache)) {
         change(&mut self.cache.lock().unwrap());

@@ -43,7 +43,8 @@ fn ranges_are_imported_once_and_in_order() {
     assert_eq!(import(shard, (30, 32), true, &[30]), None);
     assert_eq!(extent(shard), (30, 32, 1));
     // A new producer has the id and the sequence numbers of the imported batches.
-    let append = Append { partition: partition(1, 0), batch: batch().sent(), first_new_producer: 0 };
+    let append =
+        Append { partition: partition(1, 0), batch: batch().sent(), first_new_producer: 0, ticket: None };
     shard.apply(START_MS, Command::Append(vec![append]));
     assert_eq!(extent(shard), (30, 34, 2));
 }

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod common;
+mod compaction;
 mod encodings;
 mod groups;
 mod host;
@@ -11,5 +12,7 @@ mod imports;
 mod leader;
 mod members;
 mod model;
+mod reader;
 mod shard;
 mod swarm;
+mod transactions;

@@ -41,7 +41,15 @@ fn create(runner: &mut Runner) -> Result<Arc<Topic>, Error> {
 }
 
 fn append((shard, partition): Place, batch: Batch) -> (u8, Append) {
-    (shard, Append { partition, batch: Batch { padding: 150, ..batch }.sent(), first_new_producer: 0 })
+    (
+        shard,
+        Append {
+            partition,
+            batch: Batch { padding: 150, ..batch }.sent(),
+            first_new_producer: 0,
+            ticket: None,
+        },
+    )
 }
 
 /// Sends two batches at a time, each time through any member. Only the idempotent producer sends them again.
@@ -66,7 +74,7 @@ async fn produce(cluster: Cluster, place: Place, history: Shared, first_mark: u6
 
 /// Fetches the batches after `consumed` through any member. Each batch has one record.
 async fn fetch(cluster: &Cluster, (shard, partition): Place, consumed: usize) -> Result<Vec<Bytes>, Error> {
-    let read = Read { partition, offset: consumed as i64, max_bytes: 3_000 };
+    let read = Read { partition, offset: consumed as i64, max_bytes: 3_000, is_committed: false };
     let fetched = cluster.any_member().fetch(vec![(shard, read)], 10_000).await.remove(0);
     assert!(fetched != Err(Error::OffsetOutOfRange), "an offset that exists is out of range");
     let batches = fetched?.batches;
@@ -111,22 +119,13 @@ fn run(seed: u64, plant: Option<Plant>) -> usize {
     let mut runner = Runner::new(seed, plant);
     let cluster = runner.cluster.clone();
     let topic = create(&mut runner).unwrap();
-    cluster.world().loss_percent = 10;
     let clients = [0, 1, 2].map(|index| (topic.partition(index).unwrap(), Shared::default()));
     for (place, history) in &clients {
         cluster.spawn(produce(cluster.clone(), *place, history.clone(), 0));
         cluster.spawn(produce(cluster.clone(), *place, history.clone(), IDEMPOTENT));
         cluster.spawn(consume(cluster.clone(), *place, history.clone()));
     }
-    for _ in 0..OUTAGES {
-        runner.pass(2 * SWEEP_MS);
-        let member = cluster.world().random.between(1, MEMBERS.len() as u64);
-        let down_ms = cluster.world().random.below(4 * SWEEP_MS);
-        cluster.world().down.insert(member);
-        runner.pass(down_ms);
-        runner.restart(member);
-    }
-    cluster.world().loss_percent = 0;
+    runner.suffer(OUTAGES);
     clients.iter().for_each(|(_, history)| history.lock().unwrap().is_stopped = true);
     runner.pass(6 * SWEEP_MS);
     // All records must be readable without any one member.

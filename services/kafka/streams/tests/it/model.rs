@@ -58,7 +58,12 @@ pub fn next_sequence(batch: &Batch) -> i32 {
 impl Log {
     pub fn bounds(&self) -> Bounds {
         let bytes = self.pieces.iter().map(|piece| piece.bytes).sum();
-        Bounds { start_offset: self.start_offset, end_offset: self.end_offset, bytes }
+        Bounds {
+            start_offset: self.start_offset,
+            end_offset: self.end_offset,
+            stable_offset: self.end_offset,
+            bytes,
+        }
     }
 
     pub fn tail(&self) -> &[Piece] {

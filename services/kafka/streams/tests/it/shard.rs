@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_group::Replicated;
 use quorate_kv::{self as kv, DeleteRange, KeyRange, Principal};
 use quorate_protocol::Random;
-use quorate_streams::group::Offset;
+use quorate_streams::group::{GroupOffsets, Offset};
 use quorate_streams::limits::MAX_PRODUCERS;
 use quorate_streams::settings::{Edit, Settings};
 use quorate_streams::*;
@@ -108,6 +108,7 @@ impl Run {
                 partition: id,
                 batch: batch.sent(),
                 first_new_producer: FIRST_NEW_PRODUCER,
+                ticket: None,
             });
         }
         self.expect(Command::Append(appends), Outcome::Appended(expected));
@@ -259,7 +260,7 @@ impl Run {
     /// Returns the pieces that a query about one partition finds, and checks the bounds that come with them.
     fn found(&mut self, id: PartitionId, query: Query) -> Result<Vec<Content>, Error> {
         let Answer::Data(mut found) = self.shard.state.query(&query) else { unreachable!() };
-        let (bounds, data) = found.remove(0)?;
+        let Found { bounds, data, .. } = found.remove(0)?;
         assert_eq!(Ok(bounds), self.model.log(id).map(|log| log.bounds()));
         Ok(match data {
             Data::Batches(batches) => batches.into_iter().map(Content::Batch).collect(),
@@ -268,7 +269,12 @@ impl Run {
     }
 
     fn check_read(&mut self, id: PartitionId) {
-        let read = Read { partition: id, offset: self.offset_near(id), max_bytes: self.below(600) as u32 };
+        let read = Read {
+            partition: id,
+            offset: self.offset_near(id),
+            max_bytes: self.below(600) as u32,
+            is_committed: false,
+        };
         let max_bytes = self.below(900) as u32;
         let has_minimum = self.random.percent(50);
         let expected = self.model.log(id).and_then(|log| {
@@ -324,7 +330,13 @@ impl Run {
         for name in GROUPS {
             let offsets = self.model.groups.get(name).map(|group| group.offsets.clone()).unwrap_or_default();
             let found = self.shard.state.query(&Query::Offsets { group: name.into(), partitions: None });
-            assert_eq!(found, Answer::Offsets(offsets.into_iter().collect()));
+            assert_eq!(
+                found,
+                Answer::Offsets(GroupOffsets {
+                    committed: offsets.into_iter().collect(),
+                    ..GroupOffsets::default()
+                })
+            );
         }
         let busiest = self.model.log(partition(0, 0)).unwrap();
         self.most_segments = self.most_segments.max(busiest.segments().count());

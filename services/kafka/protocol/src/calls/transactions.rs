@@ -1,0 +1,201 @@
+//! The calls by which a producer gets its id, and begins and ends its transactions.
+
+use quorate_streams::group::{GroupCall, Identity, Offset};
+use quorate_streams::limits::{MAX_TRANSACTIONAL_ID_BYTES, TRANSACTION_TIMEOUT_MS};
+use quorate_streams::transaction::{Enlistment, Producer};
+use quorate_streams::{Error, PartitionId, shard_of_group};
+
+use super::Call;
+use super::lookup::{Key, code_of, on_accepted};
+use super::offsets::{admit, check_size, for_coordinator};
+use crate::code::Code;
+use crate::messages::{
+    add_offsets_to_txn, add_partitions_to_txn, end_txn, init_producer_id, txn_offset_commit,
+};
+use crate::rights::Right;
+
+/// From this version on, `TxnOffsetCommit` adds its group to the transaction by itself, and `EndTxn` gives the
+/// producer a new epoch (KIP-890).
+const KIP_890_VERSION: i16 = 5;
+
+fn enlistment_of_group(id: &str, producer: Producer, group: &str) -> Enlistment {
+    Enlistment { id: id.into(), producer, shards: [shard_of_group(group)].into(), ..Enlistment::default() }
+}
+
+impl Call<'_> {
+    pub(super) fn check_transactional_id(&self, id: &str) -> Result<(), Code> {
+        match self.rights.has(Right::Transaction, id) {
+            true if id.is_empty() || id.len() > MAX_TRANSACTIONAL_ID_BYTES => Err(Code::INVALID_REQUEST),
+            true => Ok(()),
+            false => Err(Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
+        }
+    }
+
+    /// Returns the code for an error of a coordinator. `PRODUCER_FENCED` exists from `fenced_version` on.
+    fn code_for_producer(&self, error: Error, fenced_version: i16) -> Code {
+        match error {
+            Error::TransactionFenced if self.version() >= fenced_version => Code::PRODUCER_FENCED,
+            error => Code::of_group(error),
+        }
+    }
+
+    pub(super) async fn init_producer_id(
+        &self,
+        request: init_producer_id::Request,
+    ) -> init_producer_id::Response {
+        let producer = self.init_producer(&request).await;
+        let Producer { id, epoch } = producer.unwrap_or(Producer { id: -1, epoch: -1 });
+        init_producer_id::Response {
+            error: code_of(&producer),
+            producer_id: id,
+            producer_epoch: epoch,
+            throttle_ms: 0,
+        }
+    }
+
+    /// A producer without a transactional id always gets a new id, also if it asks for a new epoch.
+    async fn init_producer(&self, request: &init_producer_id::Request) -> Result<Producer, Code> {
+        let streams = &self.service.streams;
+        let current = Producer { id: request.producer_id, epoch: request.producer_epoch };
+        match &request.transactional_id {
+            Some(id) => self.check_transactional_id(id)?,
+            None => self.rights.is_known().then_some(()).ok_or(Code::CLUSTER_AUTHORIZATION_FAILED)?,
+        }
+        if (current.id == -1) != (current.epoch == -1) {
+            return Err(Code::INVALID_REQUEST);
+        }
+        let Some(id) = &request.transactional_id else {
+            let id = streams.new_producer().await.map_err(|_| Code::COORDINATOR_LOAD_IN_PROGRESS)?;
+            return Ok(Producer { id, epoch: 0 });
+        };
+        let timeout_ms = request.transaction_timeout_ms.max(0) as u32;
+        if !TRANSACTION_TIMEOUT_MS.contains(&timeout_ms) {
+            return Err(Code::INVALID_TRANSACTION_TIMEOUT);
+        }
+        let producer = streams.init_transactions(id, timeout_ms, (current.id != -1).then_some(current)).await;
+        producer.map_err(|error| self.code_for_producer(error, 4))
+    }
+
+    /// Adds all partitions of the request, or none.
+    pub(super) async fn add_partitions_to_txn(
+        &self,
+        request: add_partitions_to_txn::Request,
+    ) -> add_partitions_to_txn::Response {
+        use add_partitions_to_txn::{Response, ResponsePartition, ResponseTopic};
+        let named =
+            || request.topics.iter().flat_map(|it| it.partitions.iter().map(|at| (Key::Name(&it.name), *at)));
+        let known = self.topics_with(named().collect()).await;
+        let allowed = self.check_transactional_id(&request.transactional_id);
+        let find = |(key, index)| known.partition(allowed.and(known.topic(key, Right::Produce)), index);
+        let found: Vec<Result<(u8, PartitionId), Code>> = named().map(find).collect();
+        let added = if allowed.is_ok() && found.iter().all(Result::is_ok) {
+            let (shards, partitions) = found.iter().flatten().copied().unzip();
+            let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
+            let enlistment =
+                Enlistment { id: request.transactional_id.clone(), producer, shards, partitions };
+            let ticket = self.service.streams.enlist(enlistment, true).await;
+            ticket.map(drop).map_err(|error| self.code_for_producer(error, 2))
+        } else {
+            Err(Code::OPERATION_NOT_ATTEMPTED)
+        };
+        let mut codes = found.into_iter().map(|found| code_of(&found.map_err(for_coordinator).and(added)));
+        let topics = request.topics.iter().map(|topic| {
+            let answers = topic.partitions.iter().zip(&mut codes);
+            let partitions = answers.map(|(&index, error)| ResponsePartition { index, error });
+            ResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
+        });
+        Response { topics: topics.collect(), throttle_ms: 0 }
+    }
+
+    pub(super) async fn add_offsets_to_txn(
+        &self,
+        request: add_offsets_to_txn::Request,
+    ) -> add_offsets_to_txn::Response {
+        let add_offsets_to_txn::Request { transactional_id: id, producer_id, producer_epoch, group } =
+            request;
+        let added = async {
+            self.check_transactional_id(&id).and(self.check_group(&group))?;
+            let enlistment =
+                enlistment_of_group(&id, Producer { id: producer_id, epoch: producer_epoch }, &group);
+            self.service
+                .streams
+                .enlist(enlistment, true)
+                .await
+                .map_err(|error| self.code_for_producer(error, 2))
+        };
+        add_offsets_to_txn::Response { error: code_of(&added.await), throttle_ms: 0 }
+    }
+
+    pub(super) async fn txn_offset_commit(
+        &self,
+        request: txn_offset_commit::Request,
+    ) -> txn_offset_commit::Response {
+        use txn_offset_commit::{Response, ResponsePartition, ResponseTopic};
+        let topics =
+            || request.topics.iter().map(|topic| (Key::of(&topic.name, topic.topic_id), &topic.partitions));
+        let named = topics().flat_map(|(key, partitions)| partitions.iter().map(move |it| (key, it.index)));
+        let known = self.topics_with(named.collect()).await;
+        let allowed =
+            self.check_transactional_id(&request.transactional_id).and(self.check_group(&request.group));
+        let mut offsets = Vec::new();
+        for (key, partitions) in topics() {
+            let topic = allowed.and(known.topic(key, Right::Consume));
+            offsets.extend(partitions.iter().map(|asked| {
+                let id = known.partition(topic, asked.index);
+                admit(id, asked.committed_offset, asked.committed_leader_epoch, &asked.committed_metadata)
+            }));
+        }
+        let commit = |offsets: Vec<_>| async {
+            let count = offsets.len();
+            vec![self.commit_in_transaction(&request, offsets).await; count]
+        };
+        let mut results = on_accepted(offsets, commit).await.into_iter();
+        let topics = request.topics.iter().map(|topic| {
+            let answers = topic.partitions.iter().zip(&mut results);
+            let partitions =
+                answers.map(|(it, result)| ResponsePartition { index: it.index, error: code_of(&result) });
+            ResponseTopic {
+                name: topic.name.clone(),
+                topic_id: topic.topic_id,
+                partitions: partitions.collect(),
+            }
+        });
+        Response { topics: topics.collect(), throttle_ms: 0 }
+    }
+
+    async fn commit_in_transaction(
+        &self,
+        request: &txn_offset_commit::Request,
+        offsets: Vec<(PartitionId, Offset)>,
+    ) -> Result<(), Code> {
+        check_size(&offsets)?;
+        let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
+        let enlistment = enlistment_of_group(&request.transactional_id, producer, &request.group);
+        let ticket = self.service.streams.enlist(enlistment, self.version() >= KIP_890_VERSION).await;
+        let ticket = ticket.map_err(|error| match error {
+            Error::TransactionIsEnding => Code::COORDINATOR_LOAD_IN_PROGRESS,
+            error => Code::of_group(error),
+        })?;
+        let identity = Identity { id: request.member_id.clone(), instance: request.instance_id.clone() };
+        let call =
+            GroupCall::CommitInTransaction { identity, generation: request.generation, offsets, ticket };
+        self.coordinate(&request.group, call).await.map(drop)
+    }
+
+    pub(super) async fn end_txn(&self, request: end_txn::Request) -> end_txn::Response {
+        let end_txn::Request { transactional_id: id, producer_id, producer_epoch, committed } = request;
+        let producer = Producer { id: producer_id, epoch: producer_epoch };
+        let ended = async {
+            self.check_transactional_id(&id)?;
+            let renews_epoch = self.version() >= KIP_890_VERSION;
+            let next = self.service.streams.end_transaction(&id, producer, committed, renews_epoch).await;
+            next.map_err(|error| self.code_for_producer(error, 2))
+        };
+        match ended.await {
+            Ok(next) => {
+                end_txn::Response { producer_id: next.id, producer_epoch: next.epoch, ..Default::default() }
+            }
+            Err(error) => end_txn::Response { error, ..Default::default() },
+        }
+    }
+}

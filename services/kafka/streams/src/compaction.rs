@@ -1,0 +1,230 @@
+//! Compaction by key: removes the records that a later record with the same key has superseded.
+//!
+//! A shard's leader compacts one partition at a time, in two passes over its segments. The tail is left alone.
+//!
+//! 1. It reads the *dirty* records, which no earlier compaction has seen, and notes the newest offset of each
+//!    key. If the keys fill their memory, the remaining records stay dirty.
+//! 2. It reads all segments up to there, from the oldest on, and replaces them by what is left of them.
+//!    Aborted batches are dropped, too. Offsets never change.
+//!
+//! Segments are replaced in order, so a tombstone or a marker is never removed before the records that it
+//! refers to. It stays for at least `delete.retention.ms` after the compaction that has first seen it, so that
+//! a consumer which has read those records can still find it.
+
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::codec::Malformed;
+use quorate_protocol::layout;
+use quorate_volumes::BlobId;
+
+use crate::batch::{self, CODEC, GZIP, HEADER_BYTES, Header};
+use crate::query::Segment;
+use crate::record::{self, NO_TIMESTAMP, Record};
+use crate::topic::{PartitionId, TopicId};
+use crate::transaction::Aborted;
+
+/// An estimate of the memory that a key takes besides its bytes.
+const KEY_OVERHEAD_BYTES: usize = 64;
+
+/// Says when the partitions of a topic are compacted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rule {
+    pub topic: TopicId,
+    /// Records that were appended later are left alone.
+    pub appended_until_ms: u64,
+    /// The share of dirty bytes at which a partition is due.
+    pub dirty_percent: u8,
+    /// Tombstones that were first compacted at this time or later are kept.
+    pub tombstones_since_ms: u64,
+}
+
+/// The compaction of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Due {
+    pub partition: PartitionId,
+    pub start_offset: i64,
+    /// No key occurs twice before this offset.
+    pub dirty_offset: i64,
+    /// The records from this offset on are left alone. All transactions before it have ended.
+    pub end_offset: i64,
+    /// The tombstones before this offset have been kept long enough.
+    pub tombstones_offset: i64,
+}
+
+/// Says that a compaction at the time `since_ms` has kept tombstones or unused markers before `end_offset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Tombstones {
+    pub end_offset: i64,
+    pub since_ms: u64,
+}
+
+/// Replaces consecutive segments by one that ends at the same offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replacement {
+    pub partition: PartitionId,
+    pub old: Vec<BlobId>,
+    pub new: Segment,
+    /// No aborted batch is left before this offset.
+    pub cleaned_offset: i64,
+}
+
+/// The compression of the records in a batch.
+pub trait Compression {
+    /// `codec` is the number in the batch's attributes, which may be 0 for none.
+    ///
+    /// # Errors
+    /// Fails if the data is damaged, or too large after decompression.
+    fn decompress<'a>(&self, codec: i16, data: &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed>;
+
+    fn gzip(&self, data: &[u8]) -> Vec<u8>;
+}
+
+/// The part of a compaction that looks into batches. It can take long, so the
+/// [host](crate::ShardHost::clean) runs it.
+#[derive(Debug)]
+pub struct Cleaner {
+    /// Its `end_offset` is lowered if the keys fill their memory.
+    pub(crate) due: Due,
+    /// A tombstone or a marker has been kept only because it is too young.
+    pub(crate) has_tombstones: bool,
+    /// The newest offset of each key among the dirty records.
+    newest: BTreeMap<Box<[u8]>, i64>,
+    /// The memory that `newest` may still take.
+    room_bytes: usize,
+    /// The producers with batches that were kept since their last markers.
+    unmarked: BTreeSet<i64>,
+}
+
+/// One step of a [`Cleaner`]: a pass over one segment.
+#[derive(Debug)]
+pub struct Job {
+    pub(crate) cleaner: Cleaner,
+    pub(crate) is_first_pass: bool,
+    /// The batches of the segment. The second pass leaves here what remains of them.
+    pub(crate) batches: Vec<(Header, Bytes)>,
+    /// The aborted transactions that overlap the segment.
+    pub(crate) aborted: Vec<Aborted>,
+    /// The second pass has dropped a record.
+    pub(crate) has_dropped: bool,
+}
+
+impl Job {
+    /// # Errors
+    /// Fails if a batch cannot be opened.
+    pub fn run(mut self, compression: &dyn Compression) -> Result<Job, Malformed> {
+        let is_aborted = batch::aborted_by(&self.aborted);
+        for (header, batch) in core::mem::take(&mut self.batches) {
+            let cleaner = &mut self.cleaner;
+            let kept = if header.base_offset >= cleaner.due.end_offset {
+                Some((header, batch))
+            } else if is_aborted(&header) {
+                None
+            } else if self.is_first_pass {
+                cleaner.note_keys(&header, &batch, compression).map(|()| None)?
+            } else if header.is_control() {
+                cleaner.keeps_marker(&header).then_some((header, batch))
+            } else {
+                cleaner.clean(header, batch, compression)?
+            };
+            self.has_dropped |= kept.as_ref().map_or(0, |(rest, _)| rest.records) < header.records;
+            self.batches.extend(kept);
+        }
+        Ok(self)
+    }
+}
+
+fn open<'a>(
+    header: &Header,
+    batch: &'a [u8],
+    compression: &dyn Compression,
+) -> Result<Cow<'a, [u8]>, Malformed> {
+    compression.decompress(header.attributes & CODEC, &batch[HEADER_BYTES..])
+}
+
+impl Cleaner {
+    pub(crate) fn new(due: Due, room_bytes: usize) -> Self {
+        Cleaner { due, has_tombstones: false, newest: BTreeMap::new(), room_bytes, unmarked: BTreeSet::new() }
+    }
+
+    fn note_keys(
+        &mut self,
+        header: &Header,
+        batch: &[u8],
+        compression: &dyn Compression,
+    ) -> Result<(), Malformed> {
+        if header.is_control() || header.end_offset() <= self.due.dirty_offset {
+            return Ok(());
+        }
+        record::for_each(header, &open(header, batch, compression)?, |Record { offset, key, .. }, _| {
+            let is_dirty = (self.due.dirty_offset..self.due.end_offset).contains(&offset);
+            let Some(key) = key.filter(|_| is_dirty) else { return };
+            match self.newest.get_mut(key) {
+                Some(newest) => *newest = offset,
+                None if self.room_bytes == 0 => self.due.end_offset = offset,
+                None => {
+                    self.room_bytes = self.room_bytes.saturating_sub(KEY_OVERHEAD_BYTES + key.len());
+                    self.newest.insert(key.into(), offset);
+                }
+            }
+        })
+    }
+
+    /// A record without a key is from before the topic became a compacted one. Nothing supersedes it.
+    fn keeps(&mut self, record: &Record<'_>) -> bool {
+        let Some(key) = record.key.filter(|_| record.offset < self.due.end_offset) else { return true };
+        let is_superseded = self.newest.get(key).is_some_and(|newest| *newest > record.offset);
+        !is_superseded && (record.value.is_some() || self.keeps_tombstone(record.offset))
+    }
+
+    fn keeps_tombstone(&mut self, offset: i64) -> bool {
+        let is_young = offset >= self.due.tombstones_offset;
+        self.has_tombstones |= is_young;
+        is_young
+    }
+
+    /// A marker is treated like a tombstone once its transaction has no batches left.
+    fn keeps_marker(&mut self, marker: &Header) -> bool {
+        self.unmarked.remove(&marker.producer) || self.keeps_tombstone(marker.base_offset)
+    }
+
+    /// Returns what is left of a batch. The rest of a compressed one is compressed with gzip, which every
+    /// client reads.
+    fn clean(
+        &mut self,
+        header: Header,
+        batch: Bytes,
+        compression: &dyn Compression,
+    ) -> Result<Option<(Header, Bytes)>, Malformed> {
+        let mut rest = Header { records: 0, max_timestamp: NO_TIMESTAMP, ..header };
+        let mut records = Vec::new();
+        record::for_each(&header, &open(&header, &batch, compression)?, |record, encoded| {
+            if self.keeps(&record) {
+                rest.records += 1;
+                rest.max_timestamp = rest.max_timestamp.max(record.timestamp);
+                records.extend_from_slice(encoded);
+            }
+        })?;
+        if rest.records == 0 {
+            return Ok(None);
+        }
+        self.unmarked.extend(header.is_transactional().then_some(header.producer));
+        if rest.records == header.records {
+            return Ok(Some((header, batch)));
+        }
+        if header.attributes & CODEC != 0 {
+            rest.attributes = header.attributes & !CODEC | GZIP;
+            records = compression.gzip(&records);
+        }
+        let batch = batch::assemble(&rest, &records);
+        Ok(Some((Header { bytes: batch.len(), ..rest }, batch)))
+    }
+}
+
+layout!(struct Rule { topic, appended_until_ms, dirty_percent, tombstones_since_ms });
+layout!(struct Due { partition, start_offset, dirty_offset, end_offset, tombstones_offset });
+layout!(struct Tombstones { end_offset, since_ms });
+layout!(struct Replacement { partition, old, new, cleaned_offset });

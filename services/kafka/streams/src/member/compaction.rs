@@ -1,0 +1,224 @@
+//! Runs the [compaction by key](crate::compaction) of the shards that this member leads.
+//!
+//! A segment is replaced only if it is still listed. So a compaction can stop at any point, and a former
+//! leader that goes on with one does no harm.
+
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_volumes::Severity;
+
+use super::Streams;
+use super::routing::Shard;
+use crate::batch::{self, Header};
+use crate::command::Command;
+use crate::compaction::{Cleaner, Due, Job, Replacement, Rule};
+use crate::error::Error;
+use crate::limits::MAX_BATCH_BYTES;
+use crate::query::{Answer, Data, Found, Query, Read, Segment};
+use crate::record::{NO_TIMESTAMP, build_gap};
+use crate::topic::{PartitionId, Topic};
+use crate::transaction::Aborted;
+
+/// How many times per sweep interval a member looks for partitions that are due.
+const CHECKS_PER_INTERVAL: u64 = 4;
+
+/// The size of the segments that one query lists.
+const LISTING_BYTES: u32 = 64 << 20;
+
+/// The maximum number of segments that one command replaces.
+const MAX_REPLACED: usize = 256;
+
+/// Segments are joined only within the same of this many parts of the topic's `retention.ms`. A segment
+/// expires with its newest record, so one that is joined again and again would never expire.
+const PARTS_OF_RETENTION: u64 = 4;
+
+impl Streams {
+    pub(super) async fn run_compactions(self) {
+        let is_compacted = |topic: &Arc<Topic>| topic.settings.is_compacted();
+        loop {
+            self.sleep(self.options.sweep_ms / CHECKS_PER_INTERVAL).await;
+            if !self.known_catalog().is_some_and(|catalog| catalog.topics().any(is_compacted)) {
+                continue;
+            }
+            for shard in self.led_shards() {
+                // A shard that does not answer is reported by its sweep.
+                for due in shard.due_compactions().await.unwrap_or_default() {
+                    shard.compact_or_log(due).await;
+                }
+            }
+        }
+    }
+}
+
+/// Returns when a topic is compacted, or `None` if it never is.
+fn rule(topic: &Topic, now_ms: u64) -> Option<Rule> {
+    let settings = &topic.settings;
+    settings.is_compacted().then(|| Rule {
+        topic: topic.id,
+        appended_until_ms: now_ms.saturating_sub(settings.min_compaction_lag_ms()),
+        dirty_percent: settings.min_dirty_percent(),
+        tombstones_since_ms: now_ms.saturating_sub(settings.delete_retention_ms()),
+    })
+}
+
+impl Shard {
+    async fn due_compactions(&self) -> Result<Vec<Due>, Error> {
+        // As for retention, a majority of the clocks has reached this time, and the settings are read after it.
+        let now_ms = self.streams.volumes.reached_ms().await?;
+        let rules = self.streams.catalog().await?.topics().filter_map(|it| rule(it, now_ms)).collect();
+        match self.streams.host.query_local(self.id, &Query::DueCompactions(rules))? {
+            Answer::DueCompactions(all) => Ok(all),
+            _ => Err(Error::Internal),
+        }
+    }
+
+    async fn compact_or_log(&self, due: Due) {
+        let host = self.streams.volumes.host();
+        // The partitions before this one may have taken long.
+        let catalog = self.streams.known_catalog().filter(|_| host.leads(self.id)).unwrap_or_default();
+        let Some(topic) = catalog.by_id(due.partition.topic).filter(|it| it.settings.is_compacted()) else {
+            return;
+        };
+        match self.compact(due, topic).await {
+            // Retention or another leader has changed the partition, or the topic has been deleted.
+            Ok(()) | Err(Error::StaleOffload | Error::OffsetOutOfRange | Error::NoSuchTopic) => {}
+            Err(error) => {
+                let Topic { name, .. } = &**topic;
+                let index = due.partition.index;
+                let message = format_args!("partition {index} of topic {name} cannot be compacted: {error}");
+                host.log(Severity::Warning, message);
+            }
+        }
+    }
+
+    async fn compact(&self, due: Due, topic: &Topic) -> Result<(), Error> {
+        let mut cleaner = Cleaner::new(due, self.streams.options.compaction_bytes);
+        let mut dirty = Segments::new(self, due.partition, due.dirty_offset);
+        while let Some(segment) = dirty.next(cleaner.due.end_offset).await? {
+            cleaner = dirty.pass(cleaner, &segment, true).await?.cleaner;
+        }
+        let part_ms = topic.settings.retention_ms().map_or(u64::MAX, |ms| (ms / PARTS_OF_RETENTION).max(1));
+        let max_bytes = self.streams.options.segment_bytes as usize;
+        let mut all = Segments::new(self, due.partition, due.start_offset);
+        let mut joined = Joined::default();
+        while let Some(segment) = all.next(cleaner.due.end_offset).await? {
+            let job = all.pass(cleaner, &segment, false).await?;
+            let fits = joined.old.len() < MAX_REPLACED
+                && joined.bytes + size_of_all(&job.batches) <= max_bytes
+                && joined
+                    .old
+                    .last()
+                    .is_none_or(|it| it.appended_ms / part_ms == segment.appended_ms / part_ms);
+            if !fits {
+                self.replace(core::mem::take(&mut joined), &job.cleaner.due).await?;
+            }
+            joined.push(segment, &job);
+            cleaner = job.cleaner;
+        }
+        self.replace(joined, &cleaner.due).await?;
+        let Cleaner { due: done, has_tombstones, .. } = cleaner;
+        self.execute(Command::Compacted { done, has_tombstones }).await.map(drop)
+    }
+
+    /// Writes a segment with what is left of others, unless that is one unchanged segment.
+    async fn replace(&self, joined: Joined, due: &Due) -> Result<(), Error> {
+        let Joined { old, batches, has_dropped, .. } = joined;
+        let Some(&Segment { end_offset, .. }) = old.last().filter(|_| has_dropped || old.len() > 1) else {
+            return Ok(());
+        };
+        // A consumer reaches the next segment only by way of a batch that ends where this segment does.
+        let is_short = batches.last().is_none_or(|(last, _)| last.end_offset() < end_offset);
+        let gap = build_gap(end_offset - 1..end_offset).filter(|_| is_short);
+        let data: Bytes =
+            Vec::from_iter(batches.iter().map(|(_, batch)| &batch[..]).chain(gap.as_deref())).concat().into();
+        if data.len() > MAX_BATCH_BYTES {
+            return Err(Error::SegmentTooLarge);
+        }
+        let (blob, hints) = self.write_blob(&data).await?;
+        let new = Segment {
+            blob,
+            end_offset,
+            max_timestamp: batches.iter().map(|(it, _)| it.max_timestamp).max().unwrap_or(NO_TIMESTAMP),
+            appended_ms: old.iter().map(|segment| segment.appended_ms).max().unwrap_or(0),
+        };
+        let old = old.iter().map(|segment| segment.blob.id).collect();
+        let cleaned_offset = end_offset.min(due.end_offset);
+        let replacement = Replacement { partition: due.partition, old, new, cleaned_offset };
+        let errors = self.execute_each(Command::Replace(replacement)).await;
+        self.streams.volumes.send_hints(self.id, &hints);
+        errors?.into_iter().flatten().next().map_or(Ok(()), Err)
+    }
+}
+
+fn size_of_all(batches: &[(Header, Bytes)]) -> usize {
+    batches.iter().map(|(_, batch)| batch.len()).sum()
+}
+
+/// Consecutive segments, and the batches that are left of them.
+#[derive(Default)]
+struct Joined {
+    old: Vec<Segment>,
+    batches: Vec<(Header, Bytes)>,
+    bytes: usize,
+    has_dropped: bool,
+}
+
+impl Joined {
+    fn push(&mut self, segment: Segment, Job { batches, has_dropped, .. }: &Job) {
+        self.old.push(segment);
+        self.bytes += size_of_all(batches);
+        self.has_dropped |= has_dropped;
+        // The batches are copied, because each would keep its whole segment in memory.
+        self.batches.extend(batches.iter().map(|(header, batch)| (*header, Bytes::copy_from_slice(batch))));
+    }
+}
+
+/// Walks through the segments of a partition.
+struct Segments<'a> {
+    shard: &'a Shard,
+    partition: PartitionId,
+    /// The end of the segment that was returned last.
+    offset: i64,
+    listed: VecDeque<Segment>,
+    /// The aborted transactions that overlapped the segments when those were listed.
+    aborted: Vec<Aborted>,
+}
+
+impl<'a> Segments<'a> {
+    fn new(shard: &'a Shard, partition: PartitionId, offset: i64) -> Self {
+        Segments { shard, partition, offset, listed: VecDeque::new(), aborted: Vec::new() }
+    }
+
+    /// Returns the next segment, unless it begins at or after `end_offset`.
+    async fn next(&mut self, end_offset: i64) -> Result<Option<Segment>, Error> {
+        if self.offset >= end_offset {
+            return Ok(None);
+        }
+        if self.listed.is_empty() {
+            let Segments { partition, offset, .. } = *self;
+            let read = Read { partition, offset, max_bytes: LISTING_BYTES, is_committed: true };
+            let Found { data: Data::Segments(listed), aborted, .. } = self.shard.find(read).await? else {
+                return Err(Error::StaleOffload);
+            };
+            self.listed = listed.into();
+            self.aborted = aborted;
+        }
+        let segment = self.listed.pop_front().ok_or(Error::Internal)?;
+        self.offset = segment.end_offset;
+        Ok(Some(segment))
+    }
+
+    async fn pass(&self, cleaner: Cleaner, segment: &Segment, is_first_pass: bool) -> Result<Job, Error> {
+        let streams = &self.shard.streams;
+        let data = streams.download_segment(self.shard.id, segment.blob).await?;
+        let batches = Vec::from_iter(batch::split(data));
+        if size_of_all(&batches) as u64 != segment.blob.size {
+            return Err(Error::MalformedBatch);
+        }
+        let aborted = self.aborted.clone();
+        streams.host.clean(Job { cleaner, is_first_pass, batches, aborted, has_dropped: false }).await
+    }
+}

@@ -1,0 +1,84 @@
+//! A shard's part in [compaction by key](crate::compaction): it finds the partitions that are due, and
+//! replaces their segments.
+
+use alloc::vec::Vec;
+
+use quorate_kv::Storage;
+
+use super::keys;
+use super::partition::Partition;
+use super::state::{ShardState, Writes};
+use crate::compaction::{Due, Replacement, Rule, Tombstones};
+use crate::error::Error;
+use crate::topic::PartitionId;
+
+impl Partition {
+    fn due(&self, partition: PartitionId, rule: &Rule) -> Option<Due> {
+        let head = &self.head;
+        let stable_offset = self.bounds().stable_offset;
+        let mut end_offset = head.start_offset;
+        let mut all_bytes = 0;
+        let mut dirty_bytes = 0;
+        for segment in self.segments_from(0) {
+            let is_dirty = segment.end_offset > head.cleaned_offset;
+            if is_dirty
+                && (segment.end_offset > stable_offset || segment.appended_ms > rule.appended_until_ms)
+            {
+                break;
+            }
+            end_offset = segment.end_offset;
+            all_bytes += segment.blob.size;
+            dirty_bytes += if is_dirty { segment.blob.size } else { 0 };
+        }
+        let is_dirty = dirty_bytes > 0 && dirty_bytes * 100 >= all_bytes * u64::from(rule.dirty_percent);
+        let expired = head.tombstones.filter(|it| it.since_ms < rule.tombstones_since_ms);
+        (is_dirty || expired.is_some() && all_bytes > 0).then(|| Due {
+            partition,
+            start_offset: head.start_offset,
+            dirty_offset: head.cleaned_offset.max(head.start_offset),
+            end_offset: end_offset.max(head.cleaned_offset),
+            tombstones_offset: expired.map_or(0, |it| it.end_offset),
+        })
+    }
+}
+
+impl<S: Storage> ShardState<S> {
+    pub(super) fn due_compactions(&self, rules: &[Rule]) -> Vec<Due> {
+        let of_topic = |&rule: &Rule| {
+            self.partitions.range(rule.topic.all_partitions()).filter_map(move |(id, it)| it.due(*id, &rule))
+        };
+        rules.iter().flat_map(of_topic).collect()
+    }
+
+    pub(super) fn replace(&mut self, replacement: &Replacement, writes: &mut Writes) -> Result<(), Error> {
+        let &Replacement { partition: id, ref old, new, cleaned_offset } = replacement;
+        let partition = self.partitions.get_mut(&id).ok_or(Error::NoSuchTopic)?;
+        if new.blob.id.is_fenced(self.counters.epoch) {
+            return Err(Error::StaleOffload);
+        }
+        let pages = partition.replace_segments(old, new).ok_or(Error::StaleOffload)?;
+        partition.write_pages(id, pages, writes);
+        old.iter().for_each(|blob| _ = self.blobs.remove(blob));
+        self.blobs.insert(new.blob.id, new.blob.block_count());
+        self.counters.changes += 1;
+        // A consumer that is told of an aborted transaction must find its marker, and this may have removed it.
+        self.remove_aborted(id, cleaned_offset, writes);
+        Ok(())
+    }
+
+    /// See [`Command::Compacted`](crate::Command::Compacted).
+    pub(super) fn finish_compaction(
+        &mut self,
+        done: &Due,
+        has_tombstones: bool,
+        time_ms: u64,
+        writes: &mut Writes,
+    ) {
+        let Some(Partition { head, .. }) = self.partitions.get_mut(&done.partition) else { return };
+        head.cleaned_offset = head.cleaned_offset.max(done.end_offset);
+        let waiting = head.tombstones.filter(|it| it.end_offset > done.tombstones_offset);
+        let newer = has_tombstones.then_some(Tombstones { end_offset: done.end_offset, since_ms: time_ms });
+        head.tombstones = waiting.or(newer);
+        writes.put(keys::head(done.partition), head);
+    }
+}
