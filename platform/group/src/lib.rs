@@ -11,7 +11,7 @@
 //! |---|---|
 //! | [`orderer`] | the order of commands, by a consensus core; retention of the log, changes of the membership, quiescence |
 //! | [`machine`] | what committed entries do to the state of a [`Kind`], and when reads may be served |
-//! | [`commits`] | a group's part in transactions across groups |
+//! | [`commits`], [`transactions`] | a group's part in transactions across groups; their messages and clients |
 //! | [`cluster`] | where groups have their replicas, which of them a member starts and removes, and whether each group can serve requests |
 //!
 //! The server runs these modules with real threads, files and sockets; the simulator runs them with simulated
@@ -28,6 +28,7 @@ pub mod machine;
 mod meta;
 pub mod orderer;
 mod target;
+pub mod transactions;
 
 pub use kind::{Context, Kind, Now, Replicated};
 pub use machine::Machine;

@@ -32,7 +32,7 @@ use quorate_etcd_host::grpc::admission::{Caller, Service};
 use quorate_etcd_host::grpc::guards::is_forced;
 use quorate_s3_host::S3Service;
 use status::ProgressStream;
-pub use topics::STREAMS;
+pub use topics::{STREAMS, TRANSACTIONS};
 
 /// How long a listing of buckets waits for the information about one bucket. The listing queries
 /// `INFO_WINDOW` buckets at a time.

@@ -23,6 +23,7 @@ fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn Service
                 admin::BUCKETS,
                 admin::OBJECTS,
                 admin::STREAMS,
+                admin::TRANSACTIONS,
                 admin::ACTIVITY,
                 backup::BACKUPS,
             ];

@@ -1,9 +1,14 @@
 //! Finds a replica of a group on another member.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use quorate_kv::DirectoryEntry;
 use quorate_protocol::NodeId;
+use quorate_wire::PeerRequest;
 
 use super::Cluster;
+use crate::node::groups::GroupId;
 use crate::node::rpc::{Answer, CallError, Interface};
 
 /// Returns the other members that serve a group. The list is rotated by an amount that depends on the ids of
@@ -34,5 +39,33 @@ impl Cluster {
             }
         }
         Err(CallError::NotSent)
+    }
+
+    /// Sends an encoded message of a [transaction](quorate_group::transactions) to the leader of a group of
+    /// any kind, by way of a replica that is here or on a connected member. The message may be lost. Returns
+    /// false if the group has been removed from the directory, which is final.
+    pub fn send_commit(&self, to: GroupId, message: Bytes) -> bool {
+        let request = PeerRequest::Commit { message, to_leader: true };
+        let replica = if to == self.first.id {
+            Some(Arc::clone(&self.first))
+        } else {
+            let directory = self.directory();
+            let Some((_, entry)) = directory.iter().find(|(_, entry)| entry.id == to) else {
+                return to > directory.last_id();
+            };
+            let own = self.first.other(to).filter(|_| entry.serving().any(|it| it == self.member()));
+            let peers = &self.node.peers;
+            if own.is_none()
+                && let Some(member) =
+                    by_preference(entry, self.member()).into_iter().find(|it| peers.is_connected(*it))
+            {
+                peers.notify(to, member, &request);
+            }
+            own
+        };
+        if let Some(machine) = replica.and_then(|replica| replica.machine()) {
+            machine.answer(request);
+        }
+        true
     }
 }

@@ -13,6 +13,7 @@
 //! | [`json`] | messages as JSON, as etcd's gateway writes and reads them |
 //! | [`limits`] | message size limits, and the transport's errors with etcd's texts |
 //! | [`duration`] | durations in Go's notation |
+//! | [`topics`] | the partition for a record's key, and the name of a topic in a transaction |
 //! | [`version`] | the versions reported to clients |
 //!
 //! Source: etcd's `rpc.proto`, `kv.proto`, `auth.proto`, `v3lock.proto` and `v3election.proto` as of release
@@ -37,6 +38,7 @@ pub mod limits;
 pub mod metadata;
 pub mod rpc;
 pub mod schema;
+pub mod topics;
 pub mod version;
 
 pub use error::ApiError;

@@ -63,7 +63,6 @@ const SERVICES: &[Route<Service>] = &[
     (quorate::access_server::NAME, quorate::access_server::dispatch),
     (quorate::keyspaces_server::NAME, quorate::keyspaces_server::dispatch),
     (quorate::operations_server::NAME, quorate::operations_server::dispatch),
-    (quorate::transactions_server::NAME, quorate::transactions_server::dispatch),
 ];
 
 /// The reflection service under both its names. Older tools use the second name, with the same messages.

@@ -19,11 +19,11 @@ pub mod request;
 mod resource;
 mod spans;
 mod state;
-pub mod transactions;
 
 pub use executor::{Config, Executor, Input, Output, Proposal};
 pub use lessor::Lessor;
 pub use lock_wait::LockWait;
+pub use quorate_group::transactions;
 pub use quota::{Quota, Refusal};
 pub use resource::{decode_result, encode_work};
 pub use state::{Executed, Keyspace};

@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_commit::InDoubt;
 use quorate_config::{Config, Url};
+use quorate_kv::GroupKind;
 use quorate_node::cluster::{Hosted, Job, NewReplica, Reading, ServiceBuilder};
 use quorate_node::groups::GroupId;
 use quorate_node::metrics::family::Family;
@@ -41,7 +43,8 @@ impl ServiceBuilder for KafkaBuilder {
     }
 
     fn replay(&self, replay: Replay<'_>) -> ReplayResult {
-        replay.run(ShardKind::<Store>::default())
+        let kind = ShardKind::<Store>::new(replay.group);
+        replay.run(kind)
     }
 
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
@@ -66,6 +69,18 @@ pub struct KafkaService {
     pub streams: Streams,
     kafka: Arc<quorate_kafka::Service>,
     tasks: Mutex<Vec<AbortHandle>>,
+}
+
+impl KafkaService {
+    /// Returns the transactions with keys that this member's replicas have prepared and not yet resolved.
+    pub fn in_doubt(&self) -> Vec<(GroupId, InDoubt)> {
+        let mut all = Vec::new();
+        for (_, entry) in self.cluster.directory().of_kind(GroupKind::Shard) {
+            let doubts = self.cluster.host::<ShardReplica>(entry.id).map(|shard| shard.in_doubt());
+            all.extend(doubts.into_iter().flatten().map(|doubt| (entry.id, doubt)));
+        }
+        all
+    }
 }
 
 async fn announce(kafka: Arc<quorate_kafka::Service>) {
@@ -103,7 +118,8 @@ impl Service for KafkaService {
     }
 
     fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError> {
-        let shard = Arc::new(ShardReplica::new(new.replica, new.replica.files.restore(new.store)?));
+        let state = new.replica.files.restore(new.store)?;
+        let shard = Arc::new(ShardReplica::new(&self.cluster, new.replica, state));
         let hosted = Hosted::new(&shard);
         Ok(Hosted { on_stop: Box::new(move || shard.stop()), ..hosted })
     }

@@ -1,11 +1,13 @@
 //! The replica of a shard or of the catalog on a member. It hosts the machine, proposes commands and waits
 //! for them, and answers queries from its state.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+use quorate_commit::InDoubt;
+use quorate_group::transactions::{Outgoing, TxnMessage};
 use quorate_node::replica::apply::{KindHost, SharedMachine};
 use quorate_node::replica::checkpoint::Schedule;
 use quorate_node::replica::conditions::{Waited, wait_for};
@@ -13,13 +15,15 @@ use quorate_node::replica::proposals::{Origin, ProposalError, Proposer};
 use quorate_node::replica::waiters::Waiters;
 use quorate_node::replica::{MAX_REQUESTS, Replica};
 use quorate_node::volumes::unavailable;
-use quorate_node::{Task, entropy};
+use quorate_node::{Cluster, Task, entropy};
+use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Reader, Writer};
 use quorate_storage::Store;
 use quorate_streams::group::{GroupAnswer, GroupRequest};
 use quorate_streams::{
-    Answer, Command, Error, Outcome, Output, PartitionId, Proposal, Query, ShardKind, ShardState,
+    Answer, Command, Error, Input, Outcome, Output, PartitionId, Proposal, Query, ShardKind, ShardSite,
 };
+use quorate_wire::{PeerRequest, PeerResponse};
 use tokio::sync::Semaphore;
 
 use crate::fetches::Fetches;
@@ -33,7 +37,8 @@ const MAX_LAG: Duration = Duration::from_secs(3);
 
 pub struct ShardReplica {
     replica: Arc<Replica>,
-    state: RwLock<ShardState<Store>>,
+    cluster: Weak<Cluster>,
+    state: RwLock<ShardSite<Store>>,
     machine: SharedMachine<Self>,
     proposer: Proposer<Outcome>,
     /// One permit for each byte of `MAX_PROPOSED_BYTES`.
@@ -44,10 +49,11 @@ pub struct ShardReplica {
 }
 
 impl ShardReplica {
-    pub fn new(replica: &Arc<Replica>, state: ShardState<Store>) -> Self {
+    pub fn new(cluster: &Arc<Cluster>, replica: &Arc<Replica>, state: ShardSite<Store>) -> Self {
         ShardReplica {
             replica: Arc::clone(replica),
-            machine: SharedMachine::new(ShardKind::default(), &state),
+            cluster: Arc::downgrade(cluster),
+            machine: SharedMachine::new(ShardKind::new(replica.id), &state),
             state: RwLock::new(state),
             proposer: Proposer::new(replica),
             proposed: Semaphore::new(MAX_PROPOSED_BYTES),
@@ -95,7 +101,7 @@ impl ShardReplica {
             self.replica.confirm_read().await.map_err(unavailable)?;
         }
         let waiter = self.group_requests.register(0).ok_or(Error::Overloaded)?;
-        self.machine.submit((waiter.number(), request));
+        self.machine.submit(Input::Group { token: waiter.number(), request });
         match wait_for(self.replica.deadline(None), waiter.wait()).await {
             Waited::Done(answer) => answer,
             Waited::Stopped | Waited::Expired => Err(Error::OutcomeUnknown),
@@ -114,6 +120,11 @@ impl ShardReplica {
                 waiting.woken().await;
             }
         })
+    }
+
+    pub fn in_doubt(&self) -> Vec<InDoubt> {
+        let state = self.state.read();
+        self.machine.lock().kind.in_doubt(&state)
     }
 
     /// Fails the requests that wait for the group coordinator.
@@ -139,7 +150,7 @@ impl KindHost for ShardReplica {
         &self.replica
     }
 
-    fn state(&self) -> &RwLock<ShardState<Store>> {
+    fn state(&self) -> &RwLock<ShardSite<Store>> {
         &self.state
     }
 
@@ -170,9 +181,29 @@ impl KindHost for ShardReplica {
                 }
                 Output::Appended(partitions) => self.fetches.wake(&partitions),
                 Output::Group { token, answer } => answers.push((token, answer)),
+                Output::Txn(Outgoing::Message(to, message)) => {
+                    if let Some(cluster) = self.cluster.upgrade() {
+                        cluster.send_commit(to, Writer::whole(&message));
+                    }
+                }
+                // A shard coordinates no transaction with keys, so it has no clients.
+                Output::Txn(Outgoing::Outcome(..)) => {}
             }
         }
         self.proposer.complete(outcomes);
         self.group_requests.complete(answers);
+    }
+
+    fn answer(&self, request: PeerRequest) -> PeerResponse {
+        let PeerRequest::Commit { message, to_leader } = request else { return PeerResponse::Unsupported };
+        let replica = &self.replica;
+        if let Some(leader) = replica.leadership.leader().filter(|it| to_leader && *it != replica.member()) {
+            let forwarded = PeerRequest::Commit { message, to_leader: false };
+            replica.node.peers.notify(replica.id, NodeId(leader), &forwarded);
+        } else if let Ok(TxnMessage::Message(from, message)) = Reader::whole(message) {
+            self.machine.submit(Input::Txn(from, message));
+        }
+        // The request is a notification, so this answer is not sent.
+        PeerResponse::InSync { ready: true }
     }
 }

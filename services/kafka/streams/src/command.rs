@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 use quorate_volumes::Blob;
 
@@ -14,7 +15,10 @@ use crate::group::{GroupRecord, Offset};
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::{Marker, Step, Ticket, Transaction};
 
-/// An entry of the log.
+/// The first byte of a [`Proposal`]. It tells that from a [record of atomic commit](quorate_group::commits).
+const PROPOSAL_TAG: u8 = 1;
+
+/// An entry of the log that holds a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
     /// The member that waits for the outcome, or 0 for a command of the group coordinator.
@@ -156,7 +160,28 @@ impl Command {
     }
 }
 
-layout!(struct Proposal { origin, request, time_ms, command });
+impl Encode for Proposal {
+    fn encode(&self, out: &mut Writer) {
+        out.u8(PROPOSAL_TAG);
+        [self.origin, self.request, self.time_ms].into_iter().for_each(|number| out.u64(number));
+        self.command.encode(out);
+    }
+}
+
+impl Decode for Proposal {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        if input.u8()? != PROPOSAL_TAG {
+            return Err(Malformed("shard: unknown entry"));
+        }
+        Ok(Proposal {
+            origin: input.u64()?,
+            request: input.u64()?,
+            time_ms: input.u64()?,
+            command: Command::decode(input)?,
+        })
+    }
+}
+
 layout!(struct Append { partition, batch, first_new_producer, ticket });
 layout!(struct Offload { partition, base_offset, end_offset, blob });
 layout!(struct Import { partition, first_offset, end_offset, is_start, batches });

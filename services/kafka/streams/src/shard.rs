@@ -1,7 +1,7 @@
 //! A shard as a [`Kind`] of group. The catalog is a group of the same kind that gets other commands.
 //!
-//! The replicated part is [`ShardState`]. The volatile part is the group coordinator, which runs only on the
-//! leader.
+//! The replicated part is a [`ShardState`] within a [`ShardSite`]. The volatile parts, which run only on the
+//! leader, are the group coordinator and the driver of [transactions with keys](crate::outbox).
 
 mod aborted;
 mod apply;
@@ -13,6 +13,7 @@ mod participant;
 mod partition;
 mod producers;
 mod read;
+mod site;
 mod state;
 mod transactions;
 
@@ -20,7 +21,10 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use bytes::Bytes;
-use quorate_group::{Context, Kind};
+use quorate_commit::{Body, Config, InDoubt, Message, Record, SiteId};
+use quorate_group::commits::decode_record;
+use quorate_group::transactions::{Outgoing, Transactions, TxnMessage};
+use quorate_group::{Context, GroupId, Kind};
 use quorate_kv::Storage;
 use quorate_protocol::codec::{Malformed, Reader};
 
@@ -28,20 +32,33 @@ use crate::command::{Command, Outcome, Proposal};
 use crate::coordinator::Coordinator;
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupRequest};
+use crate::outbox::Part;
 use crate::topic::PartitionId;
+pub use site::ShardSite;
 pub use state::ShardState;
 
 #[derive(Debug)]
 pub struct ShardKind<S> {
     /// `None` unless this replica is the established leader.
     coordinator: Option<Coordinator>,
+    transactions: Transactions,
     storage: PhantomData<fn() -> S>,
 }
 
-impl<S> Default for ShardKind<S> {
-    fn default() -> Self {
-        ShardKind { coordinator: None, storage: PhantomData }
-    }
+/// The content of an entry of the log.
+#[derive(Debug)]
+pub enum Entry {
+    Proposal(Proposal),
+    /// A record of atomic commit.
+    Record(Record),
+}
+
+#[derive(Debug)]
+pub enum Input {
+    /// A request to the group coordinator, with a token for its answer.
+    Group { token: u64, request: GroupRequest },
+    /// A message of atomic commit, with its sender.
+    Txn(SiteId, Message),
 }
 
 #[derive(Debug)]
@@ -52,27 +69,53 @@ pub enum Output {
     Appended(Vec<PartitionId>),
     /// The answer to the group request with this token. Each request gets exactly one.
     Group { token: u64, answer: Result<GroupAnswer, Error> },
+    /// A message of atomic commit, which the host may lose.
+    Txn(Outgoing),
+}
+
+impl From<Outgoing> for Output {
+    fn from(outgoing: Outgoing) -> Self {
+        Output::Txn(outgoing)
+    }
+}
+
+impl<S: Storage> ShardKind<S> {
+    pub fn new(group: GroupId) -> Self {
+        // Nothing reads a shard at a timestamp, so no timestamp is ever closed.
+        let config = Config { close_ticks: 0, ..Config::new(SiteId(group.into())) };
+        ShardKind { coordinator: None, transactions: Transactions::new(config), storage: PhantomData }
+    }
+
+    /// Returns the transactions with keys that the shard has prepared, and whose decision it does not know.
+    pub fn in_doubt(&self, state: &ShardSite<S>) -> Vec<InDoubt> {
+        self.transactions.commits.driver().in_doubt(&state.site).collect()
+    }
 }
 
 impl<S: Storage> Kind for ShardKind<S> {
-    type State = ShardState<S>;
-    type Command = Proposal;
-    /// A request to the group coordinator, with a token for its answer.
-    type Input = (u64, GroupRequest);
+    type State = ShardSite<S>;
+    type Command = Entry;
+    type Input = Input;
     type Output = Output;
 
-    fn decode(entry: Bytes, _: u32) -> Result<Proposal, Malformed> {
-        Reader::whole(entry)
+    fn decode(entry: Bytes, _: u32) -> Result<Entry, Malformed> {
+        let Some(record) = decode_record(&entry).transpose()? else {
+            return Reader::whole(entry).map(Entry::Proposal);
+        };
+        if let Record::Prepare { work, .. } | Record::Local { work, .. } = &record {
+            Reader::whole::<Part>(work.payload.clone())?;
+        }
+        Ok(Entry::Record(record))
     }
 
-    fn apply(
-        &mut self,
-        state: &mut Self::State,
-        index: u64,
-        proposal: Proposal,
-        context: &mut Context<Output>,
-    ) {
-        let Proposal { origin, request, time_ms, command } = proposal;
+    fn apply(&mut self, state: &mut Self::State, index: u64, entry: Entry, context: &mut Context<Output>) {
+        let Proposal { origin, request, time_ms, command } = match entry {
+            Entry::Proposal(proposal) => proposal,
+            Entry::Record(record) => {
+                let grown = state.apply_record(index, |site| self.transactions.apply(site, record, context));
+                return context.outputs.extend((!grown.is_empty()).then_some(Output::Appended(grown)));
+            }
+        };
         context.outputs.extend(match &command {
             Command::Append(appends) => {
                 Some(Output::Appended(appends.iter().map(|it| it.partition).collect()))
@@ -88,10 +131,20 @@ impl<S: Storage> Kind for ShardKind<S> {
         }
     }
 
-    fn step(&mut self, state: &Self::State, (token, request): Self::Input, context: &mut Context<Output>) {
-        match &mut self.coordinator {
-            Some(coordinator) => coordinator.handle(state, token, request, context),
-            None => context.outputs.push(Output::Group { token, answer: Err(Error::NotHere) }),
+    fn step(&mut self, state: &Self::State, input: Input, context: &mut Context<Output>) {
+        match (input, &mut self.coordinator) {
+            (Input::Group { token, request }, Some(coordinator)) => {
+                coordinator.handle(state, token, request, context)
+            }
+            (Input::Group { token, .. }, None) => {
+                context.outputs.push(Output::Group { token, answer: Err(Error::NotHere) })
+            }
+            (Input::Txn(from, message), _) => {
+                if let Body::Prepare { .. } = message.body {
+                    self.transactions.forget_older(&state.site, message.txn, context);
+                }
+                self.transactions.receive(&state.site, TxnMessage::Message(from, message), context);
+            }
         }
     }
 
@@ -102,9 +155,11 @@ impl<S: Storage> Kind for ShardKind<S> {
         if context.is_established {
             self.coordinator = Some(Coordinator::new(state, context.now.monotonic_ms));
         }
+        self.transactions.on_role(&state.site, context);
     }
 
-    fn on_dropped(&mut self, _: &Self::State, proposal: Bytes) {
+    fn on_dropped(&mut self, state: &Self::State, proposal: Bytes) {
+        self.transactions.commits.on_dropped(&state.site, &proposal);
         if let (Some(coordinator), Ok(Proposal { origin: 0, request, .. })) =
             (&mut self.coordinator, Reader::whole(proposal))
         {
@@ -112,13 +167,15 @@ impl<S: Storage> Kind for ShardKind<S> {
         }
     }
 
-    fn tick(&mut self, _: &Self::State, context: &mut Context<Output>) {
+    fn tick(&mut self, state: &Self::State, context: &mut Context<Output>) {
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.tick(context);
         }
+        self.transactions.tick(&state.site, context);
     }
 
-    fn is_active(&self, _: &Self::State) -> bool {
+    fn is_active(&self, state: &Self::State) -> bool {
         self.coordinator.as_ref().is_some_and(Coordinator::is_active)
+            || self.transactions.is_active(&state.site)
     }
 }

@@ -9,11 +9,13 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::request_op::Request;
 use quorate_api::proto::etcdserverpb::response_op::Response;
 use quorate_api::proto::quorate;
+use quorate_api::topics::PART_PREFIX;
 use quorate_client::ClientError;
 
 use super::output::Output;
 use super::{Context, del, get, json, put};
 
+mod record;
 pub(super) mod script;
 
 /// Run a transaction: compare keys, then run one of two lists of operations
@@ -33,6 +35,11 @@ pub(super) mod script;
 /// To use several keyspaces, write a line `@NAME`. The lines after it apply to the
 /// keyspace NAME, up to the next `@` line or the end of the part. Either all
 /// keyspaces carry out the transaction, or none does.
+///
+/// After a line `@topic/NAME`, each line appends a record to that topic:
+///
+///   write VALUE [--record-key KEY] [--header NAME=VALUE]... [--partition NUMBER]
+///   write --tombstone --record-key KEY
 #[derive(Debug, Clone, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub struct Txn {
@@ -53,8 +60,8 @@ enum Protocol {
     ThreePhase,
 }
 
-/// The parts of a transaction, by keyspace name.
-type Parts = BTreeMap<String, pb::TxnRequest>;
+/// The parts of a transaction, by the name of the keyspace or topic.
+type Parts = BTreeMap<String, quorate::TransactionPart>;
 
 /// An input line with one operation: `get`, `put` or `del`.
 #[derive(Debug, Parser)]
@@ -79,18 +86,16 @@ impl Txn {
         if parts.keys().any(|keyspace| !keyspace.is_empty()) {
             return commit(context, parts, self.protocol).await;
         }
-        let request = parts.remove("").unwrap_or_default();
+        let quorate::TransactionPart { compare, success, failure, .. } = parts.remove("").unwrap_or_default();
+        let request = pb::TxnRequest { compare, success, failure };
         let answer = context.client.write(&request).await?;
         context.output.show(&answer, text(&answer, context.output))
     }
 }
 
-/// Carries out a transaction across keyspaces.
+/// Carries out a transaction across keyspaces and topics.
 async fn commit(context: &Context, parts: Parts, protocol: Protocol) -> Result<(), ClientError> {
-    let part = |(keyspace, request): (String, pb::TxnRequest)| {
-        let pb::TxnRequest { compare, success, failure } = request;
-        quorate::TransactionPart { keyspace, compare, success, failure }
-    };
+    let part = |(keyspace, part)| quorate::TransactionPart { keyspace, ..part };
     let protocol = match protocol {
         Protocol::Parallel => quorate::CommitProtocol::Parallel,
         Protocol::TwoPhase => quorate::CommitProtocol::TwoPhase,
@@ -101,14 +106,25 @@ async fn commit(context: &Context, parts: Parts, protocol: Protocol) -> Result<(
     let answer = context.client.write(&request).await?;
     let mut out = if answer.succeeded { b"SUCCESS\n".to_vec() } else { b"FAILURE\n".to_vec() };
     let mut all = serde_json::Map::new();
-    for quorate::TransactionResult { keyspace, response } in answer.results {
+    let mut topics = serde_json::Map::new();
+    for quorate::TransactionResult { keyspace, response, positions } in answer.results {
+        if let Some(topic) = keyspace.strip_prefix(PART_PREFIX) {
+            out.extend(format!("\n@{keyspace}\n").bytes());
+            out.extend(positions.iter().map(record::text).flat_map(String::into_bytes));
+            topics.insert(topic.to_owned(), positions.iter().map(record::json).collect());
+            continue;
+        }
         let (name, response) =
             (if keyspace.is_empty() { "default" } else { &keyspace }, response.unwrap_or_default());
         out.extend(format!("\n@{name}\n").bytes());
         out.extend(responses(&response, context.output));
         all.insert(name.to_owned(), json::txn(&response));
     }
-    context.output.show(&serde_json::json!({ "succeeded": answer.succeeded, "keyspaces": all }), out)
+    let mut json = serde_json::json!({ "succeeded": answer.succeeded, "keyspaces": all });
+    if !topics.is_empty() {
+        json["topics"] = topics.into();
+    }
+    context.output.show(&json, out)
 }
 
 fn read(input: &mut dyn BufRead, prompts: bool) -> Result<Parts, ClientError> {
@@ -119,9 +135,18 @@ fn read(input: &mut dyn BufRead, prompts: bool) -> Result<Parts, ClientError> {
         part(input)
     };
     let mut parts = Parts::new();
-    each(&part("compares")?, script::compare, &mut parts, |request| &mut request.compare)?;
-    each(&part("success requests (get, put, del)")?, operation, &mut parts, |request| &mut request.success)?;
-    each(&part("failure requests (get, put, del)")?, operation, &mut parts, |request| &mut request.failure)?;
+    each(&part("compares")?, &mut parts, |line, is_topic, part| match is_topic {
+        true => Err("a topic has no comparisons".into()),
+        false => script::compare(line).map(|compare| part.compare.push(compare)),
+    })?;
+    each(&part("success requests (get, put, del)")?, &mut parts, |line, is_topic, part| match is_topic {
+        true => record::parse(line).map(|record| part.success_records.push(record)),
+        false => operation(line).map(|op| part.success.push(op)),
+    })?;
+    each(&part("failure requests (get, put, del)")?, &mut parts, |line, is_topic, part| match is_topic {
+        true => record::parse(line).map(|record| part.failure_records.push(record)),
+        false => operation(line).map(|op| part.failure.push(op)),
+    })?;
     Ok(parts)
 }
 
@@ -139,13 +164,12 @@ fn part(input: &mut dyn BufRead) -> Result<Vec<String>, ClientError> {
     }
 }
 
-/// Parses lines, and appends each result to a list in its keyspace's request. `list` selects that list. A
-/// line `@NAME` sets the keyspace for the lines after it.
-fn each<T>(
+/// Calls `add` with each line, with whether it is for a topic, and with its part. A line `@NAME` selects the
+/// part for the lines after it.
+fn each(
     lines: &[String],
-    parse: fn(&str) -> Result<T, String>,
     parts: &mut Parts,
-    list: fn(&mut pb::TxnRequest) -> &mut Vec<T>,
+    add: fn(&str, bool, &mut quorate::TransactionPart) -> Result<(), String>,
 ) -> Result<(), ClientError> {
     let mut keyspace = "";
     for line in lines {
@@ -153,19 +177,22 @@ fn each<T>(
             keyspace = name.trim();
             continue;
         }
-        let parsed = parse(line).map_err(|why| ClientError::Input(format!("`{line}`: {why}")))?;
-        list(parts.entry(keyspace.to_owned()).or_default()).push(parsed);
+        add(line, keyspace.starts_with(PART_PREFIX), parts.entry(keyspace.to_owned()).or_default())
+            .map_err(|why| ClientError::Input(format!("`{line}`: {why}")))?;
     }
     Ok(())
 }
 
-fn operation(line: &str) -> Result<pb::RequestOp, String> {
+fn parse_line<T: Parser>(line: &str) -> Result<T, String> {
     let words: Vec<OsString> = script::words(line)?;
-    let line = Line::try_parse_from(words).map_err(|error| {
+    T::try_parse_from(words).map_err(|error| {
         let text = error.to_string();
         text.lines().next().unwrap_or("").trim_start_matches("error: ").to_owned()
-    })?;
-    let request = match line.operation {
+    })
+}
+
+fn operation(line: &str) -> Result<pb::RequestOp, String> {
+    let request = match parse_line::<Line>(line)?.operation {
         Operation::Get(get) => Request::RequestRange(get.request()),
         Operation::Put(put) if !put.has_value() => return Err("a put needs a value here".into()),
         Operation::Put(put) => Request::RequestPut(put.request()),
@@ -201,7 +228,7 @@ fn responses(answer: &pb::TxnResponse, output: Output) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    fn parse(text: &str) -> Result<pb::TxnRequest, ClientError> {
+    fn parse(text: &str) -> Result<quorate::TransactionPart, ClientError> {
         read(&mut text.as_bytes(), false).map(|mut parts| parts.remove("").unwrap_or_default())
     }
 
@@ -228,7 +255,7 @@ mod tests {
         assert_eq!((put.value.as_ref(), put.lease), (&b"b c"[..], 0x1f));
         // The input may end early: the remaining parts are then empty.
         assert_eq!(parse("\nget a").expect("a transaction").success.len(), 1);
-        assert_eq!(parse("").expect("an empty one"), pb::TxnRequest::default());
+        assert_eq!(parse("").expect("an empty one"), quorate::TransactionPart::default());
     }
 
     #[test]

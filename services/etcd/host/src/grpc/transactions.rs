@@ -1,24 +1,25 @@
-//! The gRPC service for transactions across keyspaces. The exchange of messages between the keyspaces is in
-//! [`keyspace::transactions`](crate::keyspace::transactions).
+//! Runs transactions across keyspaces for their gRPC service. That is an
+//! [`AdminService`](crate::keyspace::shared::AdminService), because groups of other kinds can take part. The
+//! exchange of messages between the groups is in [`keyspace::transactions`](crate::keyspace::transactions).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::ApiError;
 use quorate_api::proto::{etcdserverpb, quorate as pb};
-use quorate_commit::{Age, OPERATIONS, PARTICIPANTS, Protocol, Reason, SiteId, Termination, Work};
+use quorate_commit::{Age, InDoubt, OPERATIONS, PARTICIPANTS, Protocol, Reason, SiteId, Termination, Work};
 use quorate_keyspace::encode_work;
 use quorate_keyspace::transactions::TxnResult;
 use quorate_kv::{Command, DEFAULT_KEYSPACE, Op, Put, Range, Txn, validate_txn};
 use tokio::time::Instant;
-use tonic::{Request, Response, Status, async_trait};
+use tonic::Status;
 
-use super::admission::{Caller, Service};
+use super::admission::Caller;
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::routes::Route;
 use crate::keyspace::transactions::response_of;
-use quorate_node::groups::GroupId;
+use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::replica::ticks::wall_us;
 
 /// The delay before the first retry after a conflict. It grows with each attempt.
@@ -77,7 +78,10 @@ impl Caller<'_> {
     }
 
     async fn part(&self, message: pb::TransactionPart) -> Result<Part, Status> {
-        let pb::TransactionPart { keyspace: name, compare, success, failure } = message;
+        let pb::TransactionPart { keyspace: name, compare, success, failure, .. } = message;
+        if !(message.success_records.is_empty() && message.failure_records.is_empty()) {
+            return Err(Status::invalid_argument("quorate: records belong into a part named `topic/NAME`"));
+        }
         let request = etcdserverpb::TxnRequest { compare, success, failure };
         let txn = Txn::try_from(request).map_err(ApiError::from)?;
         validate_txn(&txn, self.config().max_txn_ops).map_err(ApiError::from)?;
@@ -91,35 +95,71 @@ impl Caller<'_> {
         Ok(Part { name, site: SiteId(id.into()), is_led, work })
     }
 
-    async fn parts(&self, messages: Vec<pb::TransactionPart>) -> Result<Vec<Part>, Status> {
+    async fn parts(
+        &self,
+        messages: Vec<pb::TransactionPart>,
+        others: &[(SiteId, Work)],
+    ) -> Result<Vec<Part>, Status> {
         let mut parts = Vec::new();
         for message in messages {
             parts.push(self.part(message).await?);
         }
         let sites: BTreeSet<SiteId> = parts.iter().map(|part| part.site).collect();
-        if sites.len() != parts.len() || parts.is_empty() {
+        if sites.len() != parts.len() || parts.len() + others.len() == 0 {
             return Err(Status::invalid_argument("quorate: a transaction has one part for each keyspace"));
         }
-        let operations: usize = parts.iter().map(|part| part.work.operations()).sum();
-        if operations > OPERATIONS || parts.len() > PARTICIPANTS {
+        let works = parts.iter().map(|part| &part.work).chain(others.iter().map(|(_, work)| work));
+        if works.map(Work::operations).sum::<usize>() > OPERATIONS
+            || parts.len() + others.len() > PARTICIPANTS
+        {
             return Err(ApiError::TooManyOps.into());
         }
         Ok(parts)
     }
 
+    /// Carries out the parts of a request, which must all be for keyspaces, in one transaction with the work of
+    /// `others`, groups of other kinds. Returns the response, and those results of the others that are known.
+    /// The caller must have passed [`check_cluster`](Self::check_cluster).
+    ///
+    /// # Errors
+    /// Fails if a part is invalid or has no room, or if the transaction is aborted until the deadline. Nothing
+    /// has changed then. After a timeout, the transaction may have been committed.
+    pub async fn commit_parts(
+        &self,
+        request: pb::TransactionCommitRequest,
+        others: Vec<(SiteId, Work)>,
+    ) -> Result<(pb::TransactionCommitResponse, Vec<Bytes>), Status> {
+        let pb::TransactionCommitRequest { parts, protocol, outcome_only } = request;
+        let parts = self.parts(parts, &others).await?;
+        let (succeeded, results) =
+            self.commit(&parts, others, self::protocol(protocol), outcome_only).await?;
+        let mut results = BTreeMap::from_iter(results);
+        let result = |part: Part| pb::TransactionResult {
+            keyspace: part.name,
+            response: results.remove(&part.site).and_then(|bytes| response_of(&bytes)),
+            positions: Vec::new(),
+        };
+        let response =
+            pb::TransactionCommitResponse { succeeded, results: parts.into_iter().map(result).collect() };
+        Ok((response, results.into_values().collect()))
+    }
+
     /// Runs a transaction, and retries after each abort until the deadline. Returns whether all comparisons
-    /// held, and each keyspace's result. Conflicts are decided in favour of the older transaction. Every
+    /// held, and each group's result. Conflicts are decided in favour of the older transaction. Every
     /// retry keeps the start time of the first attempt, so the transaction eventually wins.
     async fn commit(
         &self,
         parts: &[Part],
+        others: Vec<(SiteId, Work)>,
         protocol: Protocol,
         is_outcome_enough: bool,
     ) -> Result<(bool, Vec<(SiteId, Bytes)>), Status> {
-        let works: Vec<_> = parts.iter().map(|part| (part.site, part.work.clone())).collect();
+        let works: Vec<_> = parts.iter().map(|part| (part.site, part.work.clone())).chain(others).collect();
         let (age, deadline) = (Age(wall_us()), self.deadline().at);
-        // As the coordinator, prefer a keyspace that this member leads. That saves two messages.
-        let coordinator = parts.iter().find(|part| part.is_led).unwrap_or(&parts[0]).site;
+        // As the coordinator, prefer a keyspace that this member leads. That saves two messages. If no
+        // keyspace takes part, the default one coordinates.
+        let preferred = parts.iter().find(|part| part.is_led).or(parts.first());
+        let coordinator = preferred.map_or(SiteId(FIRST_GROUP.into()), |part| part.site);
         let mut interval = RETRY_INTERVAL;
         loop {
             let (works, cluster) = (works.clone(), self.as_node());
@@ -139,19 +179,26 @@ impl Caller<'_> {
     }
 
     fn name_of(&self, site: SiteId) -> String {
+        if site.0 == u64::from(FIRST_GROUP) {
+            return DEFAULT_KEYSPACE.to_owned();
+        }
         let state = self.state();
         let mut known = state.meta().directory.iter().flat_map(|directory| directory.iter());
         let found = known.find(|(_, keyspace)| u64::from(keyspace.id) == site.0);
-        found.map_or(DEFAULT_KEYSPACE, |(name, _)| name).to_owned()
+        found.map_or_else(|| format!("(deleted group {})", site.0), |(name, _)| name.to_owned())
     }
 
-    fn in_doubt(&self, group: &KeyspaceReplica) -> Vec<pb::TransactionInDoubt> {
-        let state = group.state.read();
-        let doubts = group.machine.lock().kind.in_doubt(&state);
-        drop(state);
-        let describe = |doubt: quorate_commit::InDoubt| pb::TransactionInDoubt {
+    /// Describes the transactions that are in doubt in this member's keyspaces, and those in `doubts`, which
+    /// are of other groups. The caller must have passed [`check_cluster`](Self::check_cluster).
+    pub fn in_doubt(&self, mut doubts: Vec<(GroupId, InDoubt)>) -> Vec<pb::TransactionInDoubt> {
+        for group in self.keyspaces().all().iter().chain([self.as_node()]) {
+            let state = group.state.read();
+            let found = group.machine.lock().kind.in_doubt(&state);
+            doubts.extend(found.into_iter().map(|doubt| (group.replica.id, doubt)));
+        }
+        let describe = |(group, doubt): (GroupId, InDoubt)| pb::TransactionInDoubt {
             id: doubt.txn.to_string(),
-            keyspace: self.name_of(SiteId(group.replica.id.into())),
+            keyspace: self.name_of(SiteId(group.into())),
             keyspaces: doubt.participants.iter().map(|site| self.name_of(*site)).collect(),
             protocol: match doubt.protocol {
                 Protocol::Parallel => pb::CommitProtocol::Parallel,
@@ -168,41 +215,7 @@ impl Caller<'_> {
 fn aborted(reason: Reason) -> Status {
     let why = match reason {
         Reason::Conflict => "it conflicts with others",
-        _ => "a keyspace did not vote in time",
+        _ => "a keyspace or a shard did not vote in time",
     };
     Status::aborted(format!("quorate: the transaction was not carried out: {why}"))
-}
-
-#[async_trait]
-impl pb::transactions_server::Transactions for Service {
-    async fn transaction_commit(
-        &self,
-        request: Request<pb::TransactionCommitRequest>,
-    ) -> Result<Response<pb::TransactionCommitResponse>, Status> {
-        let (caller, request) = self.admit(request)?;
-        let pb::TransactionCommitRequest { parts, protocol, outcome_only } = request;
-        caller.check_cluster()?;
-        let parts = caller.parts(parts).await?;
-        let (succeeded, results) = caller.commit(&parts, self::protocol(protocol), outcome_only).await?;
-        let result = |part: &Part| {
-            let found = results.iter().find(|(site, _)| *site == part.site);
-            let response = found.and_then(|(_, bytes)| response_of(bytes));
-            pb::TransactionResult { keyspace: part.name.clone(), response }
-        };
-        let results = parts.iter().map(result).collect();
-        Ok(Response::new(pb::TransactionCommitResponse { succeeded, results }))
-    }
-
-    async fn transaction_list(
-        &self,
-        request: Request<pb::TransactionListRequest>,
-    ) -> Result<Response<pb::TransactionListResponse>, Status> {
-        let (caller, pb::TransactionListRequest {}) = self.admit(request)?;
-        caller.check_cluster()?;
-        let mut transactions = caller.in_doubt(caller.as_node());
-        for group in caller.keyspaces().all() {
-            transactions.extend(caller.in_doubt(&group));
-        }
-        Ok(Response::new(pb::TransactionListResponse { transactions }))
-    }
 }

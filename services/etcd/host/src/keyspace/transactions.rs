@@ -11,7 +11,9 @@ use prost::Message as _;
 use quorate_api::convert::response;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_commit::{Age, Body, Message, Protocol, SiteId, TxnId, Work};
-use quorate_keyspace::transactions::{Begin, Outgoing, TxnMessage, TxnResult, epoch, group_of};
+use quorate_keyspace::transactions::{
+    Begin, Outgoing, TxnMessage, TxnResult, answer_for_removed, epoch, group_of,
+};
 use quorate_keyspace::{Input, decode_result};
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::Writer;
@@ -74,6 +76,11 @@ impl KeyspaceReplica {
                     }
                 } else if let Some(group) = self.cluster.host::<KeyspaceReplica>(to) {
                     group.receive_txn(message, true);
+                } else if !self.cluster.send_commit(to, encode(message.clone()))
+                    && let TxnMessage::Message(from, message) = message
+                    && let Some(answer) = answer_for_removed(from, &message)
+                {
+                    self.receive_txn(TxnMessage::Message(SiteId(to.into()), answer), false);
                 }
             }
         }
@@ -96,25 +103,26 @@ impl KeyspaceReplica {
         }
     }
 
-    fn notify(&self, member: NodeId, group: GroupId, mut message: TxnMessage, to_leader: bool) {
-        let convert = |result: &mut Bytes| {
-            if let Some(response) = of_state(result) {
-                *result = response.encode_to_vec().into();
-            }
-        };
-        match &mut message {
-            TxnMessage::Message(_, Message { body: Body::Ack { result }, .. }) => convert(result),
-            TxnMessage::Outcome(_, TxnResult::Committed { results, .. }) => {
-                results.iter_mut().for_each(|(_, result)| convert(result))
-            }
-            _ => {}
-        }
-        self.node.peers.notify(
-            group,
-            member,
-            &PeerRequest::Commit { message: Writer::whole(&message), to_leader },
-        );
+    fn notify(&self, member: NodeId, group: GroupId, message: TxnMessage, to_leader: bool) {
+        self.node.peers.notify(group, member, &PeerRequest::Commit { message: encode(message), to_leader });
     }
+}
+
+/// Encodes a message for another member. The results of groups that are not keyspaces stay as they are.
+fn encode(mut message: TxnMessage) -> Bytes {
+    let convert = |result: &mut Bytes| {
+        if let Some(response) = of_state(result) {
+            *result = response.encode_to_vec().into();
+        }
+    };
+    match &mut message {
+        TxnMessage::Message(_, Message { body: Body::Ack { result }, .. }) => convert(result),
+        TxnMessage::Outcome(_, TxnResult::Committed { results, .. }) => {
+            results.iter_mut().for_each(|(_, result)| convert(result))
+        }
+        _ => {}
+    }
+    Writer::whole(&message)
 }
 
 /// Decodes a keyspace's result for the client. The result is in the state's encoding if it comes from a local

@@ -4,6 +4,7 @@
 //! the blob is never listed, and the volumes remove it as garbage.
 
 use alloc::vec::Vec;
+use core::future::ready;
 
 use bytes::Bytes;
 use quorate_volumes::{Blob, Hints, Severity};
@@ -59,8 +60,29 @@ impl Streams {
 
     /// Waits until the tails in this member's replica of a shard leave room for more batches.
     pub(super) async fn wait_for_offloads(&self, shard: u32) -> Result<(), Error> {
+        self.wait_for_tails(|| ready(self.host.query_local(shard, &Query::Summary))).await
+    }
+
+    /// Returns the id of a shard's group, once the shard has room for the records of a [transaction with
+    /// keys](crate::outbox). It must be asked beforehand, because it can refuse no transaction that is decided.
+    ///
+    /// # Errors
+    /// Fails if the shard has no majority, if its disks are full, or if its tails stay too large.
+    pub async fn admit_part(&self, number: u8) -> Result<u32, Error> {
+        let shard = self.shard(number).ok().filter(Shard::has_majority).ok_or(Error::Unavailable)?;
+        if shard.entry().is_some_and(|entry| !self.volumes.has_space_in(&entry)) {
+            return Err(Error::Full);
+        }
+        self.wait_for_tails(|| shard.query(Query::Summary, false)).await?;
+        Ok(shard.id)
+    }
+
+    async fn wait_for_tails<F>(&self, summary: impl Fn() -> F) -> Result<(), Error>
+    where
+        F: Future<Output = Result<Answer, Error>>,
+    {
         let deadline_ms = self.volumes.now_ms() + BACK_PRESSURE_MS;
-        while let Answer::Summary { tail_bytes, .. } = self.host.query_local(shard, &Query::Summary)? {
+        while let Answer::Summary { tail_bytes, .. } = summary().await? {
             if tail_bytes < 2 * self.options.tails_bytes {
                 break;
             }

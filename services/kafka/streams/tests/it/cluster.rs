@@ -91,7 +91,7 @@ impl World {
 
     /// Checks that each group's state is what a restart makes of its store.
     pub fn check_restores(&self) {
-        assert!(self.logs.values().all(|log| log.shard.restored().state == log.shard.state));
+        assert!(self.logs.values().all(|log| *log.shard.restored().state == *log.shard.state));
     }
 
     pub fn is_lost(&mut self) -> bool {

@@ -4,20 +4,20 @@ use bytes::{BufMut, Bytes};
 use quorate_group::Replicated;
 use quorate_kv::{MemoryStorage, State};
 use quorate_streams::batch::HEADER_BYTES;
-use quorate_streams::{Command, Outcome, PartitionId, ShardState, TopicId};
+use quorate_streams::{Command, Outcome, PartitionId, ShardSite, TopicId};
 
 pub const START_MS: u64 = 1_700_000_000_000;
 pub const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 pub struct Shard {
-    pub state: ShardState<MemoryStorage>,
+    pub state: ShardSite<MemoryStorage>,
     /// The index of the last entry that was applied.
     pub applied: u64,
 }
 
 impl Shard {
     pub fn new() -> Self {
-        Shard { state: ShardState::restore(State::restore(MemoryStorage::default())).unwrap(), applied: 0 }
+        Shard { state: ShardSite::restore(State::restore(MemoryStorage::default())).unwrap(), applied: 0 }
     }
 
     pub fn apply(&mut self, time_ms: u64, command: Command) -> Outcome {
@@ -36,7 +36,7 @@ impl Shard {
     /// Returns the shard as a member has it after a restart.
     pub fn restored(&self) -> Shard {
         let store = State::restore(self.state.store().storage().clone());
-        Shard { state: ShardState::restore(store).unwrap(), applied: self.applied }
+        Shard { state: ShardSite::restore(store).unwrap(), applied: self.applied }
     }
 }
 

@@ -278,7 +278,7 @@ fn stored_keys_and_values_keep_their_encodings() {
         true
     });
     assert_eq!(BTreeSet::from_iter(pairs.iter().map(|(key, _)| key[0])), BTreeSet::from(*b"abceginoprstux"));
-    assert!(shard.restored().state == shard.state);
+    assert!(*shard.restored().state == *shard.state);
     check("stored", pairs);
 }
 

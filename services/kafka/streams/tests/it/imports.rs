@@ -16,7 +16,7 @@ fn import(shard: &mut Shard, range: (i64, i64), is_start: bool, bases: &[i64]) -
     let (first_offset, end_offset) = range;
     let import = Import { partition: partition(1, 0), first_offset, end_offset, is_start, batches };
     let Outcome::Each(errors) = shard.apply(START_MS, Command::Import(import)) else { panic!("no outcome") };
-    assert!(shard.state == shard.restored().state, "a restart changes the state");
+    assert!(*shard.state == *shard.restored().state, "a restart changes the state");
     errors[0]
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_group::{Context, Kind, Now};
 use quorate_kv::MemoryStorage;
 use quorate_streams::group::*;
-use quorate_streams::{Command, Error, Output, PartitionId, ShardKind, ShardState};
+use quorate_streams::{Command, Entry, Error, Input, Output, PartitionId, Proposal, ShardKind, ShardSite};
 
 use crate::common::{Shard, partition};
 
@@ -55,7 +55,7 @@ impl Leader {
             proposed: VecDeque::new(),
             open: BTreeSet::new(),
             plant: None,
-            kind: Coordinator::default(),
+            kind: Coordinator::new(2),
             replies: BTreeMap::new(),
             next_token: 0,
             lost: Vec::new(),
@@ -68,7 +68,7 @@ impl Leader {
     fn run(
         &mut self,
         is_leader: bool,
-        act: impl FnOnce(&mut Coordinator, &mut ShardState<MemoryStorage>, &mut Context<Output>),
+        act: impl FnOnce(&mut Coordinator, &mut ShardSite<MemoryStorage>, &mut Context<Output>),
     ) {
         let now = Now { monotonic_ms: self.now_ms, wall_us: 0 };
         let mut context =
@@ -88,7 +88,8 @@ impl Leader {
     pub fn send(&mut self, call: GroupCall) -> u64 {
         self.next_token += 1;
         self.open.insert(self.next_token);
-        let input = (self.next_token, GroupRequest { group: GROUP.into(), call });
+        let input =
+            Input::Group { token: self.next_token, request: GroupRequest { group: GROUP.into(), call } };
         self.run(true, |kind, state, context| kind.step(state, input, context));
         self.next_token
     }
@@ -114,7 +115,7 @@ impl Leader {
 
     fn apply(&mut self, entry: Bytes, is_leader: bool) {
         let proposal = Coordinator::decode(entry, 6).unwrap();
-        if let Command::SetOffsets { offsets, .. } = &proposal.command {
+        if let Entry::Proposal(Proposal { command: Command::SetOffsets { offsets, .. }, .. }) = &proposal {
             for (id, offset) in offsets.iter().filter_map(|(id, it)| Some((*id, it.as_ref()?.offset))) {
                 let before = self.committed.insert(id, offset);
                 assert!(before <= Some(offset), "a commit of generation {offset} lands after a newer one");
@@ -156,7 +157,7 @@ impl Leader {
         entries.into_iter().for_each(|entry| self.apply(entry, false));
         self.shard = self.shard.restored();
         self.shard.finish_entry();
-        self.kind = Coordinator::default();
+        self.kind = Coordinator::new(2);
         self.run(true, |kind, state, context| kind.on_role(state, context));
     }
 

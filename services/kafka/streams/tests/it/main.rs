@@ -12,6 +12,7 @@ mod imports;
 mod leader;
 mod members;
 mod model;
+mod outbox;
 mod reader;
 mod shard;
 mod swarm;

@@ -251,7 +251,7 @@ impl Run {
             restored.finish_entry();
             restored = restored.restored();
         }
-        assert!(restored.state == self.shard.state, "the restored state differs");
+        assert!(*restored.state == *self.shard.state, "the restored state differs");
         if self.random.percent(10) {
             self.shard = restored;
         }

@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader, Read, Stdin};
 
 use bytes::Bytes;
 use quorate_api::proto::quorate as pb;
+use quorate_api::topics::partition_for;
 use quorate_client::ClientError;
 use serde_json::json;
 
@@ -43,23 +44,6 @@ pub(super) struct Write {
     /// A header of all records; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     header: Vec<(String, String)>,
-}
-
-/// Returns the hash by which Kafka's Java client chooses the partition for a key: MurmurHash2 with its seed.
-fn murmur2(key: &[u8]) -> u32 {
-    const FACTOR: u32 = 0x5bd1_e995;
-    let (words, rest) = key.as_chunks::<4>();
-    let mut hash = 0x9747_b28c ^ key.len() as u32;
-    for word in words {
-        let word = u32::from_le_bytes(*word).wrapping_mul(FACTOR);
-        hash = hash.wrapping_mul(FACTOR) ^ (word ^ (word >> 24)).wrapping_mul(FACTOR);
-    }
-    if !rest.is_empty() {
-        let word = rest.iter().rfold(0, |word, byte| (word << 8) | u32::from(*byte));
-        hash = (hash ^ word).wrapping_mul(FACTOR);
-    }
-    hash = (hash ^ (hash >> 13)).wrapping_mul(FACTOR);
-    hash ^ (hash >> 15)
 }
 
 /// Waits for a line, and returns it with the complete lines that have arrived behind it. Returns none at the
@@ -155,8 +139,8 @@ impl Writer<'_> {
         let mut by_partition: BTreeMap<u32, Vec<pb::TopicRecord>> = BTreeMap::new();
         for line in lines {
             let (key, value) = self.command.split(line)?;
-            let hash = key.as_deref().map_or_else(std::process::id, murmur2) & 0x7fff_ffff;
-            let partition = self.partitions[hash as usize % self.partitions.len()];
+            let chosen = partition_for(key.as_deref(), std::process::id(), self.partitions.len() as u32);
+            let partition = self.partitions[chosen as usize];
             by_partition.entry(partition).or_default().push(pb::TopicRecord {
                 has_empty_key: key.as_ref().is_some_and(Bytes::is_empty),
                 key: key.unwrap_or_default(),
@@ -181,18 +165,5 @@ impl Writer<'_> {
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The expected values are those of Kafka's `Utils.murmur2`.
-    #[test]
-    fn keys_are_hashed_as_by_kafkas_java_client() {
-        let keys = ["21", "foobar", "a-little-bit-long-string", "abc"];
-        let hashes = keys.map(|key| murmur2(key.as_bytes()) as i32);
-        assert_eq!(hashes, [-973_932_308, -790_332_482, -985_981_536, 479_470_107]);
     }
 }

@@ -1,27 +1,28 @@
-//! Transactions across keyspaces. The protocols are in `quorate-commit`; this module defines the messages
-//! between members, and tracks the clients that wait for a coordinator's answer.
+//! Transactions across groups, of any kinds. The protocols are in `quorate-commit`; this module defines the
+//! messages between members, and tracks the clients that wait for a coordinator's answer.
 //!
 //! ```text
-//!  client ──▶ any member ── Begin ──▶ leader of one keyspace ────────┬── Message ──▶ leaders of the others
+//!  client ──▶ any member ── Begin ──▶ leader of one group ───────────┬── Message ──▶ leaders of the others
 //!                 ◀──────── Outcome ─────────┘   its log: records    └─ their logs: records
 //! ```
 //!
 //! The leader of each group runs that group's part of a transaction. A new leader begins to do so once it has
 //! applied an entry of its own term. Messages may be lost. The commit protocol resends those between leaders.
 //! The member that received the client's request sends that request again, under the same id, to the current
-//! leader of the coordinating keyspace.
+//! leader of the coordinating group.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_commit::{
-    Age, Config, Effect, Effects, Event, Message, Outcome, Protocol, Reason, Record, Refusal, Resource,
-    SiteId, State, TxnId, Work,
+    Age, Body, Config, Effect, Effects, Event, Message, Outcome, Protocol, Reason, Record, Refusal, Resource,
+    SiteId, State, TxnId, Vote, Work,
 };
-use quorate_group::commits::Commits;
-use quorate_group::{Context, GroupId};
 use quorate_protocol::{NodeId, layout};
+
+use crate::commits::Commits;
+use crate::{Context, GroupId};
 
 /// The length of an epoch, a fixed span of wall-clock time. Old decisions are forgotten an epoch at a time.
 const EPOCH_US: u64 = 10_000_000;
@@ -40,6 +41,23 @@ pub fn epoch(wall_us: u64) -> u64 {
 
 pub fn group_of(site: SiteId) -> GroupId {
     GroupId::try_from(site.0).unwrap_or(0)
+}
+
+/// Returns the answer that a coordinator gets in place of a participant whose group has been removed from the
+/// directory. Without it, the other participants would keep their locks for ever.
+///
+/// A vote of No is safe even if the group has voted Yes before: it counts only while the coordinator has
+/// recorded neither a decision nor a pre-commit, and until then no participant has committed. A parallel
+/// commit may have been acknowledged by then, but a part of it is lost with the group in any case.
+pub fn answer_for_removed(from: SiteId, Message { txn, body }: &Message) -> Option<Message> {
+    let body = match body {
+        _ if from != txn.coordinator => return None,
+        Body::Prepare { .. } => Body::Vote(Vote::No(Reason::Fenced)),
+        Body::Query { ballot } if ballot.round == 0 => Body::Vote(Vote::No(Reason::Fenced)),
+        Body::Decision(_) => Body::Ack { result: Bytes::new() },
+        _ => return None,
+    };
+    Some(Message { txn: *txn, body })
 }
 
 /// A message between members, addressed to a group.
@@ -72,7 +90,7 @@ pub enum TxnResult {
     Committed {
         /// True if all comparisons held, so that the first branch (`success`) was taken.
         first: bool,
-        /// The results of each keyspace, if they are known.
+        /// The results of each group, if they are known.
         results: Vec<(SiteId, Bytes)>,
     },
     /// Nothing was done.
@@ -88,14 +106,16 @@ pub enum Outgoing {
     Outcome(NodeId, TxnId, TxnResult),
 }
 
-/// Runs atomic commit for a keyspace. It also tracks the clients of the transactions that this keyspace
+/// Runs atomic commit for a group. It also tracks the clients of the transactions that this group
 /// coordinates.
-pub(crate) struct Transactions {
+#[derive(Debug)]
+pub struct Transactions {
     pub commits: Commits,
     clients: BTreeMap<TxnId, Client>,
     ticks: u64,
 }
 
+#[derive(Debug)]
 struct Client {
     member: NodeId,
     is_outcome_enough: bool,
@@ -167,6 +187,19 @@ impl Transactions {
         self.carry_out(effects, context);
     }
 
+    /// Lets a participant forget the decisions that are much older than `txn`. A coordinator does that by
+    /// itself. The epoch is the earlier one of two clocks, because a site refuses all that it has forgotten.
+    pub fn forget_older(
+        &mut self,
+        site: &State<impl Resource>,
+        txn: TxnId,
+        context: &mut Context<impl From<Outgoing>>,
+    ) {
+        let floor = epoch(context.now.wall_us).min(txn.epoch).saturating_sub(KEPT_EPOCHS);
+        let effects = self.commits.step(site, Event::Floor(floor), context);
+        self.carry_out(effects, context);
+    }
+
     fn carry_out(&mut self, effects: Effects, context: &mut Context<impl From<Outgoing>>) {
         let own = self.commits.driver().config().own;
         let outgoing = effects.into_iter().filter_map(|effect| match effect {
@@ -225,7 +258,7 @@ mod tests {
         let begin = Begin { txn, age, protocol, works: vec![(site, work)], client, is_outcome_enough: true };
         let results = vec![(site, "result".into())];
         let samples = [
-            TxnMessage::Message(site, Message { txn, body: quorate_commit::Body::Enquiry }),
+            TxnMessage::Message(site, Message { txn, body: Body::Enquiry }),
             TxnMessage::Begin(begin),
             TxnMessage::Outcome(txn, TxnResult::Committed { first: true, results }),
             TxnMessage::Outcome(txn, TxnResult::Aborted(Reason::Conflict)),

@@ -1,0 +1,40 @@
+//! What clients and members must agree on about topics.
+
+/// The prefix of a topic's name in a part of a transaction. No keyspace has a name with a slash.
+pub const PART_PREFIX: &str = "topic/";
+
+/// Returns the hash by which Kafka's Java client chooses the partition for a key: MurmurHash2 with its seed.
+fn murmur2(key: &[u8]) -> u32 {
+    const FACTOR: u32 = 0x5bd1_e995;
+    let (words, rest) = key.as_chunks::<4>();
+    let mut hash = 0x9747_b28c ^ key.len() as u32;
+    for word in words {
+        let word = u32::from_le_bytes(*word).wrapping_mul(FACTOR);
+        hash = hash.wrapping_mul(FACTOR) ^ (word ^ (word >> 24)).wrapping_mul(FACTOR);
+    }
+    if !rest.is_empty() {
+        let word = rest.iter().rfold(0, |word, byte| (word << 8) | u32::from(*byte));
+        hash = (hash ^ word).wrapping_mul(FACTOR);
+    }
+    hash = (hash ^ (hash >> 13)).wrapping_mul(FACTOR);
+    hash ^ (hash >> 15)
+}
+
+/// Chooses one of `partitions` for a record, as Kafka's Java client does if the record has a key. Otherwise
+/// the number `keyless` decides.
+pub fn partition_for(key: Option<&[u8]>, keyless: u32, partitions: u32) -> u32 {
+    (key.map_or(keyless, murmur2) & 0x7fff_ffff) % partitions.max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The expected values are those of Kafka's `Utils.murmur2`.
+    #[test]
+    fn keys_are_hashed_as_by_kafkas_java_client() {
+        let keys = ["21", "foobar", "a-little-bit-long-string", "abc"];
+        let hashes = keys.map(|key| murmur2(key.as_bytes()) as i32);
+        assert_eq!(hashes, [-973_932_308, -790_332_482, -985_981_536, 479_470_107]);
+    }
+}

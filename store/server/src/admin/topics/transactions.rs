@@ -1,0 +1,157 @@
+//! The service for transactions across keyspaces and topics. The keyspaces' host runs a transaction; this
+//! module adds the [parts of the shards](quorate_streams::outbox), and turns their results into offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use quorate_api::proto::quorate as pb;
+use quorate_api::topics::{PART_PREFIX, partition_for};
+use quorate_commit::{SiteId, Work};
+use quorate_etcd_host::grpc::admission::Service;
+use quorate_etcd_host::keyspace::shared::AdminService;
+use quorate_kafka::Right;
+use quorate_kafka::records::{self, Record};
+use quorate_streams::outbox::{Part, decode_offsets};
+use quorate_streams::{Append, PartitionId, Topic};
+use tonic::{Request, Response, Status, async_trait};
+
+use super::{Call, StreamsAdmin, invalid, kafka, partition, status_of};
+
+pub const TRANSACTIONS: AdminService = (pb::transactions_server::NAME, |keyspace, call| {
+    pb::transactions_server::dispatch(Arc::new(StreamsAdmin(Service::new(keyspace))), call)
+});
+
+/// The place of a record: its partition, and its position in the batch for that partition.
+type Place = (PartitionId, i64);
+
+/// The records of a transaction, arranged for the shards.
+#[derive(Default)]
+struct Plan<'r> {
+    time_ms: u64,
+    /// By the number of each shard, its part and the keys of its records.
+    shards: BTreeMap<u8, (Part, Vec<(PartitionId, &'r [u8])>)>,
+    /// The places of the records in each list, by the name of the request's part and by whether the list is
+    /// the one for success.
+    places: BTreeMap<(&'r str, bool), Vec<Place>>,
+}
+
+fn to_record(message: &pb::TransactionRecord, timestamp: i64) -> Record<'_> {
+    Record {
+        offset: 0,
+        timestamp,
+        key: (message.has_empty_key || !message.key.is_empty()).then_some(&message.key[..]),
+        value: (!message.is_tombstone).then_some(&message.value[..]),
+        headers: message.headers.iter().map(|it| (&it.name[..], Some(&it.value[..]))).collect(),
+    }
+}
+
+impl<'r> Plan<'r> {
+    /// Adds one of the two lists of a part, as one batch for each partition.
+    fn add(&mut self, topic: &Topic, part: &'r pb::TransactionPart, is_success: bool) -> Result<(), Status> {
+        let now_ms = self.time_ms as i64;
+        let keyless = quorate_node::entropy() as u32;
+        let places = self.places.entry((&part.keyspace, is_success)).or_default();
+        let mut batches: BTreeMap<(u8, PartitionId), Vec<Record<'r>>> = BTreeMap::new();
+        for message in if is_success { &part.success_records } else { &part.failure_records } {
+            let record = to_record(message, now_ms);
+            let index = match message.has_partition || message.partition != 0 {
+                true => message.partition,
+                false => partition_for(record.key, keyless, topic.partitions),
+            };
+            let (shard, id) = partition(topic, index)?;
+            let batch = batches.entry((shard, id)).or_default();
+            places.push((id, batch.len() as i64));
+            batch.push(record);
+        }
+        for ((shard, partition), records) in batches {
+            let batch = records::admit(records::build(&records, None), &topic.settings, now_ms)
+                .map_err(|refusal| invalid(format!("topic {}: {}", topic.name, refusal.message)))?;
+            let (part, keys) = self.shards.entry(shard).or_default();
+            part.time_ms = self.time_ms;
+            keys.extend(records.iter().filter_map(|record| Some((partition, record.key?))));
+            let list = if is_success { &mut part.success } else { &mut part.failure };
+            list.push(Append {
+                partition,
+                batch,
+                first_new_producer: topic.first_new_producer,
+                ticket: None,
+            });
+        }
+        Ok(())
+    }
+}
+
+impl Call<'_> {
+    async fn plan<'r>(&self, parts: &'r [pb::TransactionPart]) -> Result<Plan<'r>, Status> {
+        let mut plan = Plan::default();
+        let mut names = BTreeSet::new();
+        for part in parts {
+            if !names.insert(&part.keyspace) {
+                return Err(invalid("a transaction has one part for each topic"));
+            }
+            if !(part.compare.is_empty() && part.success.is_empty() && part.failure.is_empty()) {
+                return Err(invalid("the part for a topic has only records"));
+            }
+            let topic = self.topic(Right::Produce, &part.keyspace[PART_PREFIX.len()..]).await?;
+            plan.time_ms =
+                self.streams.volumes().stamp_ms().await.map_err(|error| status_of(error.into()))?;
+            plan.add(&topic, part, true)?;
+            plan.add(&topic, part, false)?;
+        }
+        Ok(plan)
+    }
+
+    /// Returns the work of each shard, once all have room for it.
+    async fn works(&self, plan: &Plan<'_>) -> Result<Vec<(SiteId, Work)>, Status> {
+        let admitted = try_join_all(plan.shards.keys().map(|number| self.streams.admit_part(*number)));
+        let groups = self.caller.patiently(admitted).await?.map_err(status_of)?;
+        let works = plan.shards.values().map(|(part, keys)| part.work(keys.iter().copied()));
+        Ok(groups.into_iter().map(|group| SiteId(group.into())).zip(works).collect())
+    }
+
+    async fn transact(
+        &self,
+        mut request: pb::TransactionCommitRequest,
+    ) -> Result<pb::TransactionCommitResponse, Status> {
+        let is_topic = |part: &pb::TransactionPart| part.keyspace.starts_with(PART_PREFIX);
+        let order = Vec::from_iter(request.parts.iter().map(is_topic));
+        let topics = Vec::from_iter(request.parts.extract_if(.., |part| is_topic(part)));
+        let plan = self.plan(&topics).await?;
+        let (response, others) = self.caller.commit_parts(request, self.works(&plan).await?).await?;
+        let succeeded = response.succeeded;
+        let bases = BTreeMap::from_iter(others.iter().flat_map(decode_offsets));
+        let position = |(id, at): &Place| pb::TopicPosition {
+            partition: id.index,
+            offset: bases.get(id).map_or(-1, |base| base + at),
+        };
+        let mut of_topics = topics.iter().map(|part| pb::TransactionResult {
+            keyspace: part.keyspace.clone(),
+            response: None,
+            positions: plan.places[&(part.keyspace.as_str(), succeeded)].iter().map(position).collect(),
+        });
+        let mut of_keyspaces = response.results.into_iter();
+        let next = |is_topic| if is_topic { of_topics.next() } else { of_keyspaces.next() };
+        Ok(pb::TransactionCommitResponse { succeeded, results: order.into_iter().filter_map(next).collect() })
+    }
+}
+
+#[async_trait]
+impl pb::transactions_server::Transactions for StreamsAdmin {
+    async fn transaction_commit(
+        &self,
+        request: Request<pb::TransactionCommitRequest>,
+    ) -> Result<Response<pb::TransactionCommitResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.transact(request).await.map(Response::new)
+    }
+
+    async fn transaction_list(
+        &self,
+        request: Request<pb::TransactionListRequest>,
+    ) -> Result<Response<pb::TransactionListResponse>, Status> {
+        let (Call { caller, .. }, pb::TransactionListRequest {}) = self.admit(request)?;
+        let transactions = caller.in_doubt(kafka(&caller)?.in_doubt());
+        Ok(Response::new(pb::TransactionListResponse { transactions }))
+    }
+}
