@@ -174,7 +174,7 @@ impl Settings {
         let old = || words(self.get(name));
         let value = match edit {
             Edit::Reset => return drop(self.0.remove(name)),
-            Edit::Set(value) => value.trim().into(),
+            Edit::Set(value) => canonical(name, value.trim()),
             Edit::Append(more) => {
                 join(old().chain(words(more).filter(|word| !old().any(|other| other == *word))))
             }
@@ -241,6 +241,18 @@ impl Settings {
         now_ms.saturating_sub_unsigned(margin("message.timestamp.before.max.ms"))
             ..=now_ms.saturating_add_unsigned(margin("message.timestamp.after.max.ms"))
     }
+}
+
+/// Returns a value as Kafka reports it. Tools compare such values as text.
+fn canonical(name: &str, value: &str) -> String {
+    let parsed = find(name).and_then(|setting| match setting.values {
+        Values::Boolean => Some(value.to_ascii_lowercase()),
+        Values::Int(_) | Values::Long(_) => value.parse().ok().map(|number: i64| format!("{number}")),
+        Values::Ratio => value.parse().ok().map(|ratio: f64| format!("{ratio:?}")),
+        Values::ListOf(_) => Some(join(words(value))),
+        Values::OneOf(_) => None,
+    });
+    parsed.unwrap_or_else(|| value.into())
 }
 
 fn join<'a>(words: impl Iterator<Item = &'a str>) -> String {

@@ -149,11 +149,17 @@ fn of_groups(topic_id: u128) -> Vec<Sample> {
         protocol_type: "consumer",
         protocols: [with!(join_group::RequestProtocol { name: "range" })]
     });
+    let sync = with!(sync_group::Request {
+        group: GROUP,
+        member_id: "stranger",
+        protocol_type: "consumer".to_owned(),
+        protocol_name: "range".to_owned()
+    });
     let leaving = with!(leave_group::RequestMember { member_id: "stranger" });
     let leave = with!(leave_group::Request { group: GROUP, member_id: "stranger", members: [leaving] });
     let of_stranger = [
         Sample::new(Need::Group, join),
-        Sample::new(Need::Group, with!(sync_group::Request { group: GROUP, member_id: "stranger" })),
+        Sample::new(Need::Group, sync),
         Sample::new(Need::Group, with!(heartbeat::Request { group: GROUP, member_id: "stranger" })),
         Sample::new(Need::Group, leave),
     ];
@@ -175,8 +181,10 @@ fn of_groups(topic_id: u128) -> Vec<Sample> {
 }
 
 fn of_cluster() -> Vec<Sample> {
+    let versions =
+        with!(api_versions::Request { client_software_name: "tests", client_software_version: "1" });
     vec![
-        Sample::new(Need::Nothing, m::api_versions::Request::default()),
+        Sample::new(Need::Nothing, versions),
         Sample::new(Need::Nothing, m::describe_cluster::Request::default()),
         Sample::new(Need::Login, m::describe_log_dirs::Request::default()),
         Sample::new(Need::Nothing, m::describe_acls::Request::default()).failing(Code::SECURITY_DISABLED),

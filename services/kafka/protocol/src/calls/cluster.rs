@@ -16,8 +16,9 @@ use crate::messages::{
 use crate::rights::Right;
 use crate::wire::Reader;
 
-/// The type of endpoint that `DescribeCluster` asks for if it wants brokers, not controllers.
+/// The types of endpoints that `DescribeCluster` can ask for.
 const BROKER_ENDPOINTS: i8 = 1;
+const CONTROLLER_ENDPOINTS: i8 = 2;
 
 /// The maximum number of topics that one `Metadata` request creates. Clients ask again for the others.
 const MAX_CREATED: usize = 1_000;
@@ -42,7 +43,9 @@ impl Call<'_> {
         };
         let mut response = Response { api_keys: APIS.iter().map(range).collect(), ..Response::default() };
         if Request::API.versions.contains(&self.version()) {
-            decode::<Request>(reader)?;
+            if let Err(error) = self.check_client(&decode(reader)?) {
+                response = Response { error, ..Response::default() };
+            }
         } else {
             // Every client can read version 0, and then asks again with a version that is listed.
             self.header.version = 0;
@@ -50,6 +53,23 @@ impl Call<'_> {
             response.api_keys.retain(|api| api.api_key == Request::API.key);
         }
         Ok(self.reply::<Request>(&response))
+    }
+
+    /// Checks a client's name (KIP-511), and the cluster that it means to reach. The broker that it means to
+    /// reach does not matter, because any member serves every call.
+    fn check_client(&self, request: &api_versions::Request) -> Result<(), Code> {
+        let is_name = |text: &str| {
+            text.trim_matches(['.', '-']) == text
+                && !text.is_empty()
+                && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
+        };
+        let has_names = is_name(&request.client_software_name) && is_name(&request.client_software_version);
+        match &request.cluster_id {
+            _ if self.version() >= 3 && !has_names => Err(Code::INVALID_REQUEST),
+            id if id.is_some() != (request.node_id != -1) => Err(Code::INVALID_REQUEST),
+            Some(id) if *id != self.service.cluster_id() => Err(Code::REBOOTSTRAP_REQUIRED),
+            _ => Ok(()),
+        }
     }
 
     pub(super) async fn metadata(self, reader: Reader) -> io::Result<Reply> {
@@ -170,7 +190,11 @@ impl Call<'_> {
         use describe_cluster::{Response, ResponseBroker};
         if request.endpoint_type != BROKER_ENDPOINTS {
             let message = Some("there are no controllers: connect with bootstrap.servers".into());
-            return Response { error: Code::MISMATCHED_ENDPOINT_TYPE, message, ..Response::default() };
+            let error = match request.endpoint_type {
+                CONTROLLER_ENDPOINTS => Code::MISMATCHED_ENDPOINT_TYPE,
+                _ => Code::UNSUPPORTED_ENDPOINT_TYPE,
+            };
+            return Response { error, message, ..Response::default() };
         }
         self.prepare().await;
         let brokers = self.brokers(&self.recent_topics().await.catalog).await;

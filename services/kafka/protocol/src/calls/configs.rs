@@ -1,8 +1,8 @@
 //! `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`. Topics have settings that can be changed.
 //! Brokers report the few that tools ask for.
 
-use quorate_streams::CatalogChange;
 use quorate_streams::settings::{self, Edit, Settings, Values};
+use quorate_streams::{CatalogChange, check_topic_name};
 
 use super::Call;
 use super::lookup::{Key, Topics};
@@ -50,17 +50,14 @@ impl Call<'_> {
         let known = self.recent_topics().await;
         let bytes = request.resources.len() * DESCRIPTION_BYTES;
         let lease = self.service.memory.blocks.acquire(&self.peer.client, bytes).await;
-        let once =
-            refuse_duplicates(request.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
         let results = request.resources.iter().map(|asked| {
             let mut configs = match (&lease, asked.resource_type) {
                 (Err(exhausted), _) => Err(Refusal::new(Code::REQUEST_TIMED_OUT, exhausted.to_string())),
                 (_, TOPIC) => topic_configs(&known, &asked.resource_name, request.include_synonyms),
-                (_, BROKER) if self.rights.is_known() => Ok(self.broker_configs(&asked.resource_name)),
+                (_, BROKER) if self.rights.is_known() => self.broker_configs(&known, &asked.resource_name),
                 (_, BROKER) => Err(Code::CLUSTER_AUTHORIZATION_FAILED.into()),
                 _ => Err(invalid_request("only topics and brokers have settings")),
             };
-            configs = once((asked.resource_type, &asked.resource_name)).and(configs);
             let keys = asked.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
             let mut listed = configs.as_mut().map(std::mem::take).unwrap_or_default();
             listed.retain(|config| keys.is_none_or(|keys| keys.contains(&config.name)));
@@ -78,7 +75,11 @@ impl Call<'_> {
     }
 
     /// The empty name asks for the settings that were changed for all brokers, of which there are none.
-    fn broker_configs(&self, name: &str) -> Vec<ResponseConfig> {
+    fn broker_configs(&self, known: &Topics<'_>, name: &str) -> Result<Vec<ResponseConfig>, Refusal> {
+        // Brokers are numbered without gaps. A member is broker 0 until it has its number.
+        if !name.is_empty() && !name.parse().is_ok_and(|id: usize| id <= known.catalog.brokers.len()) {
+            return Err(invalid_request("there is no such broker"));
+        }
         let replicas = self.service.streams.volumes().host().directory().default_replicas().to_string();
         let creates_topics = self.service.options.creates_topics.to_string();
         let all = [
@@ -100,7 +101,7 @@ impl Call<'_> {
             config_type: type_of(values),
             ..ResponseConfig::default()
         };
-        all.into_iter().filter(|_| !name.is_empty()).map(config).collect()
+        Ok(all.into_iter().filter(|_| !name.is_empty()).map(config).collect())
     }
 
     pub(super) async fn alter_configs(&self, request: alter_configs::Request) -> alter_configs::Response {
@@ -143,6 +144,7 @@ impl Call<'_> {
 }
 
 fn topic_configs(known: &Topics<'_>, name: &str, has_synonyms: bool) -> Result<Vec<ResponseConfig>, Refusal> {
+    check_topic_name(name).map_err(|why| Refusal::new(Code::INVALID_TOPIC_EXCEPTION, why))?;
     let own = &known.topic(Key::Name(name), Right::Describe)?.settings;
     let config = |setting: &settings::Setting| {
         let value = Some(own.get(setting.name).to_owned());
@@ -183,7 +185,9 @@ fn configure(
         return Err(invalid_request("only the settings of topics can be changed: members have flags"));
     }
     let topic = known.topic(Key::Name(name), Right::Manage)?.id;
-    let edits = edits?;
+    let mut edits = edits?;
+    // Tools reset settings that only other releases of Kafka have.
+    edits.retain(|(name, edit)| *edit != Edit::Reset || settings::find(name).is_some());
     let once = refuse_duplicates(edits.iter().map(|(name, _)| &**name));
     for (name, edit) in &edits {
         once(name)?;

@@ -8,6 +8,7 @@ use quorate_streams::limits::{MAX_GROUP_NAME_BYTES, SESSION_TIMEOUT_MS};
 use quorate_streams::shard_of_group;
 
 use super::lookup::code_of;
+use super::topics::keep_first;
 use super::{Call, Reply, decode};
 use crate::code::{Code, Refusal, report};
 use crate::messages::{
@@ -26,6 +27,10 @@ const MAX_PROTOCOLS: usize = 16;
 /// The maximum length of the part of a member's id that comes from the client.
 const MAX_ID_PREFIX_BYTES: usize = 256;
 
+/// Kafka's operations on a group, as bits: read, delete, describe, describe configs and alter configs. One
+/// right covers them all.
+const OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
+
 impl Call<'_> {
     pub(super) fn check_group(&self, name: &str) -> Result<(), Code> {
         match self.rights.has(Right::Group, name) {
@@ -39,7 +44,7 @@ impl Call<'_> {
         self.check_group(group)?;
         // As in Kafka, the empty name can have offsets, but no members.
         if group.is_empty()
-            && matches!(call, GroupCall::Join(_) | GroupCall::Sync(_) | GroupCall::Heartbeat { .. })
+            && !matches!(call, GroupCall::Commit { .. } | GroupCall::Describe | GroupCall::Delete)
         {
             return Err(Code::INVALID_GROUP_ID);
         }
@@ -157,6 +162,10 @@ impl Call<'_> {
     pub(super) async fn sync_group(self, reader: Reader) -> io::Result<Reply> {
         use sync_group::{Request, Response};
         let request: Request = decode(reader)?;
+        if self.version() >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
+            let error = Code::INCONSISTENT_GROUP_PROTOCOL;
+            return Ok(self.reply::<Request>(&Response { error, ..Response::default() }));
+        }
         let sync = Sync {
             identity: Identity { id: request.member_id, instance: request.instance_id },
             generation: request.generation,
@@ -224,8 +233,7 @@ impl Call<'_> {
         use describe_groups::{Response, ResponseGroup, ResponseMember};
         let mut response = Response::default();
         // Each description can have megabytes, so a name that is repeated is answered once.
-        let mut seen = std::collections::BTreeSet::new();
-        request.groups.retain(|name| seen.insert(name.clone()));
+        keep_first(&mut request.groups, String::clone);
         for name in request.groups {
             let mut answer = ResponseGroup::default();
             match self.coordinate(&name, GroupCall::Describe).await {
@@ -240,12 +248,15 @@ impl Call<'_> {
                             .and_then(|it| member.metadata(it))
                             .cloned()
                             .unwrap_or_default(),
-                        member_assignment: stable.map(|_| member.assignment.clone()).unwrap_or_default(),
+                        member_assignment: member.assignment.clone(),
                     });
                     answer.members = members.collect();
                     answer.group_state = state.name().into();
                     answer.protocol_data = stable.cloned().unwrap_or_default();
                     answer.protocol_type = group.protocol_type;
+                    if request.include_authorized_operations {
+                        answer.authorized_operations = OPERATIONS;
+                    }
                 }
                 Err(Code::GROUP_ID_NOT_FOUND) => {
                     answer.group_state = "Dead".into();
@@ -292,7 +303,8 @@ impl Call<'_> {
         }
     }
 
-    pub(super) async fn delete_groups(&self, request: delete_groups::Request) -> delete_groups::Response {
+    pub(super) async fn delete_groups(&self, mut request: delete_groups::Request) -> delete_groups::Response {
+        keep_first(&mut request.groups, String::clone);
         let mut response = delete_groups::Response::default();
         for group in request.groups {
             let error = code_of(&self.coordinate(&group, GroupCall::Delete).await);

@@ -20,6 +20,18 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 
+/// Returns the first version of `ListOffsets` that knows a timestamp.
+fn first_version_with(timestamp: i64) -> i16 {
+    match timestamp {
+        EARLIEST.. => 0,
+        MAX_TIMESTAMP => 7,
+        EARLIEST_LOCAL => 8,
+        -5 => 9,
+        -6 => 11,
+        _ => i16::MAX,
+    }
+}
+
 /// An offset, and the timestamp of its record.
 type Position = (i64, i64);
 
@@ -52,6 +64,7 @@ impl Call<'_> {
             for (asked, found) in topic.partitions.iter().zip(&mut found) {
                 let position = match (found, asked.timestamp) {
                     _ if once((Key::Name(&topic.name), asked.index)).is_err() => Err(Code::INVALID_REQUEST),
+                    (_, time) if self.version() < first_version_with(time) => Err(Code::UNSUPPORTED_VERSION),
                     (Err(code), _) => Err(code),
                     (Ok((.., bounds)), LATEST) => Ok((bounds.end_offset, -1)),
                     (Ok((.., bounds)), EARLIEST | EARLIEST_LOCAL) => Ok((bounds.start_offset, -1)),

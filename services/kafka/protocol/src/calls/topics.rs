@@ -3,10 +3,11 @@
 //! A topic has as many replicas as the shards have. Its replication factor and any assignment of replicas are
 //! accepted and ignored, because frameworks ask for 1 or 3 whatever the cluster's size.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use quorate_streams::settings::{self, Edit, Settings};
-use quorate_streams::{CatalogChange, Error, NewTopic, check_topic_name};
+use quorate_streams::{CatalogChange, Error, NewTopic, Topic, check_topic_name};
 
 use super::Call;
 use super::configs::source_of;
@@ -29,6 +30,32 @@ pub(super) fn refuse_duplicates<K: Ord>(keys: impl Iterator<Item = K>) -> impl F
         Some(2..) => Err(Refusal::new(Code::INVALID_REQUEST, "the request names this more than once")),
         _ => Ok(()),
     }
+}
+
+/// Removes the items that have the same key as an earlier one.
+pub(super) fn keep_first<T, K: Ord>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
+    let mut seen = BTreeSet::new();
+    items.retain(|item| seen.insert(key(item)));
+}
+
+/// Returns the number of partitions that a new topic is to have.
+fn partitions_of(asked: &create_topics::RequestTopic) -> Result<u32, Refusal> {
+    let assigned = BTreeSet::from_iter(asked.assignments.iter().map(|it| it.index));
+    match (asked.num_partitions, asked.assignments.len()) {
+        (-1, 0) => Ok(1),
+        (count @ 1.., 0) => Ok(count as u32),
+        (_, 0) => Err(Refusal::new(Code::INVALID_PARTITIONS, "a topic needs at least one partition")),
+        (count, _) if count != -1 || asked.replication_factor != -1 => {
+            let why = "with assignments, the number of partitions and the replication factor must be -1";
+            Err(Refusal::new(Code::INVALID_REQUEST, why))
+        }
+        (_, count) if assigned.into_iter().eq(0..count as i32) => Ok(count as u32),
+        _ => Err(wrong_assignments()),
+    }
+}
+
+fn wrong_assignments() -> Refusal {
+    Refusal::new(Code::INVALID_REPLICA_ASSIGNMENT, "each new partition needs exactly one assignment")
 }
 
 impl Call<'_> {
@@ -83,6 +110,7 @@ impl Call<'_> {
             }
             response.topics.push(answer);
         }
+        keep_first(&mut response.topics, |topic| topic.name.clone());
         response
     }
 
@@ -99,15 +127,10 @@ impl Call<'_> {
             return Err(Code::TOPIC_AUTHORIZATION_FAILED.into());
         }
         check_topic_name(&asked.name).map_err(|why| Refusal::new(Code::INVALID_TOPIC_EXCEPTION, why))?;
-        let partitions = match (asked.num_partitions, asked.assignments.len()) {
-            (-1, assigned) if assigned == 0 || asked.replication_factor == -1 => assigned.max(1) as u32,
-            (_, 1..) => {
-                let why = "with assignments, the number of partitions and the replication factor must be -1";
-                return Err(Refusal::new(Code::INVALID_REQUEST, why));
-            }
-            (count @ 1.., _) => count as u32,
-            _ => return Err(Refusal::new(Code::INVALID_PARTITIONS, "a topic needs at least one partition")),
-        };
+        // Programs create their topics at each start and ignore this error, so it comes before the others.
+        if known.is_confirmed && known.catalog.topic(&asked.name).is_some() {
+            return Err(Error::TopicExists.into());
+        }
         let most = self.member_count().max(USUAL_REPLICAS);
         if asked.replication_factor != -1 && !(1..=most as i16).contains(&asked.replication_factor) {
             let why = format!("the replication factor must be -1, or from 1 to {most}");
@@ -120,7 +143,7 @@ impl Call<'_> {
             let value = checked.map_err(|why| Refusal::new(Code::INVALID_CONFIG, why))?;
             settings.edit(&config.name, &Edit::Set(value.into()));
         }
-        let topic = NewTopic { name: asked.name.clone(), partitions, settings };
+        let topic = NewTopic { name: asked.name.clone(), partitions: partitions_of(asked)?, settings };
         match known.catalog.check_create(&topic) {
             Err(error) if known.is_confirmed => Err(error.into()),
             _ => Ok(topic),
@@ -128,29 +151,31 @@ impl Call<'_> {
     }
 
     pub(super) async fn delete_topics(&self, request: delete_topics::Request) -> delete_topics::Response {
-        use delete_topics::{Response, ResponseTopic};
+        use delete_topics::{RequestTopic, Response, ResponseTopic};
         let known = self.recent_topics().await;
-        let later =
-            request.topics.iter().map(|it| Key::of(it.name.as_deref().unwrap_or_default(), it.topic_id));
-        let keys: Vec<Key<'_>> =
-            request.topic_names.iter().map(|name| Key::Name(name)).chain(later).collect();
-        let once = refuse_duplicates(keys.iter().copied());
-        let found: Vec<_> = keys.iter().map(|key| known.deletable(*key)).collect();
-        let ids = keys.iter().zip(&found).map(|(key, topic)| once(*key).and_then(|()| Ok((*topic)?.id)));
+        let earlier = request.topic_names.into_iter().map(|it| RequestTopic { name: Some(it), topic_id: 0 });
+        let asked: Vec<RequestTopic> = earlier.chain(request.topics).collect();
+        let once = refuse_duplicates(asked.iter().map(|it| (&it.name, it.topic_id)));
+        let found = asked.iter().map(|it| once((&it.name, it.topic_id)).and(find_deletable(&known, it)));
+        let found: Vec<_> = found.collect();
+        // A topic can also be named once by its name and once by its id.
+        let once = refuse_duplicates(found.iter().flatten().map(|topic| topic.id));
+        let ids = found.iter().cloned().map(|topic| topic.and_then(|it| once(it.id).map(|()| it.id)));
         let delete = |ids: Vec<_>| async move {
             map_errors(self.service.streams.delete_topics(&ids).await, Refusal::from)
         };
         let results = on_accepted(ids.collect(), delete).await;
-        let answer = |((key, topic), result): ((Key<'_>, Result<&std::sync::Arc<_>, _>), _)| {
+        let answers = asked.iter().zip(&found).zip(results).map(|((asked, topic), result)| {
             let (error, message) = report(result);
-            let (name, topic_id) = match (topic.map(|it| -> &quorate_streams::Topic { it }), key) {
-                (Ok(topic), _) => (Some(topic.name.clone()), topic.uuid()),
-                (Err(_), Key::Name(name)) => (Some(name.into()), 0),
-                (Err(_), Key::Uuid(uuid)) => (None, uuid),
-            };
-            ResponseTopic { name, topic_id, error, message }
-        };
-        let topics = keys.iter().copied().zip(found).zip(results).map(answer).collect();
+            match topic {
+                Ok(it) => ResponseTopic { name: Some(it.name.clone()), topic_id: it.uuid(), error, message },
+                Err(_) => {
+                    ResponseTopic { name: asked.name.clone(), topic_id: asked.topic_id, error, message }
+                }
+            }
+        });
+        let mut topics: Vec<_> = answers.collect();
+        keep_first(&mut topics, |topic| (topic.name.clone(), topic.topic_id));
         Response { topics, ..Response::default() }
     }
 
@@ -166,6 +191,9 @@ impl Call<'_> {
             let topic = known.topic(Key::Name(&asked.name), Right::Manage)?;
             let partitions = u32::try_from(asked.count).map_err(|_| Error::PartitionsCannotShrink)?;
             known.catalog.check_grow(topic, partitions)?;
+            if asked.assignments.as_ref().is_some_and(|it| it.len() as u32 != partitions - topic.partitions) {
+                return Err(wrong_assignments());
+            }
             Ok(CatalogChange::Grow { topic: topic.id, partitions })
         });
         let results = self.change_catalog(changes.collect(), request.validate_only).await;
@@ -173,6 +201,19 @@ impl Call<'_> {
             let (error, message) = report(result);
             ResponseResult { name: asked.name.clone(), error, message }
         };
-        Response { results: request.topics.iter().zip(results).map(answer).collect(), ..Response::default() }
+        let mut results: Vec<_> = request.topics.iter().zip(results).map(answer).collect();
+        keep_first(&mut results, |result| result.name.clone());
+        Response { results, ..Response::default() }
+    }
+}
+
+fn find_deletable<'a>(
+    known: &'a Topics<'_>,
+    asked: &delete_topics::RequestTopic,
+) -> Result<&'a Arc<Topic>, Refusal> {
+    match (&asked.name, asked.topic_id) {
+        (Some(name), 0) => Ok(known.deletable(Key::Name(name))?),
+        (None, uuid @ 1..) => Ok(known.deletable(Key::Uuid(uuid))?),
+        _ => Err(Refusal::new(Code::INVALID_REQUEST, "give either the name of a topic or its id")),
     }
 }
