@@ -338,6 +338,26 @@ fn topics() {
     let program = blocks(page).into_iter().find(|block| block.language == "python").expect("a program").text;
     let script = format!("cat >program <<'END'\n{program}END\ntest \"$(python3 program)\" = hello");
     run_page(page, &[("kcat", &script)]);
+    if std::env::var_os("QUORATE_TEST_DOWNLOADS").is_some() {
+        programs_with_downloads(page);
+    }
+}
+
+/// Runs the programs in Java and Go, each by the commands that follow it. These download the clients, so they
+/// run outside a network namespace, and with another port.
+fn programs_with_downloads(page: &str) {
+    let blocks = blocks(page);
+    for (language, file) in [("java", "Greetings.java"), ("go", "main.go")] {
+        let at = blocks.iter().position(|block| block.language == language).expect(language);
+        let cluster = quorate_harness::Cluster::start(crate::common::setup(1).with_kafka());
+        let folder = tempfile::tempdir().expect("a directory");
+        let program = blocks[at].text.replace("9092", &cluster.kafka_port(0).to_string());
+        fs::write(folder.path().join(file), program).expect("a program");
+        let mut command = Command::new("timeout");
+        command.args([PAGE_TIMEOUT, "bash", "-ec", &blocks[at + 1].text]).current_dir(&folder);
+        let output = command.output().expect("bash runs");
+        assert!(output.status.success() && output.stdout.ends_with(b"hello\n"), "{output:?}");
+    }
 }
 
 #[test]
