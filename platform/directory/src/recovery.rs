@@ -27,6 +27,11 @@ impl Rebuild {
     pub fn after(member: u64, last: u64) -> Self {
         Rebuild { member, index: (last / INDEX_STEP + 1).saturating_mul(INDEX_STEP) }
     }
+
+    /// Returns how often a group was rebuilt before its log reached this index.
+    pub fn count_before(index: u64) -> u64 {
+        index / INDEX_STEP
+    }
 }
 
 /// Lost members, and instructions to rebuild groups. In a command, this describes one recovery; in the

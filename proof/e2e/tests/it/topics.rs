@@ -12,6 +12,7 @@ mod outages;
 mod requests;
 mod rights;
 mod samples;
+mod transactions;
 
 use quorate_harness::{Cluster, Setup, TIMEOUT};
 use serde_json::Value;

@@ -12,7 +12,8 @@
 //! written as futures that reach clock, disk and network only through a [`ShardHost`] and the volumes.
 //!
 //! Invariants:
-//! 1. A batch is acknowledged only after its command is committed. Its offsets never change or return.
+//! 1. A batch is acknowledged only after its command is committed. Its offsets never change or return, not
+//!    even after a recovery that loses the batch.
 //! 2. A batch leaves the tail only in the command that lists its segment, or that trims the partition.
 //! 3. A batch of an idempotent producer is appended at most once, and in the order of its sequence numbers.
 //! 4. A topic's id is never used again, and its name is freed only after all shards refuse that id.

@@ -13,6 +13,7 @@ mod participant;
 mod partition;
 mod producers;
 mod read;
+mod recovery;
 mod state;
 mod transactions;
 

@@ -204,7 +204,7 @@ pub async fn restore(
             let offsets = offsets.into_iter().map(|it| group_offset(&topic, it)).collect::<Result<_, _>>()?;
             streams.import_offsets(&topic, offsets).await.map_err(status_of)?;
         }
-        Step::Finish => streams.finish_restore(topic.id).await.map_err(status_of)?,
+        Step::Finish => streams.finish_restore(&topic).await.map_err(status_of)?,
     }
     Ok(response)
 }

@@ -37,7 +37,8 @@ const CALLS: [Call; APIS.len()] = calls! {
     heartbeat, leave_group, sync_group, describe_groups, list_groups, sasl_handshake, api_versions,
     create_topics, delete_topics, delete_records, init_producer_id, offset_for_leader_epoch, describe_acls,
     describe_configs, alter_configs, describe_log_dirs, sasl_authenticate, create_partitions, delete_groups,
-    incremental_alter_configs, offset_delete, describe_cluster,
+    incremental_alter_configs, offset_delete, describe_cluster, add_partitions_to_txn, add_offsets_to_txn,
+    end_txn, txn_offset_commit, describe_producers, describe_transactions, list_transactions,
 };
 
 fn recode(data: &[u8]) -> Option<Vec<u8>> {

@@ -67,8 +67,15 @@ pub fn force(config: &Config, services: &Services, opened: Opened) -> Result<(),
     for group in groups.filter(|group| is_alone && here.contains(&group.id)) {
         // A group that the directory does not list was deleted. Its files are removed at startup.
         let Some((name, entry)) = directory.iter().find(|(_, entry)| entry.id == group.id) else { continue };
-        let change = |state: &mut State<Store>| Ok(alone(config, state.meta(), identity.member, &here));
-        reset(name, entry.id, &rewrite(services, GroupKind::of(name), group, identity.member, change)?)?;
+        let kind = GroupKind::of(name);
+        let change = |state: &mut State<Store>| {
+            // A shard tells by its index that it may have lost writes, and then does not reuse their offsets.
+            if kind == GroupKind::Shard {
+                skip_indexes(state, identity.member);
+            }
+            Ok(alone(config, state.meta(), identity.member, &here))
+        };
+        reset(name, entry.id, &rewrite(services, kind, group, identity.member, change)?)?;
     }
     for (group, _) in directory.iter().filter(|(_, entry)| entry.replicas.is_empty()) {
         tracing::warn!(group, "no member that is left has a replica of it, so it is lost");
@@ -110,13 +117,18 @@ fn alone(config: &Config, meta: &Meta, own: u64, here: &BTreeSet<GroupId>) -> Me
     meta
 }
 
+/// Advances the applied index as a [`Rebuild`] does.
+fn skip_indexes(state: &mut State<Store>, own: u64) {
+    let last = applied_id(state.meta());
+    let (index, ballot) = position(LogId { index: Index(Rebuild::after(own, last.index.0).index), ..last });
+    state.apply_noop(index, ballot);
+}
+
 /// Returns the first group's metadata, in which all members except `own` and `others` are marked as lost.
 /// Also advances the applied index beyond any that the other survivors have reached, so that they all receive
 /// this state as a snapshot.
 fn with_survivors(state: &mut State<Store>, own: u64, others: &BTreeSet<u64>) -> Meta {
-    let last = applied_id(state.meta());
-    let (index, ballot) = position(LogId { index: Index(Rebuild::after(own, last.index.0).index), ..last });
-    state.apply_noop(index, ballot);
+    skip_indexes(state, own);
     let mut meta = state.meta().clone();
     let ids = meta.members.iter().map(|member| member.id);
     let lost: BTreeSet<u64> = ids.filter(|id| *id != own && !others.contains(id)).collect();

@@ -23,7 +23,9 @@ pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
 
 /// The codes after which a request is sent again.
-pub const RETRIABLE: [Code; 7] = [
+pub const RETRIABLE: [Code; 9] = [
+    Code::NOT_ENOUGH_REPLICAS,
+    Code::CONCURRENT_TRANSACTIONS,
     Code::LEADER_NOT_AVAILABLE,
     Code::NOT_LEADER_OR_FOLLOWER,
     Code::REQUEST_TIMED_OUT,

@@ -2,11 +2,14 @@
 
 use quorate_harness::Cluster;
 use quorate_kafka::Code;
-use quorate_kafka::messages::{Request, describe_log_dirs, list_groups, metadata, sasl_authenticate};
+use quorate_kafka::messages::{
+    Request, describe_log_dirs, list_groups, list_transactions, metadata, sasl_authenticate,
+};
 
-use super::client::{Connection, LATEST};
+use super::client::{Connection, LATEST, production};
 use super::requests::assert_ends_connection;
 use super::samples::{self, GROUP, Need, Sample, TOPIC};
+use super::transactions::{initialization, transactional_batch};
 use super::{client, setup};
 
 /// A permission for all keys with a prefix.
@@ -16,13 +19,18 @@ const CONSUME: Grant = ("read", "kafka/topic/");
 const PRODUCE: Grant = ("write", "kafka/topic/");
 const MANAGE: Grant = ("write", "kafka/admin/");
 const JOIN: Grant = ("write", "kafka/group/");
+const TRANSACT: Grant = ("write", "kafka/transaction/");
 
 /// Permissions that give no right to the samples.
 const USELESS: [Grant; 3] =
     [("read", "kafka/admin/"), ("read", "kafka/group/"), ("readwrite", "kafka/topic/x")];
 
-const REFUSALS: [Code; 3] =
-    [Code::TOPIC_AUTHORIZATION_FAILED, Code::GROUP_AUTHORIZATION_FAILED, Code::CLUSTER_AUTHORIZATION_FAILED];
+const REFUSALS: [Code; 4] = [
+    Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+    Code::TOPIC_AUTHORIZATION_FAILED,
+    Code::GROUP_AUTHORIZATION_FAILED,
+    Code::CLUSTER_AUTHORIZATION_FAILED,
+];
 
 fn is_allowed(need: Need, grants: &[Grant]) -> bool {
     let has_any = |wanted: &[Grant]| wanted.iter().any(|grant| grants.contains(grant));
@@ -36,6 +44,12 @@ fn is_allowed(need: Need, grants: &[Grant]) -> bool {
         Need::Group => has_any(&[JOIN]),
         Need::GroupAndDescribe => has_any(&[JOIN]) && is_allowed(Need::Describe, grants),
         Need::GroupAndConsume => has_any(&[JOIN]) && has_any(&[CONSUME]),
+        Need::Transaction => has_any(&[TRANSACT]),
+        Need::TransactionAndProduce => has_any(&[TRANSACT]) && has_any(&[PRODUCE]),
+        Need::TransactionAndGroup => has_any(&[TRANSACT]) && has_any(&[JOIN]),
+        Need::TransactionAndGroupAndConsume => {
+            has_any(&[TRANSACT]) && is_allowed(Need::GroupAndConsume, grants)
+        }
     }
 }
 
@@ -60,6 +74,14 @@ fn check(connection: &mut Connection, samples: &[Sample], grants: Option<&[Grant
     assert_eq!(folders.iter().any(|it| !it.topics.is_empty()), may(Need::Describe), "{grants:?}");
     let groups = connection.call(5, &list_groups::Request::default()).expect("an answer").groups;
     assert_eq!(groups.iter().any(|it| it.group == GROUP), may(Need::Group), "{grants:?}");
+    let listed = connection.call(1, &list_transactions::Request::default()).expect("an answer");
+    assert_eq!(listed.transaction_states.len(), usize::from(may(Need::Transaction)), "{grants:?}");
+    let code = connection.call(4, &initialization("known")).expect("an answer").error;
+    assert_eq!(code == Code::NONE, may(Need::Transaction), "{code:?} with {grants:?}");
+    let mut request = production(TOPIC, 0, transactional_batch(&[("key", Some("value"))], (0, 0, 0)));
+    request.transactional_id = Some("unknown".into());
+    let code = connection.call(12, &request).expect("an answer").topics[0].partitions[0].error;
+    assert_eq!(REFUSALS.contains(&code), !may(Need::TransactionAndProduce), "{code:?} with {grants:?}");
 }
 
 fn as_root(cluster: &Cluster, line: &str) {
@@ -85,6 +107,7 @@ fn every_call_needs_its_right() {
     let samples = samples::all(root.create_topic(TOPIC, 2, &[]));
     // No sample deletes the offset of this partition, so the group always exists.
     assert_eq!(root.commit(GROUP, TOPIC, 1, 0), Code::NONE);
+    assert_eq!(root.retry(4, &initialization("known"), |it| it.error).error, Code::NONE);
     // While authentication is off, any password is accepted. That must not count as a login later.
     let (mut early, code) = logged_in(&cluster, "guess");
     assert_eq!(code, Code::NONE);
@@ -112,9 +135,18 @@ fn every_call_needs_its_right() {
     let grant = |(access, prefix): &Grant| {
         as_root(&cluster, &format!("role grant-permission app {access} {prefix} --prefix"));
     };
-    for grants in
-        [&[PRODUCE][..], &[CONSUME], &[MANAGE], &[JOIN], &[JOIN, PRODUCE], &[JOIN, CONSUME], &USELESS]
-    {
+    for grants in [
+        &[PRODUCE][..],
+        &[CONSUME],
+        &[MANAGE],
+        &[JOIN],
+        &[JOIN, PRODUCE],
+        &[JOIN, CONSUME],
+        &[TRANSACT, JOIN],
+        &[TRANSACT, PRODUCE],
+        &[TRANSACT, JOIN, CONSUME],
+        &USELESS,
+    ] {
         grants.iter().for_each(grant);
         check(&mut alice, &samples, Some(grants));
         for (_, prefix) in grants {

@@ -30,6 +30,10 @@ pub enum Need {
     Group,
     GroupAndDescribe,
     GroupAndConsume,
+    Transaction,
+    TransactionAndProduce,
+    TransactionAndGroup,
+    TransactionAndGroupAndConsume,
 }
 
 type Exchange = dyn Fn(&mut Connection, i16) -> String;
@@ -85,6 +89,7 @@ macro_rules! with {
 pub fn all(topic_id: u128) -> Vec<Sample> {
     let mut all = of_records(topic_id);
     all.extend(of_topics().into_iter().chain(of_groups(topic_id)).chain(of_cluster()));
+    all.extend(of_transactions(topic_id));
     all.sort_by_key(|sample| sample.api.key);
     assert_eq!(Vec::from_iter(all.iter().map(|sample| sample.api)), APIS, "each call needs a sample");
     all
@@ -177,6 +182,41 @@ fn of_groups(topic_id: u128) -> Vec<Sample> {
             .failing(Code::GROUP_ID_NOT_FOUND),
     ];
     all.extend(of_stranger.map(|sample| sample.failing(Code::UNKNOWN_MEMBER_ID)));
+    all
+}
+
+/// No producer has the transactional id, so the calls that get as far as its coordinator fail there.
+fn of_transactions(topic_id: u128) -> Vec<Sample> {
+    const ID: &str = "unknown";
+    let added = m::add_partitions_to_txn::RequestTopic { name: TOPIC.into(), partitions: vec![0] };
+    let partitions = vec![Default::default()];
+    let offsets = m::txn_offset_commit::RequestTopic { name: TOPIC.into(), topic_id, partitions };
+    let described = m::describe_producers::RequestTopic { name: TOPIC.into(), indexes: vec![0] };
+    let of_stranger = [
+        Sample::new(
+            Need::TransactionAndProduce,
+            with!(add_partitions_to_txn::Request { transactional_id: ID, topics: [added] }),
+        ),
+        Sample::new(
+            Need::TransactionAndGroup,
+            with!(add_offsets_to_txn::Request { transactional_id: ID, group: GROUP }),
+        ),
+        Sample::new(
+            Need::TransactionAndGroupAndConsume,
+            with!(txn_offset_commit::Request { transactional_id: ID, group: GROUP, topics: [offsets] }),
+        ),
+        Sample::new(Need::Transaction, with!(end_txn::Request { transactional_id: ID })),
+    ];
+    let mut all = vec![
+        Sample::new(Need::Consume, with!(describe_producers::Request { topics: [described] })),
+        Sample::new(
+            Need::Transaction,
+            with!(describe_transactions::Request { transactional_ids: [ID.into()] }),
+        )
+        .failing(Code::TRANSACTIONAL_ID_NOT_FOUND),
+        Sample::new(Need::Nothing, m::list_transactions::Request::default()),
+    ];
+    all.extend(of_stranger.map(|sample| sample.failing(Code::INVALID_PRODUCER_ID_MAPPING)));
     all
 }
 

@@ -6,7 +6,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use quorate_kv::Storage;
 
 use super::keys;
@@ -28,6 +28,7 @@ impl<S: Storage> ShardState<S> {
         let counters = self.counters;
         let tail_weight = self.tail_weight;
         let mut outcome = Outcome::Done;
+        self.note_rebuilds(index, time_ms);
         match command {
             Command::Append(all) => {
                 outcome = Outcome::Appended(all.iter().map(|it| self.append(it, time_ms, writes)).collect());
@@ -105,15 +106,24 @@ impl<S: Storage> ShardState<S> {
         time_ms: u64,
         writes: &mut Writes,
     ) -> i64 {
-        let partition = self.partitions.entry(id).or_default();
-        let base_offset = partition.head.end_offset;
+        self.skip_lost_offsets(id, time_ms, writes);
+        let base_offset = self.partitions.entry(id).or_default().head.end_offset;
         let mut value = BytesMut::with_capacity(TIME_BYTES + batch.len());
         value.extend_from_slice(&time_ms.to_le_bytes());
         batch::place(batch, base_offset, &mut value);
-        let header = Header::parse(&value[TIME_BYTES..]).expect("the batch is well-formed");
-        writes.put_bytes(keys::batch(id, base_offset), value.freeze());
-        self.tail_weight += partition.push_batch(&header, time_ms);
+        self.store_value(id, value.freeze(), time_ms, writes);
         base_offset
+    }
+
+    /// Like `store_batch`, for a batch that has its base offset.
+    pub(super) fn store_placed(&mut self, id: PartitionId, batch: &[u8], time_ms: u64, writes: &mut Writes) {
+        self.store_value(id, [&time_ms.to_le_bytes()[..], batch].concat().into(), time_ms, writes);
+    }
+
+    fn store_value(&mut self, id: PartitionId, value: Bytes, time_ms: u64, writes: &mut Writes) {
+        let header = Header::parse(&value[TIME_BYTES..]).expect("the batch is well-formed");
+        self.tail_weight += self.partitions.entry(id).or_default().push_batch(&header, time_ms);
+        writes.put_bytes(keys::batch(id, header.base_offset), value);
     }
 
     fn offload(&mut self, offload: &Offload, writes: &mut Writes) -> Result<(), Error> {

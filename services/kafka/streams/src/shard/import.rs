@@ -64,7 +64,10 @@ impl<S: Storage> ShardState<S> {
             self.partitions.entry(id).or_default().head.start_offset = first_offset;
         }
         // The head includes the batches before they are pushed, so their producers are not recorded.
-        self.partitions.entry(id).or_default().head.end_offset = end_offset;
+        let head = &mut self.partitions.entry(id).or_default().head;
+        head.end_offset = end_offset;
+        // No consumer has read the hidden topic, so a rebuild has lost no offset that must be skipped.
+        head.rebuilds = self.counters.rebuilds;
         for (header, batch) in batches {
             if let Some(first_offset) = self.first_offset_of(id, header.producer)
                 && is_abort_marker(&header, &batch)
@@ -73,11 +76,8 @@ impl<S: Storage> ShardState<S> {
                     Aborted { producer: header.producer, first_offset, marker_offset: header.base_offset };
                 self.store_aborted(id, aborted, writes);
             }
-            let value = [&time_ms.to_le_bytes()[..], &batch].concat();
-            writes.put_bytes(keys::batch(id, header.base_offset), value.into());
-            let partition = self.partitions.entry(id).or_default();
-            partition.head.track_transaction(&header, true);
-            self.tail_weight += partition.push_batch(&header, time_ms);
+            self.partitions.entry(id).or_default().head.track_transaction(&header, true);
+            self.store_placed(id, &batch, time_ms, writes);
         }
         writes.put(keys::head(id), &self.partitions.entry(id).or_default().head);
         Ok(())

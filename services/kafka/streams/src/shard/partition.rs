@@ -34,6 +34,8 @@ pub struct Head {
     /// Compaction has left no key twice before this offset.
     pub cleaned_offset: i64,
     pub tombstones: Option<Tombstones>,
+    /// The number of the shard's [rebuilds](super::recovery) for which offsets have been skipped.
+    pub rebuilds: u64,
 }
 
 /// A transaction that has no marker in a partition yet.
@@ -97,6 +99,7 @@ impl Partition {
             open: BTreeMap::new(),
             cleaned_offset: 0,
             tombstones: None,
+            rebuilds: 0,
         };
         Partition {
             head,
@@ -245,5 +248,5 @@ impl Partition {
     }
 }
 
-layout!(struct Head { start_offset, end_offset, producers, open, cleaned_offset, tombstones });
+layout!(struct Head { start_offset, end_offset, producers, open, cleaned_offset, tombstones, rebuilds });
 layout!(struct Unmarked { first_offset, epoch, is_imported });

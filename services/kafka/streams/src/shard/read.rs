@@ -95,7 +95,7 @@ impl<S: Storage> ShardState<S> {
     fn read(&self, read: &Read, budget: &mut Budget) -> Result<Found, Error> {
         let partition = self.partition(read.partition)?;
         let bounds = partition.bounds();
-        if !(bounds.start_offset..=bounds.end_offset).contains(&read.offset) {
+        if !(bounds.start_offset..=self.next_offset(read.partition)).contains(&read.offset) {
             return Err(Error::OffsetOutOfRange);
         }
         let limit = bounds.readable_offset(read.is_committed);

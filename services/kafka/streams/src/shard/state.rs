@@ -42,6 +42,9 @@ pub(super) struct Counters {
     pub changes: u64,
     /// Greater than the id of every producer so far. Only the catalog allocates these ids.
     pub next_producer: u64,
+    /// How often the shard has been [rebuilt](super::recovery), and the least id of a topic created since.
+    pub rebuilds: u64,
+    pub first_new_topic: TopicId,
 }
 
 /// See the [module](self).
@@ -207,4 +210,4 @@ impl<S> PartialEq for ShardState<S> {
     }
 }
 
-layout!(struct Counters { epoch, changes, next_producer });
+layout!(struct Counters { epoch, changes, next_producer, rebuilds, first_new_topic });

@@ -13,6 +13,7 @@ mod leader;
 mod members;
 mod model;
 mod reader;
+mod recovery;
 mod shard;
 mod swarm;
 mod transactions;

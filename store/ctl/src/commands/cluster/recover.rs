@@ -124,9 +124,8 @@ fn of_topics(plan: &pb::RecoverResponse) -> Vec<&'static str> {
     let mut lines = Vec::new();
     if has("shard", Fate::Rebuilt) {
         lines.push(
-            "If a shard lacks its last writes, new records get the offsets of those, and consumers skip them. \
-             Stop producers and consumers before the recovery, and run `quorate topic rewind --apply` before \
-             you start them again",
+            "The partitions of these shards continue at the next multiple of 1,000,000,000,000, so that no new \
+             record gets the offset of a lost one",
         );
     }
     if has("shard", Fate::Lost) {

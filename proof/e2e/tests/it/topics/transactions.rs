@@ -1,0 +1,180 @@
+//! Tests transactions and compaction by key through the Kafka port.
+
+use bytes::Bytes;
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use quorate_kafka::Code;
+use quorate_kafka::messages::{end_txn, find_coordinator, init_producer_id, offset_fetch, txn_offset_commit};
+use quorate_kafka::records::{self, Codecs, Record, Sequence};
+use quorate_streams::batch::{self, GZIP, HEADER_BYTES, Header};
+use quorate_streams::compaction::Compression;
+
+use super::client::{Client, LATEST, base_time_ms, fetching, listing, production};
+use super::{client, member_at, start};
+
+const READ_COMMITTED: i8 = 1;
+
+pub fn initialization(id: &str) -> init_producer_id::Request {
+    init_producer_id::Request {
+        transactional_id: Some(id.into()),
+        transaction_timeout_ms: 900_000,
+        ..Default::default()
+    }
+}
+
+pub fn transactional_batch(entries: &[(&str, Option<&str>)], sequence: Sequence) -> Bytes {
+    let records = entries.iter().map(|(key, value)| Record {
+        timestamp: base_time_ms(),
+        key: Some(key.as_bytes()),
+        value: value.map(str::as_bytes),
+        ..Record::default()
+    });
+    records::build_transactional(&Vec::from_iter(records), sequence)
+}
+
+/// A producer that follows KIP-890. In each transaction, it sends at most one batch to each partition.
+#[derive(Clone)]
+struct Writer {
+    id: &'static str,
+    producer_id: i64,
+    producer_epoch: i16,
+}
+
+impl Writer {
+    fn new(kafka: &mut Client, id: &'static str) -> Writer {
+        let answer = kafka.retry(5, &initialization(id), |it| it.error);
+        assert_eq!(answer.error, Code::NONE);
+        Writer { id, producer_id: answer.producer_id, producer_epoch: answer.producer_epoch }
+    }
+
+    fn batch(&self, entries: &[(&str, Option<&str>)]) -> Bytes {
+        transactional_batch(entries, (self.producer_id, self.producer_epoch, 0))
+    }
+
+    fn send_batch(&self, kafka: &mut Client, topic: &str, partition: i32, batch: Bytes) -> Code {
+        let mut request = production(topic, partition, batch);
+        request.transactional_id = Some(self.id.into());
+        kafka.retry(12, &request, |it| it.topics[0].partitions[0].error).topics[0].partitions[0].error
+    }
+
+    /// Writes a value to both partitions of `t`, and holds an offset of the group `g`.
+    fn write(&self, kafka: &mut Client, value: &str, committed_offset: i64) {
+        use txn_offset_commit::{Request, RequestPartition, RequestTopic};
+        for partition in 0..2 {
+            assert_eq!(
+                self.send_batch(kafka, "t", partition, self.batch(&[("key", Some(value))])),
+                Code::NONE
+            );
+        }
+        let Writer { id, producer_id, producer_epoch } = *self;
+        let partitions = vec![RequestPartition { committed_offset, ..Default::default() }];
+        let topics = vec![RequestTopic { name: "t".into(), topic_id: 0, partitions }];
+        let group = "g".into();
+        let request = Request {
+            transactional_id: id.into(),
+            group,
+            producer_id,
+            producer_epoch,
+            topics,
+            ..Default::default()
+        };
+        let answer = kafka.retry(5, &request, |it| it.topics[0].partitions[0].error);
+        assert_eq!(answer.topics[0].partitions[0].error, Code::NONE);
+    }
+
+    fn end(&mut self, kafka: &mut Client, committed: bool) -> Code {
+        let Writer { id, producer_id, producer_epoch } = *self;
+        let request =
+            end_txn::Request { transactional_id: id.into(), producer_id, producer_epoch, committed };
+        let answer = kafka.retry(5, &request, |it| it.error);
+        if answer.error == Code::NONE {
+            *self = Writer { id, producer_id: answer.producer_id, producer_epoch: answer.producer_epoch };
+        }
+        answer.error
+    }
+}
+
+fn stable_offset(kafka: &mut Client, topic: &str) -> i64 {
+    let mut request = listing(topic, 0, LATEST);
+    request.isolation_level = READ_COMMITTED;
+    kafka.retry(7, &request, |it| it.topics[0].partitions[0].error).topics[0].partitions[0].offset
+}
+
+/// Returns the offset of the group `g` for a consumer that waits for transactions.
+fn stable_commit(kafka: &mut Client) -> (Code, i64) {
+    let topics = Some(vec![offset_fetch::RequestTopic { name: "t".into(), indexes: vec![0] }]);
+    let request =
+        offset_fetch::Request { group: "g".into(), topics, require_stable: true, ..Default::default() };
+    let answer = &kafka.retry(7, &request, |it| it.error).topics[0].partitions[0];
+    (answer.error, answer.committed_offset)
+}
+
+fn read(cluster: &Cluster, at: usize, topic: &str) -> String {
+    cluster.retry(&[at], &["topic", "read", topic], TIMEOUT)
+}
+
+#[test]
+fn transactions_outlive_their_coordinator_and_compaction_keeps_what_they_commit() {
+    let mut cluster = start(3);
+    let kafka = &mut client(&cluster, &[0, 1, 2]);
+    kafka.create_topic("t", 2, &[]);
+    let compacted = fill_compacted_topic(kafka);
+    let mut writer = Writer::new(kafka, "id");
+    writer.write(kafka, "aborted", 1);
+    assert_eq!(writer.end(kafka, false), Code::NONE);
+    assert_eq!(stable_commit(kafka), (Code::NONE, -1));
+    writer.write(kafka, "committed", 2);
+    assert_eq!((stable_offset(kafka, "t"), stable_commit(kafka).0), (2, Code::UNSTABLE_OFFSET_COMMIT));
+    assert_eq!(read(&cluster, 0, "t"), "");
+
+    let find = find_coordinator::Request { key: "id".into(), key_type: 1, ..Default::default() };
+    let coordinator = member_at(&cluster, kafka.retry(3, &find, |it| it.error).port);
+    cluster.kill(coordinator);
+    let left = (coordinator + 1) % 3;
+    assert_eq!(writer.end(kafka, true), Code::NONE);
+    assert_eq!((stable_offset(kafka, "t"), stable_commit(kafka)), (4, (Code::NONE, 2)));
+
+    writer.write(kafka, "fenced", 3);
+    Writer::new(kafka, "id");
+    assert_eq!(
+        writer.send_batch(kafka, "t", 0, writer.batch(&[("key", None)])),
+        Code::INVALID_PRODUCER_EPOCH
+    );
+    assert_eq!(writer.end(kafka, true), Code::PRODUCER_FENCED);
+    assert_eq!(stable_commit(kafka), (Code::NONE, 2));
+    assert_eq!(read(&cluster, left, "t"), "committed\ncommitted\n");
+    let mut request = fetching("t", 0, 0);
+    request.isolation_level = READ_COMMITTED;
+    let mut aborted = || {
+        let answer = kafka.retry(12, &request, |it| it.topics[0].partitions[0].error);
+        let listed = answer.topics[0].partitions[0].aborted_transactions.iter().flatten();
+        Vec::from_iter(listed.map(|it| it.first_offset))
+    };
+    wait_until!(aborted() == [0, 4], TIMEOUT, "{:?}", aborted());
+
+    wait_until!(read(&cluster, left, "c") == compacted, TIMEOUT, "{:.200}", read(&cluster, left, "c"));
+}
+
+/// Writes compressed batches to the topic `c`, and enough others to push them out of the tail. Returns the
+/// values that a compaction leaves.
+fn fill_compacted_topic(kafka: &mut Client) -> String {
+    kafka.create_topic("c", 1, &[("cleanup.policy", "compact"), ("max.message.bytes", "2000000")]);
+    let mut writer = Writer::new(kafka, "compacting");
+    let large = "x".repeat(1 << 20);
+    let transactions: [(&[_], bool); 4] = [
+        (&[("a", Some("old")), ("b", Some("kept")), ("a", Some("older"))], true),
+        (&[("b", Some("aborted"))], false),
+        (&[("a", Some("new"))], true),
+        (&[("large", Some(&large))], true),
+    ];
+    for (entries, is_commit) in transactions {
+        let mut batch = writer.batch(entries);
+        if entries.len() > 1 {
+            let header = Header::parse(&batch).expect("a header");
+            let compressed = Codecs.gzip(&batch[HEADER_BYTES..]);
+            batch = batch::assemble(&Header { attributes: header.attributes | GZIP, ..header }, &compressed);
+        }
+        assert_eq!(writer.send_batch(kafka, "c", 0, batch), Code::NONE);
+        assert_eq!(writer.end(kafka, is_commit), Code::NONE);
+    }
+    format!("kept\nnew\n{large}\n")
+}

@@ -1,0 +1,62 @@
+//! Keeps a shard from reusing offsets after a recovery.
+//!
+//! A shard that has lost its majority is rebuilt from one replica, which may lack the last writes. Consumers
+//! may have read those, and would skip new records that got the same offsets. So the next batch of each
+//! partition begins far above them, after a gap. Until then, an offset in that gap is not out of range.
+//!
+//! Kafka's leader epochs serve the same purpose, but only for clients that check them.
+
+use quorate_group::Replicated;
+use quorate_kv::{Rebuild, Storage};
+
+use super::keys;
+use super::state::{ShardState, Writes};
+use crate::catalog::allocate_id;
+use crate::record::build_gap;
+use crate::topic::{PartitionId, TopicId};
+
+/// After a recovery, offsets continue at a multiple of this number. No replica lags by that many records.
+const OFFSET_STEP: i64 = 1_000_000_000_000;
+
+impl<S: Storage> ShardState<S> {
+    /// Notes the first command with a time after a rebuild. Topics that are created later have lost nothing.
+    pub(super) fn note_rebuilds(&mut self, index: u64, time_ms: u64) {
+        let rebuilds = Rebuild::count_before(index);
+        if time_ms > 0 && rebuilds > self.counters.rebuilds {
+            self.counters.rebuilds = rebuilds;
+            self.counters.first_new_topic = TopicId(allocate_id(&mut 0, time_ms));
+        }
+    }
+
+    /// Returns the offset that a partition's next record gets, as of the last applied entry.
+    pub(super) fn next_offset(&self, id: PartitionId) -> i64 {
+        self.next_offset_after(id, Rebuild::count_before(self.store().meta().applied_index))
+    }
+
+    fn next_offset_after(&self, id: PartitionId, rebuilds: u64) -> i64 {
+        let (end_offset, passed) = match self.partitions.get(&id) {
+            Some(partition) => (partition.head.end_offset, partition.head.rebuilds),
+            None if id.topic >= self.counters.first_new_topic => (0, self.counters.rebuilds),
+            None => (0, 0),
+        };
+        match rebuilds.saturating_sub(passed) as i64 {
+            0 => end_offset,
+            steps => (end_offset / OFFSET_STEP + steps).saturating_mul(OFFSET_STEP),
+        }
+    }
+
+    /// Prepares a partition for its first batch after a rebuild. Does nothing for later ones.
+    pub(super) fn skip_lost_offsets(&mut self, id: PartitionId, time_ms: u64, writes: &mut Writes) {
+        let rebuilds = self.counters.rebuilds;
+        if self.partitions.get(&id).map_or(0, |partition| partition.head.rebuilds) == rebuilds {
+            return;
+        }
+        let next_offset = self.next_offset_after(id, rebuilds);
+        let head = &mut self.partitions.entry(id).or_default().head;
+        head.rebuilds = rebuilds;
+        writes.put(keys::head(id), head);
+        if let Some(gap) = build_gap(head.end_offset..next_offset) {
+            self.store_placed(id, &gap, time_ms, writes);
+        }
+    }
+}
