@@ -118,9 +118,10 @@ pub enum Outcome {
 }
 
 impl Command {
-    /// Returns true if the command appends batches or allocates ids.
+    /// Returns true if the command stores its time, or allocates ids.
     pub fn needs_time(&self) -> bool {
-        matches!(self, Command::Catalog(_) | Command::NewProducer) || self.appended_bytes() > 0
+        matches!(self, Command::Catalog(_) | Command::NewProducer | Command::Sweep { .. })
+            || self.appended_bytes() > 0
     }
 
     /// Returns the size of the batches that the command appends.

@@ -37,7 +37,7 @@ impl<S: Storage> ShardState<S> {
             Command::Trim(all) => {
                 outcome = Outcome::Trimmed(all.iter().map(|&(id, to)| self.trim(id, to, writes)).collect());
             }
-            Command::Sweep { now_ms } => self.sweep(now_ms, writes),
+            Command::Sweep { now_ms } => self.sweep(now_ms, time_ms, writes),
             Command::CloseTopics(topics) => self.close(&topics, writes),
             Command::Catalog(all) => {
                 outcome =
@@ -145,14 +145,14 @@ impl<S: Storage> ShardState<S> {
         self.counters.changes += 1;
     }
 
-    fn sweep(&mut self, now_ms: u64, writes: &mut Writes) {
+    fn sweep(&mut self, now_ms: u64, time_ms: u64, writes: &mut Writes) {
         self.counters.epoch = self.counters.epoch.saturating_add(1);
         for (id, Partition { head, .. }) in &mut self.partitions {
             if head.producers.expire(now_ms) {
                 writes.put(keys::head(*id), head);
             }
         }
-        self.expire_groups(now_ms, writes);
+        self.expire_groups(now_ms, time_ms, writes);
     }
 
     /// Adds a range to the closed ids, and merges it with the ranges that overlap or touch it.

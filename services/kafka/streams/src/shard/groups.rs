@@ -25,7 +25,8 @@ impl<S: Storage> ShardState<S> {
         self.get::<StoredGroup>(&keys::group(name)).map(|stored| stored.record)
     }
 
-    pub(crate) fn group_names(&self) -> Vec<String> {
+    /// Returns the names of the stored consumer groups, in ascending order.
+    pub fn group_names(&self) -> Vec<String> {
         let name = |key: Vec<u8>| String::from_utf8_lossy(&key[1..]).into_owned();
         self.keys(&[keys::GROUP], |_| true).into_iter().map(name).collect()
     }
@@ -88,14 +89,17 @@ impl<S: Storage> ShardState<S> {
     }
 
     /// Deletes the groups that have had no members and no commits for too long, or that have nothing to keep.
-    pub(super) fn expire_groups(&self, now_ms: u64, writes: &mut Writes) {
+    ///
+    /// `now_ms` is only a lower bound of the time, and is far too early if a clock that is behind was needed
+    /// for its majority. So it can end an idle period, but the period begins at the sweep's stamp, `time_ms`.
+    pub(super) fn expire_groups(&self, now_ms: u64, time_ms: u64, writes: &mut Writes) {
         for name in self.group_names() {
             let key = keys::group(&name);
             let Some(stored) = self.get::<StoredGroup>(&key).filter(|it| it.record.members.is_empty()) else {
                 continue;
             };
             if stored.idle_since_ms == 0 {
-                writes.put(key, &StoredGroup { idle_since_ms: now_ms, ..stored });
+                writes.put(key, &StoredGroup { idle_since_ms: now_ms.max(time_ms), ..stored });
             } else if now_ms.saturating_sub(stored.idle_since_ms) > OFFSET_EXPIRY_MS
                 || !self.has_offsets(&name)
             {

@@ -210,6 +210,19 @@ fn offsets_are_deleted_or_expire_only_when_no_member_needs_them() {
 }
 
 #[test]
+fn a_sweep_whose_majority_has_a_late_clock_does_not_make_offsets_expire_early() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.call(commit(&dynamic(""), -1, &[0])), DONE);
+    let mut count_after_sweep = |time_ms: u64, now_ms: u64| {
+        let sweep = Command::Sweep { now_ms };
+        leader.shard.apply(if sweep.needs_time() { time_ms } else { 0 }, sweep);
+        offset_count(&leader)
+    };
+    assert_eq!(count_after_sweep(START_MS, START_MS - 365 * DAY_MS), 1);
+    assert_eq!([1, 8].map(|day| START_MS + day * DAY_MS).map(|ms| count_after_sweep(ms, ms)), [1, 0]);
+}
+
+#[test]
 fn refused_joins_do_not_use_up_the_memory_for_members() {
     let mut leader = Leader::new();
     let metadata = Bytes::from(vec![0; 1 << 20]);
