@@ -9,6 +9,7 @@
 //! |---|---|---|---|
 //! | Linearizability | [`linearizable`] | client operations | Herlihy & Wing 1990; search after Wing & Gong 1993 |
 //! | Linearizability of a bucket | [`objects`] | changes, reads and listings of objects | the same |
+//! | RecordSent … CommitKept | [`topics`] | what producers and consumers have seen | Kafka's delivery guarantees; KIP-98 |
 //! | RevisionOrder | [`revision_order`] | client operations | etcd API guarantees (revisions) |
 //! | EventHistory | [`events`] | the store's events | etcd data model (revision, version) |
 //! | Acknowledged | [`acknowledged`] | operations and events | etcd API guarantees (durability) |
@@ -70,6 +71,7 @@ pub mod promise;
 pub mod replay;
 pub mod revision_order;
 pub mod state_hash;
+pub mod topics;
 mod violation;
 pub mod watch;
 

@@ -265,7 +265,7 @@ mod tests {
         let unknown = mistake("sim --protocol chain");
         assert_eq!(
             unknown,
-            "no world runs the protocol \"chain\": choose one of raft, paxos, zab, two-phase, three-phase, chord, files, consensus, or all"
+            "no world runs the protocol \"chain\": choose one of raft, paxos, zab, two-phase, three-phase, chord, files, topics, consensus, or all"
         );
         let foreign = mistake("sim --protocol zab --plant largest-value");
         assert_eq!(foreign, "the bug largest-value is one of paxos, not of zab: add --protocol paxos");
@@ -278,7 +278,7 @@ mod tests {
             let worlds = args(line).worlds().expect(line);
             worlds.iter().map(|options| options.protocol.name()).collect::<Vec<_>>()
         };
-        let all = ["raft", "paxos", "zab", "two-phase", "three-phase", "chord", "files"];
+        let all = ["raft", "paxos", "zab", "two-phase", "three-phase", "chord", "files", "topics"];
         assert_eq!(protocols("sim --protocol all"), all);
         assert_eq!(protocols("sim --protocol consensus"), all[..3]);
         assert_eq!(protocols("sim --protocol all --plant yes-forgotten"), all[3..5]);
@@ -308,7 +308,9 @@ mod tests {
     fn the_world_of_files_reads_its_own_names_and_refuses_what_it_cannot_have() {
         let command = |flags: &str| {
             let worlds = args(&format!("sim --seed 5 --protocol {flags}")).worlds();
-            worlds.map(|worlds| worlds.last().expect("a world").command()).map_err(|error| error.to_string())
+            let worlds = worlds.map_err(|error| error.to_string())?;
+            let files = worlds.iter().find(|options| options.protocol == Protocol::Files);
+            Ok::<_, String>(files.expect("the world of files").command())
         };
         for (flags, printed) in [
             ("files --faults late,crash,disk-full", "blocks-full,kill,power,reorder,slow"),
@@ -324,6 +326,7 @@ mod tests {
             ("files --faults loss,lost-write", "cannot have lost-write"),
             ("files --faults mixed", "cannot have mixed"),
             ("files --set faults.bit-flip=1", "cannot have faults.bit-flip"),
+            ("topics --faults mixed", "cannot have mixed"),
             ("files --groups none", "choose one of raft, paxos, zab"),
             ("raft --faults late", "no fault class"),
         ] {

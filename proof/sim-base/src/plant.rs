@@ -16,6 +16,7 @@
 //! | leases, locks, permissions, quiescence | `keyspace` |
 //! | the rules of Raft, Paxos, Zab, atomic commit, Chord | `raft`, `paxos`, `zab`, `commit`, `chord` |
 //! | the object store | the host in `quorate-sim-files` |
+//! | topics | `shard`, and the hosts in `quorate-sim-files` |
 //!
 //! # Mistakes that are not planted
 //!
@@ -96,6 +97,7 @@ mod commit;
 mod keyspace;
 pub mod paxos;
 pub mod raft;
+mod shard;
 mod store;
 mod table;
 mod watch;
@@ -103,6 +105,7 @@ pub mod zab;
 
 pub use commit::Broken as CommitRules;
 pub use keyspace::{alter_command, ignores_reset, overtake_locks, shorten_leases};
+pub use shard::forget_sequences;
 pub use store::{begin_checkpoint, outdated_image, persists_image};
 pub use table::Plant;
 pub use watch::{resume_from, serve_from};

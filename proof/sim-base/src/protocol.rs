@@ -19,10 +19,12 @@ pub enum Protocol {
     Chord,
     /// The object store, whose buckets use one of the consensus protocols.
     Files,
+    /// Topics beside the object store, with shards that use the same consensus protocol as the buckets.
+    Topics,
 }
 
 impl Protocol {
-    pub const ALL: [Protocol; 7] = [
+    pub const ALL: [Protocol; 8] = [
         Protocol::Raft,
         Protocol::Paxos,
         Protocol::Zab,
@@ -30,6 +32,7 @@ impl Protocol {
         Protocol::ThreePhase,
         Protocol::Chord,
         Protocol::Files,
+        Protocol::Topics,
     ];
 
     pub const CONSENSUS: [Protocol; 3] = [Protocol::Raft, Protocol::Paxos, Protocol::Zab];
@@ -45,12 +48,18 @@ impl Protocol {
             Protocol::ThreePhase => "three-phase",
             Protocol::Chord => "chord",
             Protocol::Files => "files",
+            Protocol::Topics => "topics",
         }
     }
 
     /// Returns true for protocols of atomic commit.
     pub fn is_atomic(self) -> bool {
         Protocol::ATOMIC.contains(&self)
+    }
+
+    /// Returns true if the world has an object store.
+    pub fn has_files(self) -> bool {
+        matches!(self, Protocol::Files | Protocol::Topics)
     }
 
     /// Returns true if the size of write quorums can be configured.

@@ -461,7 +461,8 @@ impl World {
             Fault::BlocksUnreadable | Fault::BlocksReadOnly | Fault::BlocksFull => is_one_of_three,
             fault => is_masked(fault),
         };
-        self.faults_so_far().all(is_harmless)
+        // Topics add bursts of proposals to the first group. If these are reordered, they can time out.
+        !self.settings.store.has_topics && self.faults_so_far().all(is_harmless)
     }
 
     /// Checks the clients' history, once no command is in flight. The buckets' logs tell which of the

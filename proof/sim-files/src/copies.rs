@@ -3,12 +3,13 @@
 //!
 //! Copies are counted on the disks themselves, including the disks of members that are down. The buckets'
 //! records of objects and of parts of multipart uploads determine which blocks must exist. The bucket's list
-//! of blobs is not used for that, because it is itself checked against the records.
+//! of blobs is not used for that, because it is itself checked against the records. For a shard, the
+//! segments of its partitions take the place of the records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_files::bucket::query;
-use quorate_files::{Answer, BlockId, Query};
+use quorate_files::{Answer, Blob, BlockId, Query};
 use quorate_kv::{DirectoryEntry, GroupKind};
 
 use super::world::{Moment, World, note};
@@ -24,11 +25,14 @@ impl World {
     /// Returns every block that the record of an object or part refers to, with the moment when a record
     /// first referred to the block.
     pub fn named(&self) -> impl Iterator<Item = (BlockId, Moment)> {
-        self.buckets.values().flat_map(|bucket| bucket.named.iter().map(|(block, since)| (*block, *since)))
+        let of_buckets = self.buckets.values().flat_map(|bucket| &bucket.named);
+        let of_shards = self.topics.shards.values().flat_map(|shard| &shard.named);
+        of_buckets.chain(of_shards).map(|(block, since)| (*block, *since))
     }
 
     pub fn is_named(&self, block: BlockId) -> bool {
         self.buckets.get(&block.bucket).is_some_and(|bucket| bucket.named.contains_key(&block))
+            || self.topics.shards.get(&block.bucket).is_some_and(|shard| shard.named.contains_key(&block))
     }
 
     /// Returns true if the block's blob is in the bucket's list of blobs in use, or is reserved.
@@ -67,17 +71,32 @@ impl World {
         }
     }
 
+    /// Returns the blocks of the blobs that the group `id` names now, each with the moment since which it has
+    /// named it. Also returns those among them that are not in `before`.
+    pub fn name_blocks(
+        &mut self,
+        id: u32,
+        blobs: &[Blob],
+        before: &BTreeMap<BlockId, Moment>,
+    ) -> (BTreeMap<BlockId, Moment>, Vec<BlockId>) {
+        let now = Moment { stamp: self.stamp(), ms: self.runtime.now() };
+        let blocks = blobs.iter().flat_map(|blob| (0..blob.block_count()).map(|at| blob.id.block(id, at)));
+        let named: BTreeMap<_, _> =
+            blocks.map(|block| (block, *before.get(&block).unwrap_or(&now))).collect();
+        let new = named.keys().copied().filter(|block| !before.contains_key(block)).collect();
+        (named, new)
+    }
+
     /// Checks a bucket's records after it has applied a command.
     pub fn check_records(&mut self, id: u32) {
-        let now = Moment { stamp: self.stamp(), ms: self.runtime.now() };
         let volumes: BTreeSet<_> = self.volumes().map(|volume| volume.id).collect();
         let Some(bucket) = self.buckets.get_mut(&id) else { return };
-        let blobs = bucket.records.blobs.iter().filter(|blob| blob.size > 0);
-        let blobs: BTreeMap<_, _> = blobs.map(|blob| (blob.id, blob.block_count())).collect();
-        let blocks = blobs.iter().flat_map(|(blob, count)| (0..*count).map(|index| blob.block(id, index)));
-        bucket.named = blocks.map(|block| (block, *bucket.named.get(&block).unwrap_or(&now))).collect();
-        let new: Vec<_> =
-            bucket.named.iter().filter(|(_, since)| **since == now).map(|(block, _)| *block).collect();
+        let blobs: Vec<Blob> = bucket.records.blobs.iter().copied().filter(|blob| blob.size > 0).collect();
+        let before = std::mem::take(&mut bucket.named);
+        let (named, new) = self.name_blocks(id, &blobs, &before);
+        let Some(bucket) = self.buckets.get_mut(&id) else { return };
+        bucket.named = named;
+        let blobs: BTreeMap<_, _> = blobs.iter().map(|blob| (blob.id, blob.block_count())).collect();
         let listed =
             query(&bucket.state, &Query::Blobs { volumes: volumes.into_iter().collect(), after: None });
         if bucket.open_since.is_some() && listed != Ok(Answer::Blobs(blobs.clone().into_iter().collect())) {

@@ -17,8 +17,10 @@ use quorate_sim_nodes::node::bucket::BucketService;
 use quorate_sim_nodes::node::ids::{FILES, node_id, place_of};
 use quorate_sim_nodes::node::process::frame;
 use quorate_sim_nodes::node::replica::Replica;
-use quorate_sim_nodes::node::service::Cx;
+use quorate_sim_nodes::node::service::{Cx, Service};
+use quorate_sim_nodes::node::shard::ShardService;
 use quorate_sim_nodes::world::cluster::Cluster;
+use quorate_streams as streams;
 
 use super::executor::Executor;
 use super::host::NO_START;
@@ -41,7 +43,7 @@ const POLL: u8 = 70;
 /// How long a process stays down during an immediate restart.
 const RESTART_US: u64 = 1_000;
 
-/// The simulated world of the object store, which `--protocol files` selects.
+/// The simulated world of the object store, which `--protocol files` and `--protocol topics` select.
 pub struct FilesWorld<C: Consensus> {
     cluster: Cluster<C>,
     sim: Sim,
@@ -142,6 +144,7 @@ impl<C: Consensus> FilesWorld<C> {
             Notice::Answered { request, answer } => {
                 complete(&mut sim.world().waiting.queries, request, *answer)
             }
+            Notice::Shard { group, notice } => sim.world().observe_shard(id, group, *notice),
             Notice::Message { from, body } => sim.receive(
                 id,
                 node_id(from).0,
@@ -233,13 +236,21 @@ impl<C: Consensus> FilesWorld<C> {
                 nodes[place(member)].operate(env, |host, env| host.handle(event, env));
             }
             Order::Execute { group, proposal } => {
-                if !self.with_bucket(proposal.origin, group, |bucket, cx| bucket.execute(&proposal, cx)) {
+                let execute = |bucket: &mut BucketService, cx: &mut Cx<'_>| bucket.execute(&proposal, cx);
+                if !self.with_service(proposal.origin, group, execute) {
                     complete(&mut self.sim.world().waiting.commands, proposal.request, Err(Error::NotHere));
                 }
             }
             Order::Query { member, group, number, query } => {
-                if !self.with_bucket(member, group, |bucket, cx| bucket.query(number, query, cx)) {
+                let ask = |bucket: &mut BucketService, cx: &mut Cx<'_>| bucket.query(number, query, cx);
+                if !self.with_service(member, group, ask) {
                     complete(&mut self.sim.world().waiting.queries, number, Err(Error::NotHere));
+                }
+            }
+            Order::Shard { member, group, number, request } => {
+                let serve = |shard: &mut ShardService, cx: &mut Cx<'_>| shard.serve(number, *request, cx);
+                if !self.with_service(member, group, serve) {
+                    complete(&mut self.sim.world().waiting.shards, number, Err(streams::Error::NotHere));
                 }
             }
             Order::Send { from, to, call } => {
@@ -256,19 +267,19 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Acts on a member's replica of a bucket. Returns false if the member has none.
-    fn with_bucket(
+    /// Acts on a member's replica of a bucket or a shard. Returns false if the member has none.
+    fn with_service<S: Service>(
         &mut self,
         member: u64,
         group: u32,
-        act: impl FnOnce(&mut BucketService, &mut Cx<'_>),
+        act: impl FnOnce(&mut S, &mut Cx<'_>),
     ) -> bool {
         let Base { env, nodes } = &mut self.cluster.base;
         let mut is_here = false;
         nodes[place_of(NodeId(member))].operate(env, |host, env| {
             host.with(group, env, |replica, cx| {
                 is_here = true;
-                act(replica.service_mut().expect("all groups but the first are buckets"), cx);
+                act(replica.service_mut().expect("the group is of this kind"), cx);
             })
         });
         is_here

@@ -11,9 +11,10 @@ use quorate_files::{
     Request, Response, Severity, Task,
 };
 use quorate_group::Now;
-use quorate_kv::{Directory, DirectoryChange, Members};
+use quorate_kv::{Directory, DirectoryChange, GroupKind, Members};
 
 use quorate_sim_nodes::node::call::Call;
+use quorate_volumes::Owner;
 
 use super::executor::{channel, lock};
 use super::requests::Sent;
@@ -35,7 +36,7 @@ struct Process {
     id: u64,
     started_ms: u64,
     shared: Mutex<MemberState>,
-    /// The unsynced blocks that the member claims to have stored because of [`Plant::AckBeforeSync`].
+    /// The unsynced blocks that the member claims to have stored because of a planted bug.
     unsynced: Arc<Mutex<BTreeSet<BlockId>>>,
 }
 
@@ -61,6 +62,9 @@ impl Sim {
         drop(world);
         files.tasks().into_iter().for_each(|task| self.runtime.spawn(Some(id), task));
         self.runtime.spawn(Some(id), self.clone().watch_folder(id));
+        if self.settings.store.has_topics {
+            self.start_streams(id, &files);
+        }
     }
 
     fn disk_delay(&self, id: u64, usual_ms: u64) -> impl Future<Output = ()> + use<> {
@@ -84,6 +88,11 @@ impl Sim {
         let mut world = self.world();
         match call {
             Call::Reply(number, reply) => complete(&mut world.waiting.calls, number, reply),
+            Call::ShardReply(number, reply) => complete(&mut world.waiting.shards, number, reply),
+            Call::ShardRequest(number, request) => {
+                drop(world);
+                self.serve_shard(id, from, number, request);
+            }
             Call::Request(number, Request::Execute { .. }) if !world.delivered.insert(number) => {}
             Call::Request(number, request) => {
                 let Some(files) = world.files(id) else { return };
@@ -154,7 +163,7 @@ impl World {
         if power {
             member.disk.crash(|bound| random.below(bound));
         }
-        (member.files, member.blocks) = (None, None);
+        (member.files, member.blocks, member.streams) = (None, None, None);
         member.survey(&held);
         member.leads.clear();
         self.check_copies("CopiesKept", held);
@@ -246,6 +255,11 @@ impl Host for Process {
         self.sim.world().member(self.id).leads.contains(&group)
     }
 
+    fn other_owner(&self, kind: GroupKind, name: &str, id: u32) -> Option<Box<dyn Owner>> {
+        let streams = self.sim.world().streams(self.id).filter(|_| kind == GroupKind::Shard)?;
+        Some(streams.owner(name, id))
+    }
+
     fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>> {
         Box::pin(async move {
             self.require_replica(bucket)?;
@@ -265,8 +279,7 @@ impl Host for Process {
     }
 
     fn is_connected(&self, member: u64) -> bool {
-        let world = self.sim.world();
-        world.is_up(member) && !world.noticed_cuts.contains(&(self.id.min(member), self.id.max(member)))
+        self.sim.world().is_connected(self.id, member)
     }
 
     fn call(&self, to: u64, request: Request) -> Task<'static, Reply> {
@@ -311,7 +324,8 @@ impl Host for Process {
                 lock(&unsynced).remove(&block);
                 sim.world().sync(id, appended)
             });
-            if self.sim.has(Plant::AckBeforeSync) {
+            let is_segment = self.sim.world().topics.shards.contains_key(&block.bucket);
+            if self.sim.has(Plant::AckBeforeSync) || (self.sim.has(Plant::TailDeletedEarly) && is_segment) {
                 lock(&self.unsynced).insert(block);
                 return Ok(());
             }

@@ -16,6 +16,7 @@
 //! | `removal`, `refounding` | removals without a drain; a new cluster that finds an old cluster's blocks |
 //! | `operator`, `clients`, `disks` | changes of the cluster, load, faults of disks |
 //! | `host`, `folder` | a member's process, its calls to others, and its folder of blocks |
+//! | `topics` | shards and their clients, which `--protocol topics` adds to this world |
 //! | `groups` | commands and queries, and the checks of what is committed |
 //! | `requests` | what each request of a client has sent |
 //! | `copies`, `expiry` | how many copies each block has, and must have; which objects may expire |
@@ -73,6 +74,7 @@ mod removal;
 mod requests;
 mod settings;
 mod status;
+mod topics;
 mod world;
 
 use quorate_sim_base::{base, draw, faults, plant, story};

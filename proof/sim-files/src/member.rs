@@ -11,6 +11,7 @@ use bytes::Bytes;
 use quorate_blocks::{BlockError, Blocks};
 use quorate_files::folder::Origin;
 use quorate_files::{BlockId, FreeSpace, ObjectStore};
+use quorate_streams::Streams;
 use quorate_wal::MemoryDisk;
 
 use super::folder::Folder;
@@ -21,6 +22,8 @@ pub struct Member {
     /// The running object store. This and `blocks` are `None` while the member's process is down.
     pub files: Option<ObjectStore>,
     pub blocks: Option<Blocks<MemoryDisk>>,
+    /// The member's logic for topics, if the run has topics and the process is up.
+    pub streams: Option<Streams>,
     /// The logical timestamp of the member's last start. `agreed_at` is the timestamp at which the member
     /// last answered a `PrepareRemoval` request with success.
     pub started_at: u64,
@@ -71,6 +74,7 @@ impl Member {
         Member {
             files: None,
             blocks: None,
+            streams: None,
             started_at: 0,
             agreed_at: 0,
             disk: MemoryDisk::new(),

@@ -44,11 +44,12 @@ impl World {
     /// Returns true if every group keeps a quorum without this member's node.
     pub fn can_spare_node(&self, id: u64) -> bool {
         let view = self.view();
-        let mut buckets = view.directory.of_kind(GroupKind::Bucket).map(|(_, bucket)| bucket);
+        let kinds = [GroupKind::Bucket, GroupKind::Shard];
+        let mut groups = kinds.into_iter().flat_map(|kind| view.directory.of_kind(kind));
         !self.is_changing
             && view.members.voters().filter(|voter| *voter != id).count() >= 2
-            && buckets
-                .all(|bucket| !bucket.is_held_by(id) || bucket.is_settled() && bucket.replicas.len() >= 3)
+            && groups
+                .all(|(_, group)| !group.is_held_by(id) || group.is_settled() && group.replicas.len() >= 3)
     }
 
     /// Begins a change of the members.
@@ -141,7 +142,7 @@ impl Sim {
         Some(())
     }
 
-    /// Moves a bucket or a volume to three random members, and often moves it back soon after.
+    /// Moves a group or a volume to three random members, and often moves it back soon after.
     pub fn move_group(&self) -> Option<()> {
         let (group, replicas) = self.with(|world| {
             let (groups, mut replicas): (Vec<_>, _) =

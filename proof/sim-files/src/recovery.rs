@@ -9,7 +9,7 @@ use quorate_files::{BlockId, Error, ObjectStore};
 use super::clients::{self, BUCKETS, KEYS, Request};
 use super::expiry::Lifecycle;
 use super::world::{LATE_MS, Order, Sim, World, note};
-use super::{folder, nemesis, operator, status};
+use super::{folder, nemesis, operator, status, topics};
 use crate::faults::{Fault, FaultClass};
 
 /// The deadline for each stage of the recovery.
@@ -29,13 +29,19 @@ pub async fn direct(sim: Sim) {
     }
     let clients: Vec<_> =
         (0..sim.settings.clients).map(|_| sim.runtime.run(None, clients::run(sim.clone()))).collect();
+    let has_topics = sim.settings.store.has_topics;
+    let topic_clients = has_topics.then(|| sim.runtime.run(None, topics::clients::run(sim.clone())));
     sim.runtime.sleep(sim.settings.faults_ms).await;
     for client in clients {
         client.await;
     }
+    let reader = async { topic_clients?.await? }.await;
     let late_ms = sim.with(|world| world.late_until).saturating_sub(sim.runtime.now());
     sim.runtime.sleep(late_ms + sim.settings.store.timeout_ms.min(1_000)).await;
     let verdict = recover(&sim).await;
+    if let Some(reader) = reader {
+        topics::clients::read_everything(reader).await;
+    }
     let mut world = sim.world();
     // Only the first violation is reported, so check the history first: a wrong answer to a client says more
     // than the failed recovery that may follow from it.
@@ -88,8 +94,7 @@ async fn recover(sim: &Sim) -> Verdict {
     if sim.settings.store.is_attended {
         sweep_twice(sim).await?;
     }
-    until(sim, |world| world.check_no_garbage(&BTreeSet::new()).and_then(|()| world.check_handed_over()))
-        .await?;
+    until(sim, |world| world.check_no_garbage(|_| false).and_then(|()| world.check_handed_over())).await?;
     read_everything(sim).await
 }
 
@@ -135,14 +140,17 @@ async fn administer<F: Future<Output = Result<(), Error>> + Send + 'static>(
 
 /// Sweeps twice, and checks that no garbage remains. Blobs that are still reserved at the start are exempt.
 /// An abandoned upload's reservation expires only after two sweeps, and until then its blob is not garbage.
+/// So are the blocks of shards, which only the periodic sweeps remove.
 async fn sweep_twice(sim: &Sim) -> Verdict {
-    let reserved = sim.with(|world| {
-        world.stored().map(|(_, block)| block).filter(|block| world.is_listed(*block)).collect()
+    let of_bucket = |world: &World, block: BlockId| world.buckets.contains_key(&block.bucket);
+    let reserved: BTreeSet<BlockId> = sim.with(|world| {
+        let blocks = world.stored().map(|(_, block)| block);
+        blocks.filter(|block| of_bucket(world, *block) && world.is_listed(*block)).collect()
     });
     for _ in 0..2 {
         administer(sim, |files| async move { files.sweep_all().await }).await?;
     }
-    sim.with(|world| world.check_no_garbage(&reserved))
+    sim.with(|world| world.check_no_garbage(|block| reserved.contains(&block) || !of_bucket(world, block)))
 }
 
 async fn read_everything(sim: &Sim) -> Verdict {
@@ -210,8 +218,8 @@ impl World {
         }
     }
 
-    fn check_no_garbage(&self, exempt: &BTreeSet<BlockId>) -> Verdict {
-        match self.stored().find(|(_, block)| !self.is_named(*block) && !exempt.contains(block)) {
+    fn check_no_garbage(&self, is_exempt: impl Fn(BlockId) -> bool) -> Verdict {
+        match self.stored().find(|(_, block)| !self.is_named(*block) && !is_exempt(*block)) {
             Some((id, block)) => {
                 Err(("NoGarbage", format!("member {id} keeps {block:?}, which no record names")))
             }

@@ -5,18 +5,21 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use quorate_checker::{Violation, objects};
+use quorate_checker::{Violation, objects, topics};
 use quorate_files::folder::Origin;
 use quorate_files::{Answer, BlockId, Error, ObjectStore, Outcome, Proposal, Query, Response, Rule};
 use quorate_kv::{MemoryStorage, State};
 use quorate_protocol::Random;
 use quorate_sim_nodes::node::call::Call;
+use quorate_sim_nodes::node::shard::ShardRequest;
+use quorate_streams::{self as streams, PartitionId, Streams};
 
 use super::executor::{End, Runtime, lock};
 use super::member::Member;
 use super::records::Records;
 use super::requests::Progress;
 use super::settings::Settings;
+use super::topics::mirror::Mirror;
 use crate::base::event::{Reply, Request};
 use crate::base::notice::View;
 use crate::faults::Fault;
@@ -58,6 +61,13 @@ pub enum Order {
         number: u64,
         query: Query,
     },
+    /// A request to a member's replica of a shard.
+    Shard {
+        member: u64,
+        group: u32,
+        number: u64,
+        request: Box<ShardRequest>,
+    },
     Send {
         from: u64,
         to: u64,
@@ -85,6 +95,8 @@ pub struct Waiting {
     pub commands: BTreeMap<u64, End<Result<Outcome, Error>>>,
     pub queries: BTreeMap<u64, End<Result<Answer, Error>>>,
     pub calls: BTreeMap<u64, End<Result<Response, Error>>>,
+    /// The requests about topics, both to the member's own replicas and to other members.
+    pub shards: BTreeMap<u64, End<Result<streams::Response, streams::Error>>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -109,6 +121,25 @@ pub struct BucketGroup {
     /// Under [`Plant::CommitWithoutFence`], the number of `Sweep` commands that were reported as done but
     /// never proposed.
     pub hidden_sweeps: u32,
+}
+
+/// What a shard has committed.
+#[derive(Default)]
+pub struct ShardGroup {
+    /// The partitions to which batches were sent.
+    pub partitions: BTreeSet<PartitionId>,
+    /// The blocks of the segments, each with the moment at which it was listed.
+    pub named: BTreeMap<BlockId, Moment>,
+    /// Like [`BucketGroup::hidden_sweeps`], under [`Plant::FencedBlobListed`].
+    pub hidden_sweeps: u32,
+}
+
+#[derive(Default)]
+pub struct Topics {
+    /// The running replicas, by member and group.
+    pub replicas: BTreeMap<(u64, u32), Mirror>,
+    pub shards: BTreeMap<u32, ShardGroup>,
+    pub history: topics::History,
 }
 
 /// The history of the clients' requests. Each request has a number, which also identifies the object version
@@ -166,6 +197,7 @@ pub struct World {
     /// The committed states of the first group, one for each change of the members or the directory.
     pub views: Vec<View>,
     pub buckets: BTreeMap<u32, BucketGroup>,
+    pub topics: Topics,
     /// For each block, the number of its copies that faults have destroyed.
     pub losses: BTreeMap<BlockId, usize>,
     /// The fewest replicas that each volume has ever had.
@@ -261,6 +293,15 @@ impl World {
         self.members.get(&id)?.files.clone()
     }
 
+    pub fn streams(&self, id: u64) -> Option<Streams> {
+        self.members.get(&id)?.streams.clone()
+    }
+
+    /// Returns true if the member `from` believes that it can reach the member `to`.
+    pub fn is_connected(&self, from: u64, to: u64) -> bool {
+        self.is_up(to) && !self.noticed_cuts.contains(&(from.min(to), from.max(to)))
+    }
+
     pub fn is_up(&self, id: u64) -> bool {
         self.members.get(&id).is_some_and(|member| member.files.is_some())
     }
@@ -324,6 +365,7 @@ impl Sim {
             delivered: BTreeSet::new(),
             views: Vec::new(),
             buckets: BTreeMap::new(),
+            topics: Topics::default(),
             losses: BTreeMap::new(),
             fewest_replicas: BTreeMap::new(),
             joined: BTreeMap::new(),

@@ -30,7 +30,9 @@ pub fn reader(protocol: Protocol) -> Reader {
         Protocol::Paxos => |bytes| of_packet(paxos::read, bytes),
         Protocol::Zab => |bytes| of_packet(zab::read, bytes),
         Protocol::Chord => |bytes| of_packet(chord::read, bytes),
-        Protocol::TwoPhase | Protocol::ThreePhase | Protocol::Files => |bytes| of_packet(|_| None, bytes),
+        Protocol::TwoPhase | Protocol::ThreePhase | Protocol::Files | Protocol::Topics => {
+            |bytes| of_packet(|_| None, bytes)
+        }
     }
 }
 
@@ -61,13 +63,15 @@ pub fn in_group(group: GroupId, mut label: Label) -> Label {
     label
 }
 
-/// Labels a call between the object stores of two members, or its reply.
+/// Labels a call about objects, blocks or topics, or its reply.
 #[cfg(not(target_arch = "wasm32"))]
 fn of_call(body: Bytes) -> Option<Label> {
     use crate::node::call::Call;
     Some(match codec::Reader::whole(body).ok()? {
         Call::Request(_, request) => Label::of_debug(&request),
         Call::Reply(_, reply) => Label::new("Reply", Vec::new(), format_args!("{reply:?}")),
+        Call::ShardRequest(_, request) => Label::of_debug(&request),
+        Call::ShardReply(_, reply) => Label::new("Reply", Vec::new(), format_args!("{reply:?}")),
     })
 }
 

@@ -14,7 +14,7 @@
 //! |---|---|
 //! | the process, and what its replicas share | `host`, `process` |
 //! | a replica: the product's orderer, and its settings | `replica`, `config` |
-//! | a replica's state machine and its clients | `service`; for a keyspace `keyspace` and `watches`, for a site of atomic commit `ledger`, for a bucket `bucket` |
+//! | a replica's state machine and its clients | `service`; for a keyspace `keyspace` and `watches`, for a site of atomic commit `ledger`, for a bucket `bucket`, for a shard `shard` |
 //! | several keyspaces: starting and removing replicas, transactions across them | `directory`, `transactions` |
 //! | the log: recovery, disk faults, fuzzing on copies | `durable`, `journal`, `disk_faults`, `log_fuzz` |
 //! | calls between the object stores of nodes | `call` |
@@ -36,6 +36,7 @@ mod log_fuzz;
 pub mod process;
 pub mod replica;
 pub mod service;
+pub mod shard;
 mod transactions;
 mod watches;
 

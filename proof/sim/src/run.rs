@@ -28,7 +28,7 @@ pub fn run(options: &Options, sink: Option<Sink<'_>>) -> Report {
             Some(plant) => plant::with(plant, || run_chord::<plant::chord::Broken>(options, sink)),
             None => run_chord::<plant::chord::Corrected>(options, sink),
         },
-        Protocol::TwoPhase | Protocol::ThreePhase | Protocol::Files => {
+        Protocol::TwoPhase | Protocol::ThreePhase | Protocol::Files | Protocol::Topics => {
             unreachable!("their groups use consensus")
         }
     })
@@ -45,7 +45,7 @@ fn run_core<C: Consensus>(options: &Options, sink: Option<Sink<'_>>) -> Report {
     let trace = Trace::new(sink.is_some(), label::reader(options.consensus()));
     match options.sites() {
         #[cfg(not(target_arch = "wasm32"))]
-        None if options.protocol == Protocol::Files => {
+        None if options.protocol.has_files() => {
             simulate(quorate_sim_files::FilesWorld::<C>::new(options, trace), options, sink)
         }
         Some(_) => simulate(CommitWorld::<C>::new(options, trace), options, sink),

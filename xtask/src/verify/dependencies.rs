@@ -92,17 +92,32 @@ const EDGES: &[(&str, &[&str])] = &[
         "sim-base",
         &[
             "checker", "chord", "commit", "files", "group", "keyspace", "kv", "paxos", "protocol", "raft",
-            "synod", "zab",
+            "streams", "synod", "zab",
         ],
     ),
     (
         "sim-nodes",
         &[
             "checker", "chord", "commit", "files", "group", "keyspace", "kv", "paxos", "protocol", "raft",
-            "sim-base", "storage", "wal", "wire", "zab",
+            "sim-base", "storage", "streams", "wal", "wire", "zab",
         ],
     ),
-    ("sim-files", &["blocks", "checker", "files", "group", "kv", "protocol", "sim-base", "sim-nodes", "wal"]),
+    (
+        "sim-files",
+        &[
+            "blocks",
+            "checker",
+            "files",
+            "group",
+            "kv",
+            "protocol",
+            "sim-base",
+            "sim-nodes",
+            "streams",
+            "volumes",
+            "wal",
+        ],
+    ),
     (
         "sim",
         &["chord", "commit", "group", "keyspace", "kv", "protocol", "sim-base", "sim-nodes", "sim-files"],

@@ -9,6 +9,7 @@ mod linearizable;
 mod objects;
 mod oracles;
 mod replicas;
+mod topics;
 mod twin;
 mod txns;
 mod watch;

@@ -22,13 +22,14 @@ pub(crate) struct SimArgs {
     /// How many simulations run in parallel [default: one per processor]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// The protocol to simulate: raft, paxos, zab, two-phase, three-phase, chord, or files (the object
-    /// store). "consensus" runs raft, paxos and zab in turn; "all" runs every protocol [default: raft]
+    /// The protocol to simulate: raft, paxos, zab, two-phase, three-phase, chord, files (the object store),
+    /// or topics (beside the object store). "consensus" runs raft, paxos and zab in turn; "all" runs every
+    /// protocol [default: raft]
     #[arg(long, value_name = "NAME")]
     pub(super) protocol: Option<String>,
     /// The consensus protocol (raft, paxos or zab) that replicates each site (transaction participant or
-    /// coordinator) with --protocol two-phase or three-phase, or each bucket with --protocol files. With
-    /// "none", each site is a single process [default: drawn from the seed]
+    /// coordinator) with --protocol two-phase or three-phase, or each bucket and shard with --protocol files
+    /// or topics. With "none", each site is a single process [default: drawn from the seed]
     #[arg(long, value_name = "NAME")]
     pub(super) groups: Option<String>,
     /// The number of nodes; with two-phase and three-phase, the number of sites (see --groups) [default:
@@ -145,11 +146,11 @@ impl SimArgs {
         }
     }
 
-    /// Returns true for `--protocol files`, under which some names in `--faults` have a special meaning.
+    /// Returns true for `--protocol files` and `topics`, under which some faults have special names.
     /// `--protocol all` also simulates the object store, but gives false here: the names then mean the same
     /// as in the other worlds, and the object store's world ignores the faults that do not apply to it.
     fn is_files(&self) -> bool {
-        self.protocol.as_deref() == Some(Protocol::Files.name())
+        self.protocol.as_deref().and_then(Protocol::named).is_some_and(Protocol::has_files)
     }
 
     /// Returns how `--faults`, `--set` and `--actions` override the values that each seed would draw.
@@ -208,8 +209,8 @@ impl SimArgs {
         if self.is_files() && sites == Some(Sites::Processes) {
             return Err(Mistake::UnreplicatedBuckets);
         }
-        let of = |protocol| {
-            let sites = sites.filter(|sites| protocol != Protocol::Files || *sites != Sites::Processes);
+        let of = |protocol: Protocol| {
+            let sites = sites.filter(|sites| !protocol.has_files() || *sites != Sites::Processes);
             Options { protocol, seed, nodes, sites, plant, plan: plan.clone() }
         };
         let worlds: Vec<Options> = protocols.into_iter().map(of).collect();

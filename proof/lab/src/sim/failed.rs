@@ -44,7 +44,7 @@ pub(super) fn tell(failure: &Failure, effort: Option<Effort>) {
     }
     print!("{}", drawn(&shown));
     println!("{}", shown.detail);
-    if shown.at_us <= LONGEST_US && shown.options.protocol != quorate_sim::Protocol::Files {
+    if shown.at_us <= LONGEST_US && !shown.options.protocol.has_files() {
         println!("\nTo watch it in a browser, run `cargo xtask lab` and open\n{}", link(&shown));
     }
 }

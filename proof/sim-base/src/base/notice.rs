@@ -8,6 +8,7 @@ use quorate_files::{Answer, Error, Outcome, Proposal};
 use quorate_group::GroupId;
 use quorate_kv::{Directory, Members, MemoryStorage};
 use quorate_protocol::Random;
+use quorate_streams as streams;
 
 use super::env::Env;
 use crate::faults::FaultClass;
@@ -48,6 +49,10 @@ pub enum Notice {
         request: u64,
         answer: Box<Result<Answer, Error>>,
     },
+    Shard {
+        group: GroupId,
+        notice: Box<ShardNotice>,
+    },
     /// A call or a reply has arrived from the node with the index `from`.
     Message {
         from: usize,
@@ -58,6 +63,24 @@ pub enum Notice {
         class: FaultClass,
         random: Random,
     },
+}
+
+/// A notice from the node's replica of a shard or of the catalog.
+pub enum ShardNotice {
+    /// The replica has restored this state, or has reached it by applying entries.
+    State(MemoryStorage),
+    /// The replica takes this member for the leader.
+    Leader(Option<u64>),
+    /// This node is the first to apply a command. `state` is the shard's state after the command.
+    Committed {
+        command: streams::Command,
+        state: MemoryStorage,
+    },
+    Served {
+        request: u64,
+        response: Result<streams::Response, streams::Error>,
+    },
+    Stopped,
 }
 
 impl Env {
@@ -79,7 +102,7 @@ impl View {
         self.groups().find(|group| group.id == id)
     }
 
-    /// Returns the entries of the directory: the buckets and volumes.
+    /// Returns the entries of the directory: the buckets, shards and volumes.
     pub fn groups(&self) -> impl Iterator<Item = &quorate_kv::DirectoryEntry> {
         self.directory.iter().map(|(_, group)| group)
     }

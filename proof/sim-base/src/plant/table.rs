@@ -32,6 +32,7 @@ const PAXOS: &[Protocol] = &[Protocol::Paxos];
 const ZAB: &[Protocol] = &[Protocol::Zab];
 const CHORD: &[Protocol] = &[Protocol::Chord];
 const FILES: &[Protocol] = &[Protocol::Files];
+const TOPICS: &[Protocol] = &[Protocol::Topics];
 /// The protocols that store promises separately from accepted entries.
 const PROMISING: &[Protocol] = &[Protocol::Paxos, Protocol::Zab];
 
@@ -404,6 +405,16 @@ bugs! {
         "a member that is connected is taken to answer";
     UnknownTakenForNone: "unknown-taken-for-none", FILES, "the property StatusTrue",
         "a member that has not counted its missing blocks reports none";
+    SequencesForgotten: "sequences-forgotten", TOPICS, "the property StoredOnce",
+        "a restored shard does not learn its producers' sequence numbers from the tails";
+    TailDeletedEarly: "tail-deleted-early", TOPICS, "the property Durable",
+        "batches leave the tail before the blocks of their segment are synced";
+    SegmentsSwept: "segments-swept", TOPICS, "the property CopiesKept",
+        "the blocks of a shard's segments are taken for garbage";
+    FencedBlobListed: "fenced-blob-listed", TOPICS, "the property Durable",
+        "an offload lists a blob that is old enough to be swept";
+    StaleOutOfRange: "stale-out-of-range", TOPICS, "the property RangeTrue",
+        "a stale replica or a new leader answers OFFSET_OUT_OF_RANGE from its own state";
 }
 
 impl Plant {

@@ -1,4 +1,4 @@
-//! The settings of simulator runs of the object store (`--protocol files`).
+//! The settings of simulator runs of the object store (`--protocol files` and `topics`).
 //!
 //! Objects have only a few dozen bytes and sweeps happen about once a second, so that even a short run has
 //! many objects and many sweeps. The object store needs many seconds to recover from a fault, so a tick
@@ -59,6 +59,8 @@ pub struct Store {
     pub is_attended: bool,
     /// Whether the faults that are specific to the object store (`Group::Files`) hit only the first member.
     pub has_one_victim: bool,
+    /// Whether the members also serve topics.
+    pub has_topics: bool,
 }
 
 impl Store {
@@ -80,6 +82,7 @@ impl Store {
             has_lifecycle,
             is_attended,
             has_one_victim,
+            has_topics: false,
         }
     }
 }
@@ -132,6 +135,14 @@ impl Swarm {
         swarm
     }
 
+    /// Adds topics to a run of the object store.
+    pub(super) fn add_topics(&mut self) {
+        self.files.has_topics = true;
+        // The header of a batch alone has 61 bytes, and creating the shards takes a second or two.
+        self.files.block_bytes *= 8;
+        self.chaos_us = self.chaos_us.max(5_000_000);
+    }
+
     fn draw_files_faults(&mut self, random: &mut Random, is_restless: bool) {
         let percent = one_of(random, &[0, 15, 15, 30, 30, 30, 50, 50, 50, 70, 70, 100]);
         let mishap_percent = one_of(random, &[1, 3, 10]);
@@ -167,6 +178,8 @@ impl Swarm {
         self.keyspaces = 0;
         self.write_quorum = 0;
         self.files.buckets = self.files.buckets.max(1);
+        // After a day a partition forgets its producers, and may then store a repeated batch twice.
+        self.files.has_lifecycle &= !self.files.has_topics;
         self.load.watchers = 0;
         self.load.leases = false;
         self.load.compact = false;

@@ -158,8 +158,8 @@ macro_rules! knobs {
 with_fault_classes!(knobs);
 
 /// A compile-time reminder: this function fails to compile until it names every field of the settings. When
-/// you name a new field here, also add a knob for it to the list above. `nodes` and `groups` have flags of
-/// their own instead of knobs.
+/// you name a new field here, also add a knob for it to the list above. `nodes`, `groups` and `has_topics`
+/// follow from flags of their own, and have no knobs.
 #[rustfmt::skip]
 const fn name_all_fields(swarm: &Swarm) {
     let Swarm {
@@ -171,6 +171,7 @@ const fn name_all_fields(swarm: &Swarm) {
     let Store {
         buckets: _, block_bytes: _, volumes: _, sweep_ms: _, repair_ms: _, expiry_ms: _, sync_ms: _, timeout_ms: _,
         lag_ms: _, dead_ms: _, has_versions: _, has_lifecycle: _, is_attended: _, has_one_victim: _,
+        has_topics: _,
     } = files;
     let Ring { successors: _, gentle: _ } = ring;
     let QueueLimits { uncommitted_bytes: _, proposals: _, reads: _, patience_tenths: _ } = limits;

@@ -37,17 +37,20 @@ impl Options {
             false => format!(" --protocol {}", self.protocol.name()),
         };
         let sites = self.sites.map_or(String::new(), |sites| format!(" --groups {}", sites.name()));
-        let plan = match self.protocol {
-            Protocol::Files => self.plan.flags_for_files(),
-            _ => self.plan.to_string(),
+        let plan = match self.protocol.has_files() {
+            true => self.plan.flags_for_files(),
+            false => self.plan.to_string(),
         };
         let flags = format!("--seed {}{protocol}{sites}{nodes}{plant}{plan}", self.seed);
         format!("cargo lab sim {flags}")
     }
 
     pub fn swarm(&self) -> Swarm {
-        if self.protocol == Protocol::Files {
+        if self.protocol.has_files() {
             let mut swarm = Swarm::with_files(Random::new(self.seed).fork(), self.nodes);
+            if self.protocol == Protocol::Topics {
+                swarm.add_topics();
+            }
             self.plan.apply(&mut swarm);
             swarm.restrict_to_files();
             return swarm;
@@ -88,7 +91,7 @@ impl Options {
     /// Returns the consensus protocol that replicates each group.
     pub fn consensus(&self) -> Protocol {
         match self.protocol {
-            Protocol::Files => {
+            Protocol::Files | Protocol::Topics => {
                 let drawn = || one_of(&mut Random::new(!self.seed), &Protocol::CONSENSUS);
                 self.sites.map_or_else(drawn, Sites::consensus)
             }

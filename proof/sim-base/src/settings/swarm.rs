@@ -265,7 +265,9 @@ impl Swarm {
     /// Returns the maximum number of events in a run. It is far above what a correct run needs, and is meant
     /// to catch messages that cause ever more messages.
     pub fn max_events(&self) -> u64 {
-        500_000 + 40 * self.nodes as u64 * (self.chaos_us / self.tick_us)
+        // Topics add thirteen groups, each with its own elections, sweeps and rounds of repair.
+        let factor = if self.files.has_topics { 8 } else { 1 };
+        factor * (500_000 + 40 * self.nodes as u64 * (self.chaos_us / self.tick_us))
     }
 
     /// Draws the rate of a clock: the length of its ticks in thousandths of an accurate tick. With lease

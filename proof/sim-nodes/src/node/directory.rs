@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_group::cluster::{Action, Balancer, Cluster, DELETED, Origin, Replicas, Stored};
 use quorate_group::orderer::Input;
 use quorate_group::{FIRST_GROUP, GroupId, Target};
-use quorate_kv::{Command, Directory, DirectoryChange, DirectoryEntry, MemoryStorage, Meta, Storage};
+use quorate_kv::{
+    Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, MemoryStorage, Meta, Storage,
+};
 use quorate_protocol::{Consensus, Event, Index, Recovered, Role, WriteOp};
 
 use super::config::timing;
@@ -210,7 +212,9 @@ impl<C: Consensus> Host<C> {
         let found = self.directory.stopped.remove(&group).map(|(_, found)| found).unwrap_or_default();
         let leads_first =
             self.in_cluster(directory, |cluster, _| cluster.leaders().get(&group) == Some(&cluster.own));
-        let replica = Replica::start(found, leads_first, &mut Cx { group, process: &mut self.process, env });
+        let (name, _) = directory.iter().find(|(_, listed)| listed.id == group).expect("it is listed");
+        let cx = &mut Cx { group, process: &mut self.process, env };
+        let replica = Replica::start(GroupKind::of(name), found, leads_first, cx);
         self.replicas.insert(group, replica);
     }
 

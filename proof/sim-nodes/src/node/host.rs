@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_group::orderer::Input;
 use quorate_group::{FIRST_GROUP, GroupId, Target, membership};
 use quorate_keyspace::request::encode_request_by;
-use quorate_kv::{Command, Principal};
+use quorate_kv::{Command, GroupKind, Principal};
 use quorate_protocol::codec::{Malformed, Reader};
 use quorate_protocol::{Consensus, Event, Index, Levels, NodeId, Role};
 use quorate_wire::{FrameDecoder, Packet, PeerRequest};
@@ -55,7 +55,8 @@ impl<C: Consensus> Host<C> {
     ) -> Self {
         let mut process = Process::new(place, life, durable, wal, faults, env);
         let (_, found) = groups.remove(&FIRST_GROUP).expect("every node has the first group");
-        let first = Replica::start(found, false, &mut Cx { group: FIRST_GROUP, process: &mut process, env });
+        let cx = &mut Cx { group: FIRST_GROUP, process: &mut process, env };
+        let first = Replica::start(GroupKind::Keyspace, found, false, cx);
         env.lives.insert(place, life);
         Host {
             directory: Follower::new(groups, &mut process, env),

@@ -7,8 +7,8 @@ use std::any::Any;
 use std::collections::VecDeque;
 
 use quorate_group::orderer::{Input, Output};
-use quorate_group::{FIRST_GROUP, Orderer, applied_id, membership};
-use quorate_kv::{MemoryStorage, Meta, Storage};
+use quorate_group::{Orderer, applied_id, membership};
+use quorate_kv::{GroupKind, MemoryStorage, Meta, Storage};
 use quorate_protocol::{
     Consensus, Effect, Entry, Event, Index, LogId, NodeId, Outbox, Recovered, Role, Seq, Status, WriteOp,
 };
@@ -22,6 +22,7 @@ use super::journal::Journal;
 use super::keyspace::KeyspaceService;
 use super::ledger::LedgerService;
 use super::service::{Cx, Service, Work};
+use super::shard::ShardService;
 use crate::base::event::NodeEvent;
 use crate::base::network::PacketState;
 use crate::base::notice::Notice;
@@ -52,7 +53,7 @@ pub struct Replica<C: Consensus> {
 impl<C: Consensus> Replica<C> {
     /// Starts a replica from the group's checkpoint and the data recovered from the log. If `leads_first` is
     /// true, the replica tries to become the first leader of a new group.
-    pub fn start(found: Recovered, leads_first: bool, cx: &mut Cx<'_>) -> Self {
+    pub fn start(kind: GroupKind, found: Recovered, leads_first: bool, cx: &mut Cx<'_>) -> Self {
         let checkpoint = cx.process.durable.checkpoints.entry(cx.group).or_default().clone();
         let meta = checkpoint.meta();
         let found = Recovered { applied: applied_id(&meta), membership: membership(&meta), ..found };
@@ -61,12 +62,11 @@ impl<C: Consensus> Replica<C> {
         cx.env.checks.restarted(cx.id(), &found);
         let found = plant::recovered(cx.env.plant, found);
         let core = C::recover(config(cx.process.id(), cx.group, cx.env), found, cx.env.random.host.fork());
-        let mut service: Box<dyn Service> = match cx.env.swarm.is_atomic() {
-            true => Box::new(LedgerService::new(cx)),
-            false if cx.env.swarm.has_files() && cx.group != FIRST_GROUP => {
-                Box::new(BucketService::default())
-            }
-            false => Box::new(KeyspaceService::new(cx)),
+        let mut service: Box<dyn Service> = match kind {
+            _ if cx.env.swarm.is_atomic() => Box::new(LedgerService::new(cx)),
+            GroupKind::Bucket if cx.env.swarm.has_files() => Box::new(BucketService::default()),
+            GroupKind::Shard if cx.env.swarm.has_files() => Box::new(ShardService::default()),
+            _ => Box::new(KeyspaceService::new(cx)),
         };
         service.work(Work::Restore(checkpoint), cx);
         Replica {

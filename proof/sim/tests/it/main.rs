@@ -11,4 +11,5 @@ mod planted_commit;
 mod recorded;
 mod seeds;
 mod shrunk;
+mod topics;
 mod transactions;

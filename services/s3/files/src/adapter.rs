@@ -81,8 +81,11 @@ impl volumes::Host for Adapter {
     }
 
     fn owner(&self, kind: GroupKind, name: &str, id: u32) -> Option<Box<dyn Owner>> {
+        if kind != GroupKind::Bucket {
+            return self.host.other_owner(kind, name, id);
+        }
         // An `ObjectStore` keeps all its state in the host, so a new one is equivalent to the original.
-        (kind == GroupKind::Bucket).then(|| ObjectStore::new(self.host.clone(), self.options).owner(name, id))
+        Some(ObjectStore::new(self.host.clone(), self.options).owner(name, id))
     }
 
     fn is_connected(&self, member: u64) -> bool {

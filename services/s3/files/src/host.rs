@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
-use quorate_kv::{Directory, DirectoryChange, Members};
-use quorate_volumes::{BlockId, DiskState, FreeSpace, MemberState, ScrubPosition, Severity, Task};
+use quorate_kv::{Directory, DirectoryChange, GroupKind, Members};
+use quorate_volumes::{BlockId, DiskState, FreeSpace, MemberState, Owner, ScrubPosition, Severity, Task};
 
 use crate::command::{Command, Outcome};
 use crate::error::Error;
@@ -44,8 +44,8 @@ pub trait BucketHost: Send + Sync {
     fn call(&self, member: u64, request: Request) -> Call;
 }
 
-/// Combines [`BucketHost`] and [`quorate_volumes::Host`], for a member on which all blobs are owned by
-/// buckets. The methods are described in those two traits.
+/// Combines [`BucketHost`] and [`quorate_volumes::Host`], for a member whose object store creates the
+/// volumes. The methods are described in those two traits.
 pub trait Host: Send + Sync {
     fn member(&self) -> u64;
 
@@ -64,6 +64,11 @@ pub trait Host: Send + Sync {
     fn write_quorum(&self) -> u32;
 
     fn leads(&self, group: u32) -> bool;
+
+    /// Like [`quorate_volumes::Host::owner`], for the groups that are not buckets.
+    fn other_owner(&self, _kind: GroupKind, _name: &str, _id: u32) -> Option<Box<dyn Owner>> {
+        None
+    }
 
     fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>>;
 

@@ -1,0 +1,35 @@
+//! The planted bug in the restore of a shard.
+
+use quorate_group::Replicated;
+use quorate_kv::{Command, MemoryStorage, Op, Principal, Put, State, Txn};
+use quorate_streams::ShardState;
+
+use super::Plant;
+
+/// The prefix of the keys that hold the batches of tails.
+const BATCHES: &[u8] = b"r";
+
+/// The place of the producer's id in the value of such a key: after a time, in the header of the batch.
+const PRODUCER: std::ops::Range<usize> = 51..59;
+
+/// Implements [`Plant::SequencesForgotten`] on a state that was just restored. The state is derived again,
+/// from a copy of its store in which the batches of the tails have no producers. The store itself stays.
+pub fn forget_sequences(plant: Option<Plant>, state: &mut ShardState<MemoryStorage>) {
+    if plant != Some(Plant::SequencesForgotten) {
+        return;
+    }
+    let store = state.store();
+    let mut success = Vec::new();
+    store.scan_keys(BATCHES, BATCHES, store.revision(), &mut |key| {
+        let mut value = store.at(key, store.revision()).expect("the key was listed").value.to_vec();
+        value[PRODUCER].fill(0xff);
+        success.push(Op::Put(Put { key: key.to_vec().into(), value: value.into(), ..Put::default() }));
+        true
+    });
+    let mut copy = State::restore(store.storage().clone());
+    let txn = Command::Txn(Box::new(Txn { success, ..Txn::default() }));
+    copy.execute_by(&Principal::Node, store.meta().applied_index + 1, &txn);
+    let mut forgetful = ShardState::restore(copy).expect("only the ids of producers differ");
+    std::mem::swap(forgetful.store_mut(), state.store_mut());
+    *state = forgetful;
+}

@@ -1,0 +1,213 @@
+//! The topics of a run, and what producers and consumers have in common.
+//!
+//! A client sends each request to a random member, where it runs as a task of that member. The client may
+//! lose patience and try again elsewhere, while the first request is still on its way.
+
+use std::sync::Arc;
+
+use quorate_checker::topics::{self, Operation, Retention, Step};
+use quorate_streams::batch::HEADER_BYTES;
+use quorate_streams::settings::{Edit, Settings};
+use quorate_streams::{Error, NewTopic, PartitionId, Streams, Topic};
+
+use super::batches::RECORD_BYTES;
+use super::consumer::Consumer;
+use super::producer::Producer;
+use crate::draw::one_of;
+use crate::world::{Sim, World, note};
+
+/// The time after the end of the faults by which all clients must have finished.
+const DEADLINE_MS: u64 = 120_000;
+
+/// The longest pause before a client repeats a request.
+const RETRY_MS: u64 = 200;
+
+/// The number of records that `retention.bytes` keeps even if each is a batch of its own.
+const KEPT_RECORDS: u64 = 6;
+
+/// A topic of every run.
+struct Plan {
+    name: &'static str,
+    partitions: u32,
+    setting: Option<(&'static str, u64)>,
+    retention: Retention,
+}
+
+/// Runs are shorter than the default retention of a week, so only a wrong clock could expire records of
+/// `kept`. The skew of healthy clocks exceeds the retention of `timed`, so that topic promises nothing.
+const TOPICS: [Plan; 3] = [
+    Plan { name: "kept", partitions: 2, setting: None, retention: Retention::All },
+    Plan {
+        name: "sized",
+        partitions: 1,
+        setting: Some(("retention.bytes", KEPT_RECORDS * (HEADER_BYTES + RECORD_BYTES) as u64)),
+        retention: Retention::Newest(KEPT_RECORDS),
+    },
+    Plan {
+        name: "timed",
+        partitions: 1,
+        setting: Some(("retention.ms", 2_000)),
+        retention: Retention::Newest(0),
+    },
+];
+
+#[derive(Clone, Copy, Debug)]
+pub struct Partition {
+    /// The partition's number in the history.
+    pub number: u64,
+    pub shard: u8,
+    pub id: PartitionId,
+    pub first_new_producer: i64,
+}
+
+#[derive(Clone)]
+pub struct Client {
+    pub sim: Sim,
+    pub number: u64,
+    pub partitions: Arc<[Partition]>,
+    deadline_ms: u64,
+}
+
+/// Creates the topics, and runs the clients until the faults have ended and every batch is acknowledged.
+/// Returns a client for [`read_everything`], or `None` if the topics could not be created.
+pub async fn run(sim: Sim) -> Option<Client> {
+    let deadline_ms = sim.settings.faults_ms + DEADLINE_MS;
+    let mut admin = Client { sim: sim.clone(), number: 0, partitions: Arc::new([]), deadline_ms };
+    let topics = admin.insist("the creation of topics", || admin.request(create_topics)).await?;
+    let mut partitions = Vec::new();
+    for (topic, plan) in topics.iter().zip(TOPICS) {
+        for (shard, id) in (0..topic.partitions).filter_map(|index| topic.partition(index)) {
+            let number = partitions.len() as u64;
+            partitions.push(Partition { number, shard, id, first_new_producer: topic.first_new_producer });
+            sim.world().topics.history.partitions.entry(number).or_default().retention = plan.retention;
+        }
+    }
+    admin.partitions = partitions.into();
+    let clients = (0..sim.settings.clients as u64).map(|number| Client { number, ..admin.clone() });
+    let start = |client: Client| {
+        let producer = sim.runtime.run(None, Producer::run(client.clone()));
+        (producer, sim.runtime.run(None, Consumer::new(client).run()))
+    };
+    for (producer, consumer) in Vec::from_iter(clients.map(start)) {
+        producer.await;
+        consumer.await;
+    }
+    Some(admin)
+}
+
+/// Reads all records and committed offsets, and checks the history.
+pub async fn read_everything(admin: Client) {
+    let sim = admin.sim.clone();
+    let admin = Client { deadline_ms: sim.runtime.now() + DEADLINE_MS, ..admin };
+    Consumer::new(admin).read_everything().await;
+    let mut world = sim.world();
+    if let Err(violation) = topics::check(&world.topics.history) {
+        world.fail(violation.property, violation.detail);
+    }
+}
+
+async fn create_topics(streams: Streams) -> Result<Vec<Arc<Topic>>, Error> {
+    let new = |Plan { name, partitions, setting, .. }| {
+        let mut settings = Settings::default();
+        setting.inspect(|(name, value)| settings.edit(name, &Edit::Set(value.to_string())));
+        NewTopic { name: name.into(), partitions, settings }
+    };
+    for result in streams.create_topics(TOPICS.map(new).into()).await {
+        result.or_else(|error| if error == Error::TopicExists { Ok(()) } else { Err(error) })?;
+    }
+    let catalog = streams.catalog().await?;
+    TOPICS.iter().map(|plan| catalog.topic(plan.name).cloned().ok_or(Error::NoSuchTopic)).collect()
+}
+
+/// Returns the result for the only item of a request.
+pub fn only<T>(mut results: Vec<Result<T, Error>>) -> Result<T, Error> {
+    results.pop().unwrap_or(Err(Error::Internal))
+}
+
+impl Client {
+    pub fn below(&self, bound: u64) -> u64 {
+        self.sim.world().random.below(bound)
+    }
+
+    pub fn stamp(&self) -> u64 {
+        self.sim.with(World::stamp)
+    }
+
+    pub fn is_faulty(&self) -> bool {
+        self.sim.world().is_faulty
+    }
+
+    pub fn any_partition(&self) -> Partition {
+        self.partitions[self.below(self.partitions.len() as u64) as usize]
+    }
+
+    pub fn record(&self, partition: Partition, invoked: u64, step: Step) {
+        let mut world = self.sim.world();
+        let answered = world.stamp();
+        note!(
+            world,
+            "client {}, partition {}: [{invoked}..{answered}] {step:?}",
+            self.number,
+            partition.number
+        );
+        let history = world.topics.history.partitions.entry(partition.number).or_default();
+        history.operations.push(Operation { invoked, answered, step });
+    }
+
+    /// Runs a request at a random member. Its outcome is unknown if the member crashes, or if the client's
+    /// patience ends first.
+    pub async fn request<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send + 'static>(
+        &self,
+        act: impl FnOnce(Streams) -> F,
+    ) -> Result<T, Error> {
+        let runtime = &self.sim.runtime;
+        let chosen = self.sim.with(|world| {
+            let member = world.pick(&world.up())?;
+            Some((member, world.streams(member)?, one_of(&mut world.random, &[100, 500, 500, 3_000])))
+        });
+        let (member, streams, patience_ms) = chosen.ok_or(Error::Unavailable)?;
+        let answer = runtime.within(patience_ms, runtime.run(Some(member), act(streams))).await;
+        let result = answer.flatten().unwrap_or(Err(Error::OutcomeUnknown));
+        let mut world = self.sim.world();
+        world.count("topic requests");
+        match result {
+            Ok(_) | Err(Error::OffsetOutOfRange | Error::OutOfOrderSequence) => {}
+            Err(
+                error @ (Error::Unavailable
+                | Error::OutcomeUnknown
+                | Error::Overloaded
+                | Error::Full
+                | Error::Unreadable),
+            ) => {
+                note!(world, "a request of client {} at member {member} fails: {error:?}", self.number);
+                world.count("topic requests failed");
+            }
+            Err(error) => world.fail("Available", format!("member {member} answers a client with {error:?}")),
+        }
+        result
+    }
+
+    /// Waits before the next attempt. Returns `None` if the deadline has passed, which violates Liveness.
+    pub async fn back_off(&self, what: &str, error: Error) -> Option<()> {
+        if self.sim.runtime.now() >= self.deadline_ms {
+            self.sim.world().fail("Liveness", format!("{what} still fails with {error:?}"));
+            return None;
+        }
+        self.sim.idle(RETRY_MS).await;
+        Some(())
+    }
+
+    /// Repeats an attempt until it succeeds. Returns `None` if the deadline passes first.
+    pub async fn insist<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        what: &str,
+        attempt: impl Fn() -> F,
+    ) -> Option<T> {
+        loop {
+            match attempt().await {
+                Ok(value) => return Some(value),
+                Err(error) => self.back_off(what, error).await?,
+            }
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The [`ShardHost`] of a member. It stands in for `services/kafka/host`, and keeps the same rules.
+
+use std::sync::{Arc, Mutex};
+
+use quorate_files::ObjectStore;
+use quorate_sim_nodes::node::call::Call;
+use quorate_sim_nodes::node::shard::ShardRequest;
+use quorate_streams::group::{GroupAnswer, GroupRequest};
+use quorate_streams::{
+    Answer, Command, Error, Options, Outcome, PartitionId, Query, Request, Response, SegmentCache, ShardHost,
+    Streams, Task,
+};
+
+use super::mirror::Mirror;
+use crate::draw::one_of;
+use crate::executor::{channel, lock};
+use crate::plant::Plant;
+use crate::world::{Order, Sim};
+
+/// How stale a replica may be when it answers a query that need not be linearizable.
+const MAX_LAG_MS: u64 = 3_000;
+
+type Reply = Result<Response, Error>;
+
+struct Process {
+    sim: Sim,
+    id: u64,
+    cache: Mutex<SegmentCache>,
+}
+
+impl Sim {
+    /// Starts a member's logic for topics, on the volumes of its object store.
+    pub fn start_streams(&self, id: u64, files: &ObjectStore) {
+        let mut world = self.world();
+        // Besides its bytes, a batch counts for some hundred bytes in a tail.
+        let options = Options {
+            segment_bytes: one_of(&mut world.random, &[100, 600, 2_000]),
+            tails_bytes: one_of(&mut world.random, &[1_500, 1 << 20]),
+            cache_bytes: one_of(&mut world.random, &[0, 600]),
+            sweep_ms: self.settings.store.sweep_ms,
+        };
+        let host = Arc::new(Process { sim: self.clone(), id, cache: Mutex::default() });
+        let streams = Streams::new(files.volumes().clone(), host, options);
+        streams.workers().into_iter().for_each(|(_, task)| self.runtime.spawn(Some(id), task));
+        world.member(id).streams = Some(streams);
+    }
+
+    /// Serves a request that has arrived at the member `id`. A duplicate is dropped, since a real connection
+    /// never delivers a call twice.
+    pub fn serve_shard(&self, id: u64, from: u64, number: u64, request: Request) {
+        let streams = self.with(|world| world.streams(id).filter(|_| world.delivered.insert(number)));
+        let Some(streams) = streams else { return };
+        let sim = self.clone();
+        self.runtime.spawn(Some(id), async move {
+            let call = Box::new(Call::ShardReply(number, streams.serve(request).await));
+            sim.world().orders.push(Order::Send { from: id, to: from, call });
+        });
+    }
+
+    /// Gives an order with a new request number. The task yields the reply, or `lost` after a timeout.
+    fn ask<O: FnOnce(u64) -> Order>(&self, order: O, lost: Error) -> Task<'static, Reply> {
+        let (end, reply) = channel();
+        let mut world = self.world();
+        let number = world.stamp();
+        world.waiting.shards.insert(number, end);
+        world.orders.push(order(number));
+        let reply = self.runtime.within(self.settings.store.timeout_ms, reply);
+        Box::pin(async move { reply.await.flatten().unwrap_or(Err(lost)) })
+    }
+}
+
+impl Process {
+    fn with_mirror<T>(&self, shard: u32, act: impl FnOnce(&mut Mirror) -> T) -> Result<T, Error> {
+        self.sim.world().topics.replicas.get_mut(&(self.id, shard)).map(act).ok_or(Error::NotHere)
+    }
+
+    async fn ask_replica(&self, group: u32, request: ShardRequest) -> Reply {
+        let is_query = matches!(request, ShardRequest::Query { .. });
+        let order = |number| Order::Shard { member: self.id, group, number, request: Box::new(request) };
+        self.sim.ask(order, if is_query { Error::Unavailable } else { Error::OutcomeUnknown }).await
+    }
+
+    fn may_lag(&self, shard: u32) -> Result<bool, Error> {
+        let now_ms = self.sim.runtime.now();
+        self.with_mirror(shard, |mirror| mirror.current_ms.is_none_or(|at_ms| now_ms > at_ms + MAX_LAG_MS))
+    }
+
+    async fn read(&self, shard: u32, query: Query, is_linearizable: bool) -> Result<Answer, Error> {
+        let began_ms = self.sim.runtime.now();
+        let is_linearizable = is_linearizable || self.may_lag(shard)?;
+        let response = self.ask_replica(shard, ShardRequest::Query { query, is_linearizable }).await?;
+        if is_linearizable {
+            _ = self.with_mirror(shard, |mirror| mirror.current_ms = mirror.current_ms.max(Some(began_ms)));
+        }
+        let Response::Answer(answer) = response else { return Err(Error::Internal) };
+        Ok(self.with_hidden_sweeps(shard, answer))
+    }
+
+    /// Under [`Plant::FencedBlobListed`], adds the sweeps that were never proposed to the epoch in an answer.
+    /// New blobs and the removal of garbage then go by an epoch that the shard's fence lags behind.
+    fn with_hidden_sweeps(&self, shard: u32, mut answer: Answer) -> Answer {
+        if let Answer::Summary { epoch, .. } | Answer::Unlisted { epoch, .. } = &mut answer {
+            *epoch += self.sim.world().topics.shards.get(&shard).map_or(0, |shard| shard.hidden_sweeps);
+        }
+        answer
+    }
+}
+
+impl ShardHost for Process {
+    fn query(&self, shard: u32, query: Query, is_linearizable: bool) -> Task<'_, Result<Answer, Error>> {
+        Box::pin(async move {
+            match (self.sim.plant, query) {
+                (Some(Plant::StaleOutOfRange), query @ Query::Read { .. }) => {
+                    self.read(shard, query, false).await
+                }
+                (Some(Plant::SegmentsSwept), Query::Unlisted(blobs)) => {
+                    match self.read(shard, Query::Summary, true).await? {
+                        Answer::Summary { epoch, .. } => Ok(Answer::Unlisted { blobs, epoch }),
+                        _ => Err(Error::Internal),
+                    }
+                }
+                (_, query) => self.read(shard, query, is_linearizable).await,
+            }
+        })
+    }
+
+    fn query_local(&self, shard: u32, query: &Query) -> Result<Answer, Error> {
+        let answer = self.with_mirror(shard, |mirror| mirror.state().query(query))?;
+        Ok(self.with_hidden_sweeps(shard, answer))
+    }
+
+    fn execute(&self, shard: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
+        Box::pin(async move {
+            if self.sim.has(Plant::FencedBlobListed) && matches!(command, Command::Sweep { .. }) {
+                self.sim.world().topics.shards.entry(shard).or_default().hidden_sweeps += 1;
+                return Ok(Outcome::Done);
+            }
+            match self.ask_replica(shard, ShardRequest::Execute { command, time_ms }).await? {
+                Response::Outcome(outcome) => Ok(outcome),
+                _ => Err(Error::Internal),
+            }
+        })
+    }
+
+    fn coordinate(&self, shard: u32, request: GroupRequest) -> Task<'_, Result<GroupAnswer, Error>> {
+        Box::pin(async move {
+            if self.leader(shard)? != Some(self.id) {
+                return Err(Error::NotHere);
+            }
+            if self.may_lag(shard)? {
+                self.read(shard, Query::Summary, true).await?;
+            }
+            match self.ask_replica(shard, ShardRequest::Coordinate(request)).await? {
+                Response::Group(answer) => Ok(answer),
+                _ => Err(Error::Internal),
+            }
+        })
+    }
+
+    fn leader(&self, shard: u32) -> Result<Option<u64>, Error> {
+        self.with_mirror(shard, |mirror| mirror.leader)
+    }
+
+    fn appended(&self, shard: u32, ends: Vec<(PartitionId, i64)>) -> Option<Task<'static, ()>> {
+        let (end, changed) = channel();
+        let register = |mirror: &mut Mirror| {
+            if ends.iter().all(|(id, end)| mirror.state().bounds(*id).is_ok_and(|it| it.end_offset == *end)) {
+                mirror.fetches.push(end);
+            }
+        };
+        self.with_mirror(shard, register).ok()?;
+        Some(Box::pin(async { _ = changed.await }))
+    }
+
+    fn call(&self, to: u64, request: Request) -> Task<'static, Reply> {
+        if !self.sim.world().is_connected(self.id, to) {
+            return Box::pin(async { Err(Error::Unavailable) });
+        }
+        let call = |number| Box::new(Call::ShardRequest(number, request));
+        self.sim.ask(|number| Order::Send { from: self.id, to, call: call(number) }, Error::OutcomeUnknown)
+    }
+
+    fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache)) {
+        change(&mut lock(&self.cache));
+    }
+}

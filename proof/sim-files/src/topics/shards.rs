@@ -1,0 +1,65 @@
+//! Follows the replicas of shards, and checks the commands that they commit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_files::Blob;
+use quorate_kv::MemoryStorage;
+use quorate_streams::{Answer, Command, Data, PartitionId, Query, Read, ShardState};
+
+use super::mirror::restore;
+use crate::base::notice::ShardNotice;
+use crate::world::{World, complete, note};
+
+/// Returns the blobs to which a fetch of a whole partition is directed.
+fn segments(state: &ShardState<MemoryStorage>, partition: PartitionId) -> Vec<Blob> {
+    let offset = state.bounds(partition).map_or(0, |bounds| bounds.start_offset);
+    let reads = vec![Read { partition, offset, max_bytes: u32::MAX }];
+    let answer = state.query(&Query::Read { reads, max_bytes: u32::MAX, has_minimum: true });
+    let Answer::Data(found) = answer else { return Vec::new() };
+    match &found[..] {
+        [Ok((_, Data::Segments(segments)))] => segments.iter().map(|segment| segment.blob).collect(),
+        _ => Vec::new(),
+    }
+}
+
+impl World {
+    /// Handles a notice from a member's replica of the shard `id`.
+    pub fn observe_shard(&mut self, member: u64, id: u32, notice: ShardNotice) {
+        let replicas = &mut self.topics.replicas;
+        match notice {
+            ShardNotice::State(storage) => replicas.entry((member, id)).or_default().replace(storage),
+            ShardNotice::Leader(leader) => replicas.entry((member, id)).or_default().leader = leader,
+            ShardNotice::Stopped => _ = replicas.remove(&(member, id)),
+            ShardNotice::Served { request, response } => {
+                complete(&mut self.waiting.shards, request, response)
+            }
+            ShardNotice::Committed { command, state } => self.check_segments(id, &command, &restore(state)),
+        }
+    }
+
+    /// Checks a shard's segments after it has applied a command.
+    fn check_segments(&mut self, id: u32, command: &Command, state: &ShardState<MemoryStorage>) {
+        note!(self, "shard {id}: {command:?}");
+        let shard = self.topics.shards.entry(id).or_default();
+        if let Command::Append(appends) = command {
+            shard.partitions.extend(appends.iter().map(|append| append.partition));
+        }
+        let blobs: Vec<Blob> = shard.partitions.iter().flat_map(|it| segments(state, *it)).collect();
+        let before = std::mem::take(&mut shard.named);
+        let (named, new) = self.name_blocks(id, &blobs, &before);
+        if !new.is_empty() {
+            self.count("offloads");
+        }
+        if before.keys().any(|block| !named.contains_key(block)) {
+            self.count("trims of segments");
+        }
+        self.topics.shards.entry(id).or_default().named = named;
+        let volumes = BTreeSet::from_iter(self.volumes().map(|volume| volume.id)).into_iter().collect();
+        let listed = state.query(&Query::Blobs { volumes, after: None });
+        let expected = BTreeMap::from_iter(blobs.iter().map(|blob| (blob.id, blob.block_count())));
+        if listed != Answer::Blobs(expected.into_iter().collect()) {
+            self.fail("BlobsListed", format!("shard {id} lists {listed:?}, but its segments are {blobs:?}"));
+        }
+        self.check_copies("Durable", new);
+    }
+}
