@@ -139,11 +139,15 @@ pub enum Outcome {
 impl Command {
     /// Returns true if the command stores its time, or allocates ids.
     pub fn needs_time(&self) -> bool {
-        use Command::{Catalog, Compacted, FinishImports, Mark, NewProducer, Transact};
-        matches!(
-            self,
-            Catalog(_) | NewProducer | FinishImports(_) | Transact { .. } | Mark(_) | Compacted { .. }
-        ) || self.appended_bytes() > 0
+        match self {
+            Command::Append(_) | Command::Import(_) => self.appended_bytes() > 0,
+            Command::Catalog(_)
+            | Command::NewProducer
+            | Command::Sweep { .. }
+            | Command::FinishImports(_) => true,
+            Command::Transact { .. } | Command::Mark(_) | Command::Compacted { .. } => true,
+            _ => false,
+        }
     }
 
     /// Returns the size of the batches that the command appends.
