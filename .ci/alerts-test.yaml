@@ -39,6 +39,15 @@ tests:
       - {series: 'quorate_files_disk_failed', values: 0x40}
       - {series: 'quorate_files_counted', values: 1x40}
       - {series: 'quorate_files_full', values: 0x40}
+      - {series: 'quorate_streams_tail_bytes{shard="shard/0"}', values: 62000000x40}
+      - {series: 'quorate_streams_tail_bytes{shard="shard/1"}', values: 62000000x40}
+      - {series: 'quorate_streams_requests_total{call="Produce"}', values: 0+100x40}
+      - {series: 'quorate_streams_errors_total{call="Produce"}', values: 0+4x40}
+      - {series: 'quorate_streams_requests_total{call="JoinGroup"}', values: 0+2x40}
+      - {series: 'quorate_streams_errors_total{call="JoinGroup"}', values: 0+1x40}
+      - {series: 'quorate_streams_group_lag_records{group="near"}', values: 90000+100x40}
+      - {series: 'quorate_streams_group_lag_records{group="catching-up"}', values: 900000-100x40}
+      - {series: 'quorate_streams_group_lag_records{group="steady"}', values: 900000x40}
       - {series: 'process_open_fds{job="quorate"}', values: 79x40}
       - {series: 'process_max_fds{job="quorate"}', values: 100x40}
     promql_expr_test:
@@ -77,6 +86,13 @@ tests:
       - {series: 'quorate_files_disk_failed', values: 1x40}
       - {series: 'quorate_files_counted', values: 0x40}
       - {series: 'quorate_files_full', values: 1x40}
+      - {series: 'quorate_streams_tail_bytes{shard="shard/0"}', values: 0x40}
+      - {series: 'quorate_streams_tail_bytes{shard="shard/1"}', values: 64000000x40}
+      - {series: 'quorate_streams_requests_total{call="Produce"}', values: 0+100x40}
+      - {series: 'quorate_streams_errors_total{call="Produce"}', values: 0+6x40}
+      # Another member takes over the measuring.
+      - {series: 'quorate_streams_group_lag_records{group="g",instance="a"}', values: 100001+100x24 stale}
+      - {series: 'quorate_streams_group_lag_records{group="g",instance="b"}', values: _x25 102501+100x15}
       - {series: 'process_open_fds{job="quorate"}', values: 81x40}
       - {series: 'process_max_fds{job="quorate"}', values: 100x40}
     promql_expr_test:
@@ -104,3 +120,6 @@ tests:
           - {labels: '{alertname="QuorateBlocksUncounted"}', value: 1}
           - {labels: '{alertname="QuorateObjectStoreFull"}', value: 1}
           - {labels: '{alertname="QuorateFilesNearlyUsed"}', value: 1}
+          - {labels: '{alertname="QuorateProducersWait"}', value: 1}
+          - {labels: '{alertname="QuorateKafkaRequestsFail"}', value: 1}
+          - {labels: '{alertname="QuorateConsumersFallBehind"}', value: 1}

@@ -1,4 +1,5 @@
-# Three members, each on a node and a volume of its own. Clients in the cluster use http://quorate-client:2379.
+# Three members, each on a node and a volume of its own. Clients in the cluster use http://quorate-client:2379,
+# and Kafka's clients quorate-client:9092.
 #
 #   kubectl apply -f quorate.yaml
 #
@@ -17,6 +18,7 @@ spec:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
     - {name: metrics, port: 2381}
+    - {name: kafka, port: 9092}
 ---
 apiVersion: v1
 kind: Service
@@ -27,6 +29,7 @@ spec:
   selector: {app: quorate}
   ports:
     - {name: client, port: 2379}
+    - {name: kafka, port: 9092}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -86,6 +89,9 @@ spec:
             - --listen-peer-urls=http://0.0.0.0:2380
             - --initial-advertise-peer-urls=http://$(POD).quorate:2380
             - --listen-metrics-urls=http://0.0.0.0:2381
+            - --listen-kafka-urls=http://0.0.0.0:9092
+            # Kafka's clients connect to this name, so it has the namespace: they may run in another one.
+            - --advertise-kafka-urls=http://$(POD).quorate.$(NAMESPACE).svc:9092
             - --initial-cluster=quorate-0=http://quorate-0.quorate:2380,quorate-1=http://quorate-1.quorate:2380,quorate-2=http://quorate-2.quorate:2380
             - --initial-cluster-token=quorate
             - --auto-compaction-retention=1h
@@ -93,10 +99,14 @@ spec:
             - name: POD
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
+            - {name: kafka, containerPort: 9092}
           # Clients are sent here only while the member can read with a majority.
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}

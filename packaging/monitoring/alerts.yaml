@@ -130,3 +130,27 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its files and connections: see LimitNOFILE."
+      - alert: QuorateProducersWait
+        # At 64 MiB. The average also finds tails that are emptied, but fill up again at once.
+        expr: max by (job, instance) (avg_over_time(quorate_streams_tail_bytes[5m])) > 60 * 2^20
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records do not move into the volumes fast enough, as {{ $labels.instance }} sees it, and producers wait."
+      - alert: QuorateKafkaRequestsFail
+        expr: |
+          sum by (job, instance, call) (rate(quorate_streams_errors_total{call=~"Produce|Fetch"}[5m]))
+            / sum by (job, instance, call) (rate(quorate_streams_requests_total{call=~"Produce|Fetch"}[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of Kafka's {{ $labels.call }} requests to {{ $labels.instance }} fail."
+      - alert: QuorateConsumersFallBehind
+        # One member reports the lag, and not always the same. Adjust the limit to your topics.
+        expr: |
+          max by (job, group) (quorate_streams_group_lag_records) > 100000
+            and max by (job, group) (quorate_streams_group_lag_records) > max by (job, group) (quorate_streams_group_lag_records offset 15m)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The consumer group {{ $labels.group }} is {{ $value | humanize }} records behind, and its lag grows."

@@ -60,9 +60,9 @@ export class Console {
 
   /** The list that is open, if one is. */
   get #list() {
-    const { leases, users, keyspaces, buckets, objects, access } = this.shown.data;
+    const { leases, users, keyspaces, buckets, objects, access, topics } = this.shown.data;
     const lists = new Map(Object.entries({ leases, users, keyspaces, buckets: this.route.key ? objects.list : buckets, access }));
-    return lists.get(this.route.view);
+    return this.route.view === "topics" ? topics.list : lists.get(this.route.view);
   }
 
   /** Draw soon, however often this is called. */
@@ -147,11 +147,12 @@ export class Console {
       this.opened = "";
       return;
     }
-    const path = route.view === "buckets" && route.key ? (toText(route.key) ?? "") : "";
+    const path = route.view !== "keys" && route.key ? (toText(route.key) ?? "") : "";
     const opened = JSON.stringify([scope.keyspace, route.view, session.user, path]);
     if (opened !== this.opened) {
       this.opened = opened;
-      this.home.data.objects.open(path);
+      this.home.data.objects.open(route.view === "buckets" ? path : "");
+      this.home.data.topics.open(route.view === "topics" ? path : "");
       // A question must not outlive the page that it is about.
       const actions = [...this.scopes.values()].flatMap(({ data }) => Object.values(data.actions));
       for (const action of actions) if (action.asked) action.clear();

@@ -16,7 +16,7 @@ import { dev, end, etcdctl, members } from "./processes.mjs";
 
 const HOSTILE = "<img src=x onerror=document.title='hit'>";
 
-const VIEWS = ["cluster", "keyspaces", "keys", "watch", "leases", "users", "buckets", "access", "repairs"];
+const VIEWS = ["cluster", "keyspaces", "keys", "watch", "leases", "users", "buckets", "access", "topics", "repairs"];
 
 /** Milliseconds that a test waits. After a slow refresh, the tree of keys pauses ten times as long as that took. */
 const TIMEOUT = 60_000;

@@ -238,7 +238,12 @@ impl pb::files_server::Files for FilesAdmin {
         let (caller, pb::FilesSweepRequest {}) = self.0.admit_stream(request)?;
         let store = object_store(&caller)?;
         let files = store.files.clone();
-        let sweep = async move { files.sweep_all().await };
+        let streams = topics::streams(&caller)?;
+        let sweep = async move {
+            // The sweep of the buckets ends with a round of repair, which removes the shards' garbage, too.
+            let of_shards = streams.sweep_all().await.map_err(|_| Error::Unavailable);
+            files.sweep_all().await.and(of_shards)
+        };
         Ok(Response::new(status::with_progress(caller.as_node(), &store, sweep)))
     }
 

@@ -7,6 +7,7 @@ import { List, readAccessKeys, readBuckets, readKeyspaces, readLeases, readUsers
 import { Live } from "./live.js";
 import { Objects } from "./objects.js";
 import { Session } from "./session.js";
+import { Topics } from "./topics.js";
 
 export class Scope {
   /**
@@ -42,6 +43,7 @@ export class Scope {
       buckets: new List(() => readBuckets(api), changed),
       access: new List(() => readAccessKeys(api), changed),
       objects: new Objects(api, changed),
+      topics: new Topics(api, changed),
       actions: {
         drain: new Action(changed),
         keyspace: new Action(changed),

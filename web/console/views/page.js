@@ -12,6 +12,7 @@ import { loginView } from "./login.js";
 import { objectsView } from "./objects.js";
 import { button, problem } from "./parts.js";
 import { repairsView } from "./repairs.js";
+import { topicsView } from "./topics.js";
 import { verdictView } from "./verdict.js";
 
 /** @typedef {import('../main.js').Console} Console */
@@ -81,6 +82,8 @@ function content(console) {
       return leasesView(words, scope.data.leases);
     case "users":
       return usersView(words, scope);
+    case "topics":
+      return cluster.isKeyspacePort ? h("p.soft", {}, words.space.only) : topicsView(words, shown.data.topics);
     default:
       return service(console);
   }

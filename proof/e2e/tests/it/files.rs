@@ -22,5 +22,5 @@ mod packs;
 pub mod released;
 mod repair;
 mod settings;
-mod space;
+pub mod space;
 mod store;

@@ -20,13 +20,20 @@ fn read(file: &str) -> String {
     fs::read_to_string(folder().join(file)).expect(file)
 }
 
-/// Returns the names of all metrics that occur in a text.
-fn metrics_in(text: &str) -> BTreeSet<&str> {
+pub const MONITORING: [&str; 2] = ["monitoring/alerts.yaml", "monitoring/dashboard.json"];
+
+/// The prefix of the metrics that need topics. `topics::operation` checks those, on its cluster.
+pub const TOPIC_METRICS: &str = "quorate_streams_";
+
+/// Returns the names of all metrics that occur in a file.
+pub fn named_metrics(file: &str) -> BTreeSet<String> {
+    let text = read(file);
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     words
         .filter(|word| {
             ["etcd_", "quorate_", "grpc_server_", "process_"].iter().any(|of| word.starts_with(of))
         })
+        .map(str::to_owned)
         .collect()
 }
 
@@ -44,11 +51,11 @@ fn alerts_and_the_dashboard_name_metrics_that_exist() {
     let metrics = metrics();
     let samples = metrics.lines().filter(|line| !line.starts_with('#'));
     let known: BTreeSet<&str> = samples.filter_map(|line| line.split(['{', ' ']).next()).collect();
-    for file in ["monitoring/alerts.yaml", "monitoring/dashboard.json"] {
-        let text = read(file);
-        let named = metrics_in(&text);
+    for file in MONITORING {
+        let named = named_metrics(file);
         assert!(named.len() > 10, "{file}: {named:?}");
-        let missing: Vec<&&str> = named.difference(&known).collect();
+        let is_missing = |name: &&String| !known.contains(name.as_str()) && !name.starts_with(TOPIC_METRICS);
+        let missing: Vec<&String> = named.iter().filter(is_missing).collect();
         assert!(missing.is_empty(), "{file}: no metric is called {missing:?}");
     }
     serde_json::from_str::<serde_json::Value>(&read("monitoring/dashboard.json")).expect("JSON");
@@ -77,8 +84,9 @@ fn the_members_of_the_stateful_set_form_a_cluster() {
         for arg in &mut args {
             *arg = arg
                 .replace("$(POD)", &format!("quorate-{at}"))
+                .replace(".$(NAMESPACE).svc", "")
                 .replace("/data/", &format!("{}/{at}/", home.path().display()));
-            for (from, offset) in [(2379, 0), (2380, 1), (2381, 2)] {
+            for (from, offset) in [(2379, 0), (2380, 1), (2381, 2), (9092, 3)] {
                 *arg = arg.replace(&format!("0.0.0.0:{from}"), &format!("127.0.0.1:{}", port(at, offset)));
                 for of in 0..3 {
                     *arg = arg.replace(
@@ -102,6 +110,14 @@ fn the_members_of_the_stateful_set_form_a_cluster() {
         assert_eq!(get(metrics, "/livez").status, 200);
         assert!(!member.said().contains("no effect"), "{}", member.said());
     }
+    let mut kafka = crate::topics::client::Client::new(vec![ports + 3]);
+    let mut advertised = || {
+        BTreeSet::from_iter(
+            kafka.metadata("none").brokers.iter().map(|it| format!("{}:{}", it.host, it.port)),
+        )
+    };
+    let expected = BTreeSet::from_iter((0..3).map(|at| format!("127.0.0.1:{}", ports + at * 10 + 3)));
+    wait_until!(advertised() == expected, TIMEOUT, "{:?}", advertised());
 }
 
 /// Runs the backup script as its systemd unit does. Returns whether it succeeded.

@@ -4,10 +4,12 @@
 //! only under Raft, to save time: a kind of group does not depend on the consensus protocol.
 
 mod backups;
-mod client;
+pub mod client;
 mod commands;
 mod durability;
 mod members;
+mod operation;
+mod oracle;
 mod outages;
 mod requests;
 mod rights;

@@ -10,5 +10,6 @@ mod host;
 mod metrics;
 mod service;
 mod shard;
+mod usage;
 
 pub use service::{KafkaBuilder, KafkaService};

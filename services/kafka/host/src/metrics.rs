@@ -7,15 +7,16 @@ use quorate_kafka::CallCounts;
 use quorate_kv::GroupKind;
 use quorate_node::Cluster;
 use quorate_node::metrics::family::{Family, Value, one};
-use quorate_streams::{Answer, Query};
+use quorate_streams::{Answer, Query, Streams};
 
 use crate::shard::ShardReplica;
+use crate::usage::{TopicUsage, Usage};
 
 fn value(counter: &AtomicU64) -> i64 {
     counter.load(Ordering::Relaxed) as i64
 }
 
-pub fn families(cluster: &Cluster, kafka: &quorate_kafka::Service) -> Vec<Family> {
+pub fn families(cluster: &Cluster, kafka: &quorate_kafka::Service, streams: &Streams) -> Vec<Family> {
     let by_call = |name, help, counter: fn(&CallCounts) -> &AtomicU64| {
         let sample =
             |(call, counts): (&str, _)| (vec![("call", call.into())], Value::Number(value(counter(counts))));
@@ -47,5 +48,41 @@ pub fn families(cluster: &Cluster, kafka: &quorate_kafka::Service) -> Vec<Family
             kind: Gauge,
             samples: tails.collect(),
         },
+        one(
+            Gauge,
+            "quorate_streams_waiting_appends",
+            "Appends of producers that wait until records have moved to the volumes",
+            streams.waiting_appends() as i64,
+        ),
     ]
+}
+
+pub fn of_usage(usage: &Usage) -> [Family; 3] {
+    let number = |value: u64| Value::Number(value.try_into().unwrap_or(i64::MAX));
+    let by_topic = |name, help, read: fn(&TopicUsage) -> u64| {
+        let sample = |topic: &TopicUsage| (vec![("topic", topic.name.clone())], number(read(topic)));
+        Family { name, help, kind: Gauge, samples: usage.topics.iter().map(sample).collect() }
+    };
+    let lags = usage.lags.iter().map(|(name, lag)| (vec![("group", label(name))], number(*lag)));
+    [
+        by_topic("quorate_streams_topic_bytes", "Bytes in one copy of a large topic", |it| it.bytes),
+        by_topic("quorate_streams_topic_records", "Offsets from start to end of a large topic", |it| {
+            it.records
+        }),
+        Family {
+            name: "quorate_streams_group_lag_records",
+            help: "Records after the committed offsets of the consumer groups that lag most",
+            kind: Gauge,
+            samples: lags.collect(),
+        },
+    ]
+}
+
+/// A client chooses the name of its group freely. What could end a label or a line is percent-encoded.
+fn label(name: &str) -> String {
+    let encode = |character: char| match character {
+        '"' | '\\' | '%' | '\0'..='\x1f' => format!("%{:02X}", u32::from(character)),
+        _ => character.to_string(),
+    };
+    name.chars().map(encode).collect()
 }

@@ -14,7 +14,7 @@ use quorate_node::replica::replay::{Replay, ReplayResult};
 use quorate_node::workers::{Worker, record_failure};
 use quorate_node::{Cluster, Service};
 use quorate_storage::{StorageError, Store};
-use quorate_streams::{Address, Options, ShardKind, Streams};
+use quorate_streams::{Address, Error, Options, ShardKind, Streams};
 use quorate_volumes::Owner;
 use tokio::task::AbortHandle;
 
@@ -22,6 +22,7 @@ use crate::frontend::{self, KafkaFrontend};
 use crate::host::{MemberHost, ShardCalls};
 use crate::metrics;
 use crate::shard::ShardReplica;
+use crate::usage::{self, Usage, UsageCalls};
 
 /// How often a member checks that the catalog has its addresses.
 const ANNOUNCEMENT_INTERVAL: Duration = Duration::from_millis(500);
@@ -57,7 +58,13 @@ impl ServiceBuilder for KafkaBuilder {
         };
         let kafka =
             Arc::new(quorate_kafka::Service::new(streams.clone(), host, options, node.memory.clone()));
-        Arc::new(KafkaService { cluster: Arc::clone(cluster), streams, kafka, tasks: Mutex::default() })
+        Arc::new(KafkaService {
+            cluster: Arc::clone(cluster),
+            streams,
+            kafka,
+            usage: Arc::default(),
+            tasks: Mutex::default(),
+        })
     }
 }
 
@@ -65,6 +72,7 @@ pub struct KafkaService {
     cluster: Arc<Cluster>,
     pub streams: Streams,
     kafka: Arc<quorate_kafka::Service>,
+    usage: Arc<Mutex<Usage>>,
     tasks: Mutex<Vec<AbortHandle>>,
 }
 
@@ -81,12 +89,19 @@ impl Service for KafkaService {
     fn start(self: Arc<Self>, ports: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)> {
         let node = &self.cluster.node;
         let announcement: Worker = ("broker", Box::pin(announce(Arc::clone(&self.kafka))));
-        let workers = self.streams.workers().into_iter().chain([announcement]);
+        let measure = usage::run(Arc::clone(&self.cluster), self.streams.clone(), Arc::clone(&self.usage));
+        let measurement: Worker = ("topic-usage", Box::pin(measure));
+        let workers = self.streams.workers().into_iter().chain([announcement, measurement]);
         self.tasks.lock().extend(workers.map(|worker| node.spawn_when_ready(&node.runtime, worker)));
         let streams = self.streams.clone();
         self.cluster.rpc.serve::<ShardCalls, _>(&node.runtime, move |request| {
             let streams = streams.clone();
             async move { streams.serve(request).await }
+        });
+        let cluster = Arc::downgrade(&self.cluster);
+        self.cluster.rpc.serve::<UsageCalls, _>(&node.runtime, move |request| {
+            let cluster = cluster.upgrade().ok_or(Error::NotHere);
+            async move { usage::serve(&*cluster?, request).await }
         });
         let connections = frontend::connections(node);
         for (listener, ports) in ports.into_iter().enumerate() {
@@ -113,7 +128,9 @@ impl Service for KafkaService {
     }
 
     fn metrics(&self) -> Vec<Family> {
-        metrics::families(&self.cluster, &self.kafka)
+        let mut families = metrics::families(&self.cluster, &self.kafka, &self.streams);
+        families.extend(metrics::of_usage(&self.usage.lock()));
+        families
     }
 
     fn readings(&self) -> Vec<Reading> {

@@ -11,6 +11,7 @@
 //! | `backup` | reads topics for a backup, and restores them |
 //! | `offload` | moves tails into segments |
 //! | `upkeep` | runs retention and sweeps, and finishes deletions |
+//! | `sweep` | sweeps all shards for an operator |
 //! | `losses` | finds the records whose blocks are lost |
 //! | `owner` | tells the volumes which blobs a shard needs |
 
@@ -33,12 +34,14 @@ mod offload;
 mod owner;
 mod records;
 mod routing;
+mod sweep;
 mod topics;
 mod upkeep;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::sync::atomic::AtomicUsize;
 
 use quorate_volumes::{Task, Volumes};
 
@@ -72,11 +75,15 @@ pub struct Streams {
     volumes: Volumes,
     host: Arc<dyn ShardHost>,
     options: Options,
+    /// See [`waiting_appends`](Self::waiting_appends).
+    waiting_appends: Arc<AtomicUsize>,
+    /// The bytes that were to be appended since this member's disk was last checked and found in order.
+    unchecked_bytes: Arc<AtomicUsize>,
 }
 
 impl Streams {
     pub fn new(volumes: Volumes, host: Arc<dyn ShardHost>, options: Options) -> Self {
-        Streams { volumes, host, options }
+        Streams { volumes, host, options, waiting_appends: Arc::default(), unchecked_bytes: Arc::default() }
     }
 
     pub fn volumes(&self) -> &Volumes {

@@ -41,7 +41,7 @@ enum Action {
         /// List only the lost objects of this bucket
         bucket: Option<String>,
     },
-    /// Free the space of deleted objects now, and wait until that is done
+    /// Free the space of deleted objects and records now, and wait until that is done
     ///
     /// Freeing the space takes two sweeps after an object is deleted. Uploads and downloads that are in
     /// progress during both sweeps may fail, and must then be repeated.

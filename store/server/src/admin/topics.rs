@@ -45,6 +45,12 @@ struct Call<'s> {
     users: Users,
 }
 
+pub(super) fn streams(caller: &Caller<'_>) -> Result<Streams, ApiError> {
+    let service: Arc<dyn Any + Send + Sync> =
+        caller.as_node().cluster.service(GroupKind::Shard).ok_or(ApiError::Stopped)?;
+    Ok(service.downcast::<KafkaService>().map_err(|_| ApiError::Stopped)?.streams.clone())
+}
+
 fn status_of(error: Error) -> Status {
     let code = match error {
         // Use the API's own errors, whose texts clients recognize.
@@ -138,9 +144,7 @@ impl StreamsAdmin {
     fn admit<T: UnaryRequest>(&self, request: Request<T>) -> Result<(Call<'_>, T), ApiError> {
         let (caller, request) = self.0.admit(request)?;
         caller.check_cluster()?;
-        let service: Arc<dyn Any + Send + Sync> =
-            caller.as_node().cluster.service(GroupKind::Shard).ok_or(ApiError::Stopped)?;
-        let streams = service.downcast::<KafkaService>().map_err(|_| ApiError::Stopped)?.streams.clone();
+        let streams = streams(&caller)?;
         Ok((Call { users: caller.as_node().users(), caller, streams }, request))
     }
 }
@@ -225,6 +229,22 @@ impl pb::streams_server::Streams for StreamsAdmin {
     ) -> Result<Response<pb::ConsumerGroupListResponse>, Status> {
         let (call, request) = self.admit(request)?;
         call.groups(request).await.map(Response::new)
+    }
+
+    async fn consumer_group_delete(
+        &self,
+        request: Request<pb::ConsumerGroupDeleteRequest>,
+    ) -> Result<Response<pb::ConsumerGroupDeleteResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.delete_group(request).await.map(Response::new)
+    }
+
+    async fn consumer_group_reset(
+        &self,
+        request: Request<pb::ConsumerGroupResetRequest>,
+    ) -> Result<Response<pb::ConsumerGroupResetResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.reset_group(request).await.map(Response::new)
     }
 
     async fn offsets_rewind(

@@ -90,6 +90,7 @@ fn topics_are_administered_from_the_command_line() {
     assert_refused(cluster, 0, "topic create t --partitions 20001", "at most 20,000");
     ok(cluster, 0, "topic reset-lost --apply");
     ok(cluster, 0, "files lost");
+    assert_refused(cluster, 0, "topic groups --delete g", "does not exist");
     assert!(!ok(cluster, 0, "status --groups").contains("shard"), "nothing has needed the shards yet");
 
     ok(cluster, 0, "topic create t --partitions 2 --config max.message.bytes=300");
@@ -174,6 +175,8 @@ fn check_rights(cluster: &Cluster) {
         "delete t",
         "reset-lost",
         "rewind",
+        "groups --delete g",
+        "groups t --reset g --to end",
     ] {
         assert_refused(cluster, 0, &format!("topic {line} --user ann:a"), "permission denied");
     }

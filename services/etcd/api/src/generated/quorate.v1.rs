@@ -1686,6 +1686,29 @@ pub struct CommittedOffset {
     pub lag: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConsumerGroupDeleteRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConsumerGroupDeleteResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConsumerGroupResetRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Each offset is from the start to the end of its partition; -2 stands for the start, and -1 for the end.
+    #[prost(message, repeated, tag = "3")]
+    pub to: ::prost::alloc::vec::Vec<TopicPosition>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConsumerGroupResetResponse {
+    /// The offsets that the group has now.
+    #[prost(message, repeated, tag = "1")]
+    pub offsets: ::prost::alloc::vec::Vec<TopicPosition>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OffsetsRewindRequest {
     /// Otherwise nothing changes, and the response is the plan.
     #[prost(bool, tag = "1")]
@@ -2163,6 +2186,8 @@ pub mod streams_server {
     rpc!(Unary, "/quorate.v1.Streams/TopicWrite", TopicWriteRequest => TopicWriteResponse);
     rpc!(Unary, "/quorate.v1.Streams/TopicLosses", TopicLossesRequest => TopicLossesResponse);
     rpc!(Unary, "/quorate.v1.Streams/ConsumerGroupList", ConsumerGroupListRequest => ConsumerGroupListResponse);
+    rpc!(Unary, "/quorate.v1.Streams/ConsumerGroupDelete", ConsumerGroupDeleteRequest => ConsumerGroupDeleteResponse);
+    rpc!(Unary, "/quorate.v1.Streams/ConsumerGroupReset", ConsumerGroupResetRequest => ConsumerGroupResetResponse);
     rpc!(Unary, "/quorate.v1.Streams/OffsetsRewind", OffsetsRewindRequest => OffsetsRewindResponse);
     rpc!(Unary, "/quorate.v1.Streams/ShardsReset", ShardsResetRequest => ShardsResetResponse);
 
@@ -2186,6 +2211,10 @@ pub mod streams_server {
         async fn topic_losses(&self, request: Request<TopicLossesRequest>) -> RpcResult<TopicLossesResponse>;
         /// Lists the consumer groups that the caller may use, ordered by name.
         async fn consumer_group_list(&self, request: Request<ConsumerGroupListRequest>) -> RpcResult<ConsumerGroupListResponse>;
+        /// Deletes a consumer group with its offsets. The group must have no members.
+        async fn consumer_group_delete(&self, request: Request<ConsumerGroupDeleteRequest>) -> RpcResult<ConsumerGroupDeleteResponse>;
+        /// Sets a consumer group's offsets in one topic: all that are asked for, or none. The group must have no members, and is created if need be.
+        async fn consumer_group_reset(&self, request: Request<ConsumerGroupResetRequest>) -> RpcResult<ConsumerGroupResetResponse>;
         /// Lowers the committed offsets that are past the end of their partitions to that end.
         async fn offsets_rewind(&self, request: Request<OffsetsRewindRequest>) -> RpcResult<OffsetsRewindResponse>;
         /// Replaces the shards that have no replica left by empty ones, after it has set the offsets committed in their partitions to 0.
@@ -2204,6 +2233,8 @@ pub mod streams_server {
             "TopicWrite" => call.unary(|request| async move { service.topic_write(request).await }),
             "TopicLosses" => call.unary(|request| async move { service.topic_losses(request).await }),
             "ConsumerGroupList" => call.unary(|request| async move { service.consumer_group_list(request).await }),
+            "ConsumerGroupDelete" => call.unary(|request| async move { service.consumer_group_delete(request).await }),
+            "ConsumerGroupReset" => call.unary(|request| async move { service.consumer_group_reset(request).await }),
             "OffsetsRewind" => call.unary(|request| async move { service.offsets_rewind(request).await }),
             "ShardsReset" => call.unary(|request| async move { service.shards_reset(request).await }),
             _ => call.unknown(),

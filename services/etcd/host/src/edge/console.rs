@@ -70,6 +70,7 @@ const FILES: &[File] = files! {
     "models/record.js" SCRIPT "console/models/record.js"
     "models/scope.js" SCRIPT "console/models/scope.js"
     "models/session.js" SCRIPT "console/models/session.js"
+    "models/topics.js" SCRIPT "console/models/topics.js"
     "models/tree.js" SCRIPT "console/models/tree.js"
     "ranges.js" SCRIPT "console/ranges.js"
     "route.js" SCRIPT "console/route.js"
@@ -91,6 +92,7 @@ const FILES: &[File] = files! {
     "views/plot.js" SCRIPT "console/views/plot.js"
     "views/record.js" SCRIPT "console/views/record.js"
     "views/repairs.js" SCRIPT "console/views/repairs.js"
+    "views/topics.js" SCRIPT "console/views/topics.js"
     "views/verdict.js" SCRIPT "console/views/verdict.js"
 };
 

@@ -129,7 +129,8 @@ unary! {
 unary! {
     quorate, writes: TopicCreateRequest, TopicSetRequest, TopicTrimRequest, TopicWriteRequest;
     others: TopicListRequest, TopicGetRequest, TopicDeleteRequest, TopicReadRequest, TopicLossesRequest,
-        ConsumerGroupListRequest, OffsetsRewindRequest, ShardsResetRequest,
+        ConsumerGroupListRequest, ConsumerGroupDeleteRequest, ConsumerGroupResetRequest, OffsetsRewindRequest,
+        ShardsResetRequest,
 }
 
 unary! { quorate, writes: ObjectDeleteRequest; others: ObjectListRequest, ObjectReadRequest }

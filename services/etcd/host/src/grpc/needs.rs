@@ -69,7 +69,8 @@ needs! {
     // The handlers check the rights to each topic and consumer group.
     User: quorate {
         TopicCreateRequest, TopicListRequest, TopicGetRequest, TopicSetRequest, TopicTrimRequest,
-        TopicDeleteRequest, TopicReadRequest, TopicWriteRequest, ConsumerGroupListRequest
+        TopicDeleteRequest, TopicReadRequest, TopicWriteRequest, ConsumerGroupListRequest,
+        ConsumerGroupDeleteRequest, ConsumerGroupResetRequest
     }
     Root: quorate { TopicLossesRequest, OffsetsRewindRequest, ShardsResetRequest }
     Root: quorate { ObjectListRequest, ObjectReadRequest, ObjectDeleteRequest, ActivityListRequest }

@@ -4,6 +4,7 @@
 //! the blob is never listed, and the volumes remove it as garbage.
 
 use alloc::vec::Vec;
+use core::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use quorate_volumes::{Hints, Severity};
@@ -26,7 +27,28 @@ const MAX_PAUSE_MS: u64 = 1_000;
 /// How long an append waits while the tails of its shard are too large.
 const BACK_PRESSURE_MS: u64 = 5_000;
 
+/// Counts an append as waiting until it is dropped.
+struct Waiting<'c>(&'c AtomicUsize);
+
+impl<'c> Waiting<'c> {
+    fn new(count: &'c AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Waiting(count)
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 impl Streams {
+    /// Returns the number of appends that wait at this member because the tails of their shard are too large.
+    pub fn waiting_appends(&self) -> usize {
+        self.waiting_appends.load(Ordering::Relaxed)
+    }
+
     pub(super) async fn run_offloads(self) {
         while !self.has_shards() {
             self.sleep(MAX_PAUSE_MS).await;
@@ -71,6 +93,7 @@ impl Streams {
             if self.volumes.now_ms() >= deadline_ms {
                 return Err(Error::Overloaded);
             }
+            let _waiting = Waiting::new(&self.waiting_appends);
             self.sleep(MIN_PAUSE_MS).await;
         }
         Ok(())

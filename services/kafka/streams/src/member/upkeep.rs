@@ -59,7 +59,7 @@ impl Shard {
         result.is_ok()
     }
 
-    async fn sweep(&self) -> Result<(), Error> {
+    pub(super) async fn sweep(&self) -> Result<(), Error> {
         // The time is one that a majority of the clocks has reached, so a clock that is ahead deletes
         // nothing. It is read before the settings: what expires had already expired under settings that were
         // in force.

@@ -6,12 +6,12 @@ use quorate_api::proto::quorate as pb;
 use quorate_client::ClientError;
 use serde_json::{Value, json};
 
-use super::{numbered, unanswered};
+use super::{choose, numbered, outline, unanswered};
 use crate::commands::Context;
 use crate::commands::files::counted;
 use crate::commands::output::with_commas;
 
-/// List the consumer groups with their lag
+/// List the consumer groups with their lag, delete one, or set its offsets
 ///
 /// The lag is the number of records from a group's committed offset to the end of the partition. Partitions
 /// in which a group has never committed an offset do not count. An offset past the end of its partition is
@@ -23,6 +23,27 @@ pub(super) struct Groups {
     /// Show the offset and the lag in each partition
     #[arg(long)]
     offsets: bool,
+    /// Delete this group with its offsets. It must have no members
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["topic", "offsets", "reset", "to", "partition"])]
+    delete: Option<String>,
+    /// Set the offsets of this group in the topic. It must have no members, and is created if need be
+    #[arg(long, value_name = "GROUP", requires_all = ["topic", "to"], conflicts_with = "offsets")]
+    reset: Option<String>,
+    /// Where the group continues: `start`, `end`, or an offset. An offset needs a single partition
+    #[arg(long, value_name = "POSITION", requires = "reset", value_parser = position)]
+    to: Option<i64>,
+    /// Set the offset only in this partition
+    #[arg(long, value_name = "NUMBER", requires = "reset")]
+    partition: Option<u32>,
+}
+
+/// Returns an offset as `ConsumerGroupReset` takes it.
+fn position(text: &str) -> Result<i64, &'static str> {
+    match text {
+        "start" => Ok(-2),
+        "end" => Ok(-1),
+        _ => text.parse().ok().filter(|offset| *offset >= 0).ok_or("write `start`, `end` or an offset"),
+    }
 }
 
 /// Lower the committed offsets that are past the end of their partitions
@@ -117,6 +138,33 @@ fn offset_rows(group: &pb::ConsumerGroup) -> impl Iterator<Item = Vec<String>> {
 
 impl Groups {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        match self {
+            Groups { delete: Some(name), .. } => {
+                context.client.write(&pb::ConsumerGroupDeleteRequest { name: name.clone() }).await?;
+                let text = format!("Consumer group {} deleted\n", name.escape_debug());
+                context.output.show(&json!({ "name": name }), text)
+            }
+            Groups { reset: Some(name), topic: Some(topic), to: Some(offset), partition, .. } => {
+                let partitions = choose(&outline(context, &topic).await?, partition)?;
+                if offset >= 0 && partitions.len() > 1 {
+                    return Err(ClientError::Input(
+                        "each partition has its own offsets: add --partition".into(),
+                    ));
+                }
+                let to =
+                    partitions.into_iter().map(|partition| pb::TopicPosition { partition, offset }).collect();
+                let answer = context.client.write(&pb::ConsumerGroupResetRequest { name, topic, to }).await?;
+                let one = |it: &pb::TopicPosition| json!({ "partition": it.partition, "offset": it.offset });
+                let json = json!({ "offsets": Vec::from_iter(answer.offsets.iter().map(one)) });
+                let row = |it: &pb::TopicPosition| vec![it.partition.to_string(), it.offset.to_string()];
+                let rows = Vec::from_iter(answer.offsets.iter().map(row));
+                context.output.show_rows(&json, &["PARTITION", "OFFSET"], &rows, with_commas)
+            }
+            _ => self.list(context).await,
+        }
+    }
+
+    async fn list(self, context: &Context) -> Result<(), ClientError> {
         let client = &context.client.without_end();
         let topic = &self.topic.unwrap_or_default();
         let page = |after| async move {

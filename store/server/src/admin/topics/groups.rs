@@ -1,14 +1,16 @@
-//! Lists consumer groups with their offsets and their lag, and lowers offsets that are past the end.
+//! Lists consumer groups with their offsets and their lag, deletes them, and changes their offsets.
 
 use futures_util::future::join_all;
 use quorate_api::proto::quorate as pb;
 use quorate_kafka::Right;
-use quorate_streams::group::{GroupAnswer, GroupCall, Listed, Offset};
-use quorate_streams::{Error, PartitionId, SHARDS, shard_of_group};
+use quorate_streams::group::{GroupAnswer, GroupCall, Identity, Listed, Offset};
+use quorate_streams::limits::MAX_GROUP_NAME_BYTES;
+use quorate_streams::{Bounds, Error, PartitionId, SHARDS, shard_of_group};
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::{Call, SHARD_TIMEOUT, status_of};
+use super::records::resolve;
+use super::{Call, SHARD_TIMEOUT, invalid, status_of};
 
 /// The maximum number of groups in one page.
 const PAGE_GROUPS: usize = 32;
@@ -16,7 +18,72 @@ const PAGE_GROUPS: usize = 32;
 /// A group without its offsets, and those offsets.
 type Described = (pb::ConsumerGroup, Vec<(PartitionId, Offset)>);
 
+/// Returns the offset that `asked` stands for in a partition.
+fn target(partition: u32, asked: i64, bounds: Bounds) -> Result<i64, Status> {
+    let Bounds { start_offset, end_offset, .. } = bounds;
+    match asked {
+        -2 => Ok(start_offset),
+        -1 => Ok(end_offset),
+        _ if (start_offset..=end_offset).contains(&asked) => Ok(asked),
+        _ => Err(Status::out_of_range(format!(
+            "quorate: partition {partition} has no offset {asked}: it starts at {start_offset} and ends at \
+             {end_offset}"
+        ))),
+    }
+}
+
 impl Call<'_> {
+    fn check_group(&self, name: &str) -> Result<(), Status> {
+        self.check(Right::Group, name)?;
+        if name.len() > MAX_GROUP_NAME_BYTES {
+            return Err(invalid(format!(
+                "the name of a group can have at most {MAX_GROUP_NAME_BYTES} bytes"
+            )));
+        }
+        Ok(())
+    }
+
+    pub async fn delete_group(
+        &self,
+        pb::ConsumerGroupDeleteRequest { name }: pb::ConsumerGroupDeleteRequest,
+    ) -> Result<pb::ConsumerGroupDeleteResponse, Status> {
+        self.check_group(&name)?;
+        // A call to a coordinator would create the shards. Reading the catalog updates the directory.
+        self.streams.catalog().await.map_err(status_of)?;
+        if !self.streams.has_shards() {
+            return Err(status_of(Error::NoSuchGroup));
+        }
+        self.streams.coordinate(&name, GroupCall::Delete).await.map_err(status_of)?;
+        Ok(pb::ConsumerGroupDeleteResponse {})
+    }
+
+    /// Commits on behalf of no member, so the coordinator refuses this while consumers could undo it.
+    pub async fn reset_group(
+        &self,
+        pb::ConsumerGroupResetRequest { name, topic, to }: pb::ConsumerGroupResetRequest,
+    ) -> Result<pb::ConsumerGroupResetResponse, Status> {
+        self.check_group(&name)?;
+        let topic = self.topic(Right::Consume, &topic).await?;
+        let asked = resolve(&topic, &to)?;
+        if asked.is_empty() {
+            return Err(invalid("the request names no partition"));
+        }
+        let bounds = self.streams.bounds(asked.iter().map(|(shard, (id, _))| (*shard, *id)).collect()).await;
+        let mut response = pb::ConsumerGroupResetResponse::default();
+        let mut offsets = Vec::new();
+        for ((_, (id, offset)), bounds) in asked.into_iter().zip(bounds) {
+            let offset = target(id.index, offset, bounds.map_err(status_of)?)?;
+            response.offsets.push(pb::TopicPosition { partition: id.index, offset });
+            offsets.push((id, Offset { offset, leader_epoch: -1, metadata: String::new() }));
+        }
+        let commit = GroupCall::Commit { identity: Identity::default(), generation: -1, offsets };
+        match self.streams.coordinate(&name, commit).await {
+            Ok(_) => Ok(response),
+            Err(Error::UnknownMember) => Err(status_of(Error::GroupNotEmpty)),
+            Err(error) => Err(status_of(error)),
+        }
+    }
+
     /// Returns the groups after the name `after` that the caller may use, ordered by name. Also returns the
     /// shards that do not answer.
     async fn groups_after(&self, after: &str) -> Result<(Vec<Listed>, Vec<u32>), Status> {

@@ -24,7 +24,7 @@ const MAX_WAIT_MS: u32 = 2_000;
 /// A partition with an offset, and the number of the partition's shard.
 type Position = (u8, (PartitionId, i64));
 
-fn resolve(topic: &Topic, positions: &[pb::TopicPosition]) -> Result<Vec<Position>, Status> {
+pub(super) fn resolve(topic: &Topic, positions: &[pb::TopicPosition]) -> Result<Vec<Position>, Status> {
     let mut seen = BTreeSet::new();
     let one = |position: &pb::TopicPosition| match partition(topic, position.partition)? {
         (shard, id) if seen.insert(id) => Ok((shard, (id, position.offset))),

@@ -102,6 +102,8 @@ const PATHS: &[(&str, &str, &str)] = &[
     ("topic/write", "quorate.v1.Streams", "TopicWrite"),
     ("topic/losses", "quorate.v1.Streams", "TopicLosses"),
     ("topic/groups", "quorate.v1.Streams", "ConsumerGroupList"),
+    ("topic/groups/delete", "quorate.v1.Streams", "ConsumerGroupDelete"),
+    ("topic/groups/reset", "quorate.v1.Streams", "ConsumerGroupReset"),
     ("topic/rewind", "quorate.v1.Streams", "OffsetsRewind"),
     ("topic/reset-lost", "quorate.v1.Streams", "ShardsReset"),
 ];

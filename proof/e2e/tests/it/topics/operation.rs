@@ -1,0 +1,171 @@
+//! Tests what an operator sees and does on the second day: metrics, consumer groups, and a full disk.
+
+use std::collections::BTreeMap;
+
+use quorate_harness::tmpfs::Tmpfs;
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use quorate_kafka::Code;
+use quorate_kafka::messages::{join_group, sync_group};
+
+use super::client::{Client, EARLIEST, LATEST, batch, production};
+use super::{blocks, client, setup, start};
+use crate::files::space::RESERVE_BYTES;
+use crate::http::get;
+use crate::packaging::{MONITORING, TOPIC_METRICS, named_metrics};
+
+/// The name of a consumer group that would break the format of the metrics, and its label.
+const ODD_GROUP: (&str, &str) = ("a\"} 1\n\\%", "a%22} 1%0A%5C%25");
+
+/// Returns the values of a member's metrics, by name and labels.
+fn metrics(cluster: &Cluster, at: usize) -> BTreeMap<String, u64> {
+    let text = get(&cluster.endpoint(at), "/metrics").body;
+    let samples = text.lines().filter_map(|line| line.rsplit_once(' '));
+    samples.filter_map(|(name, value)| Some((name.into(), value.parse().ok()?))).collect()
+}
+
+/// Returns the samples of a metric with one label, from all members, by the value of that label.
+fn labelled(cluster: &Cluster, name: &str) -> BTreeMap<String, u64> {
+    let label = |(sample, value): (String, u64)| {
+        Some((sample.strip_prefix(name)?.split_once('"')?.1.strip_suffix("\"}")?.into(), value))
+    };
+    (0..cluster.len()).flat_map(|at| metrics(cluster, at)).filter_map(label).collect()
+}
+
+#[test]
+fn topics_and_consumer_groups_are_measured_and_administered() {
+    let cluster = &start(3);
+    let kafka = &mut client(cluster, &[0]);
+    // The topic `t21` has 21 records in each of its partitions, and the group `g21` has read one of them.
+    for count in 1..=21 {
+        let topic = format!("t{count}");
+        kafka.create_topic(&topic, 2, &[]);
+        for partition in 0..2 {
+            assert_eq!(kafka.producer(&topic, partition).send(kafka, &vec!["value"; count]), 0);
+        }
+        let group = if count == 2 { ODD_GROUP.0.into() } else { format!("g{count}") };
+        assert_eq!(kafka.commit(&group, &topic, 0, 1), Code::NONE);
+    }
+    assert_eq!(kafka.commit("g21", "t21", 1, 0), Code::NONE);
+    check_metrics(cluster);
+    check_groups(cluster, kafka);
+}
+
+fn check_metrics(cluster: &Cluster) {
+    let mut lags = BTreeMap::from_iter((3..=20).map(|count| (format!("g{count}"), count - 1)));
+    lags.extend([("g21".into(), 41), (ODD_GROUP.1.into(), 1)]);
+    let records = BTreeMap::from_iter((2..=21).map(|count| (format!("t{count}"), 2 * count)));
+    let measured =
+        || ["group_lag", "topic"].map(|of| labelled(cluster, &format!("quorate_streams_{of}_records")));
+    wait_until!(measured() == [lags.clone(), records.clone()], TIMEOUT, "{:?}", measured());
+
+    let all = Vec::from_iter((0..3).flat_map(|at| metrics(cluster, at).into_keys()));
+    let named = MONITORING.into_iter().flat_map(named_metrics).filter(|name| name.starts_with(TOPIC_METRICS));
+    for name in named {
+        assert!(all.iter().any(|it| it.split('{').next() == Some(&name)), "no metric is called {name}");
+    }
+}
+
+fn check_groups(cluster: &Cluster, kafka: &mut Client) {
+    let run = |line: &str| {
+        let line = format!("topic groups {line} -w simple --command-timeout=30s");
+        let output = cluster.run(&[1], &Vec::from_iter(line.split(' ')));
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    };
+    let refused = |line: &str, why: &str| {
+        let result = run(line);
+        assert!(result.as_ref().is_err_and(|said| said.contains(why)), "{line}: {result:?}");
+    };
+    cluster.retry(&[0], &["topic", "trim", "t9", "--partition=1", "--before=4"], TIMEOUT);
+    assert_eq!(run("t9 --reset g9 --to end"), Ok("0, 9\n1, 9\n".into()));
+    assert_eq!(run("t9 --reset g9 --to start"), Ok("0, 0\n1, 4\n".into()));
+    assert_eq!(run("t9 --reset g9 --to 7 --partition 0"), Ok("0, 7\n".into()));
+    refused("t9 --reset g9 --to 5", "add --partition");
+    refused("t9 --reset g9 --to 3 --partition 1", "starts at 4 and ends at 9");
+    refused("t9 --reset g9 --to 10 --partition 1", "starts at 4 and ends at 9");
+    assert_eq!([0, 1].map(|index| kafka.committed("g9", "t9", index)), [7, 4]);
+    assert_eq!(run("--delete g9"), Ok("Consumer group g9 deleted\n".into()));
+    assert_eq!(kafka.committed("g9", "t9", 0), -1);
+    refused("--delete g9", "does not exist");
+
+    let join = join_group::Request {
+        group: "g8".into(),
+        session_timeout_ms: 600_000,
+        rebalance_timeout_ms: 600_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![join_group::RequestProtocol { name: "range".into(), metadata: "".into() }],
+        ..Default::default()
+    };
+    // The member must be stored, or it would not outlast a change of the shard's leader.
+    let joined = kafka.retry(3, &join, |it| it.error);
+    let sync = sync_group::Request {
+        group: join.group,
+        generation: joined.generation,
+        member_id: joined.member_id,
+        ..Default::default()
+    };
+    assert_eq!(kafka.retry(3, &sync, |it| it.error).error, Code::NONE);
+    refused("t8 --reset g8 --to end", "has members");
+    refused("--delete g8", "has members");
+    assert_eq!(kafka.committed("g8", "t8", 0), 1);
+}
+
+/// Sends a batch of half a segment once.
+fn produce(kafka: &mut Client, topic: &str) -> Code {
+    let request = production(topic, 0, batch(&[vec![b'x'; 500_000]], 0, None));
+    kafka.call(12, &request).topics[0].partitions[0].error
+}
+
+fn used_bytes(cluster: &Cluster) -> u64 {
+    let disk = rustix::fs::statvfs(cluster.data_dir(0)).expect("a file system");
+    (disk.f_blocks - disk.f_bfree) * disk.f_frsize
+}
+
+/// Writes twelve segments, so that deleting them makes room again. Then shrinks the disk to less than its
+/// reserve. The very next batch must be refused: fast producers use up a reserve within moments.
+fn fill(cluster: &Cluster, disk: &Tmpfs, kafka: &mut Client, topic: &str) {
+    let before = blocks(cluster, 0);
+    for _ in 0..28 {
+        wait_until!(produce(kafka, topic) == Code::NONE, TIMEOUT, "there is no room to begin with");
+        // Nor does the reserve hold a checkpoint of long tails.
+        let tails = || labelled(cluster, "quorate_streams_tail_bytes").into_values().max();
+        wait_until!(tails() < Some(3 << 19), TIMEOUT, "the tail stays long");
+    }
+    wait_until!(blocks(cluster, 0) >= before + 12, TIMEOUT, "the records are not offloaded");
+    disk.resize(used_bytes(cluster) + RESERVE_BYTES - (4 << 20));
+    assert_eq!(produce(kafka, topic), Code::KAFKA_STORAGE_ERROR);
+}
+
+#[test]
+fn a_full_disk_stops_only_producers_until_records_are_deleted() {
+    const LOG_FILE_BYTES: u64 = 48 << 20;
+    // The reserve of so small a disk does not let the log grow, so all records must fit into its first file.
+    let mut setup = setup(1);
+    setup.flags.retain(|flag| !flag.starts_with("--wal-segment-bytes"));
+    let mut cluster = Cluster::prepare(setup.flag(&format!("--wal-segment-bytes={LOG_FILE_BYTES}")));
+    let Some(disk) = Tmpfs::mount(&cluster.data_dir(0), 256 << 20) else { return };
+    cluster.start_all();
+    let cluster = &cluster;
+    wait_until!(used_bytes(cluster) >= 2 * LOG_FILE_BYTES, TIMEOUT, "the log does not prepare its next file");
+    let kafka = &mut client(cluster, &[0]);
+    let trim: &[&str] = &["topic", "trim", "trimmed", "--all"];
+    let expire: &[&str] = &["topic", "set", "expired", "--config=retention.ms=1"];
+    // Records that a sweep lets expire take one more sweep to leave the disk.
+    for (topic, delete, sweeps) in [("trimmed", trim, 2), ("expired", expire, 3)] {
+        disk.resize(256 << 20);
+        kafka.create_topic(topic, 1, &[]);
+        fill(cluster, &disk, kafka, topic);
+
+        let end = kafka.offset(topic, 0, LATEST).expect("the end");
+        assert_eq!(kafka.fetch_all(topic, 0).len() as i64, end);
+        assert_eq!(kafka.commit("readers", topic, 0, end), Code::NONE);
+        assert_eq!(kafka.committed("readers", topic, 0), end);
+        cluster.retry(&[0], &["put", "key", topic], TIMEOUT);
+        assert!(cluster.ok(0, &["get", "key"]).contains(topic));
+
+        cluster.retry(&[0], delete, TIMEOUT);
+        (0..sweeps).for_each(|_| _ = cluster.ok(0, &["files", "sweep"]));
+        assert_eq!(kafka.offset(topic, 0, EARLIEST), Ok(end));
+        wait_until!(produce(kafka, topic) == Code::NONE, TIMEOUT, "the disk stays full");
+    }
+}
