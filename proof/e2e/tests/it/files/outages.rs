@@ -67,30 +67,58 @@ pub fn names<'a>(groups: impl Iterator<Item = &'a Value>) -> BTreeSet<String> {
     named.map(|group| group["name"].as_str().expect("a name").to_owned()).collect()
 }
 
+/// The loss of two of the three members that hold a keyspace.
+#[derive(Debug, PartialEq)]
+struct Outage {
+    stopped: [usize; 2],
+    left: usize,
+    /// The groups that lose their majority.
+    lost: BTreeSet<String>,
+}
+
+impl Outage {
+    fn of_k0(cluster: &Cluster) -> Outage {
+        let status = await_health(cluster, 1);
+        let victim = groups(&status).find(|group| group["name"] == "k0").expect("it is listed");
+        let [a, b, left] = holders(&status, victim)[..] else { panic!("{victim}") };
+        let has_both = |group: &&Value| {
+            let holders = holders(&status, group);
+            holders.len() == 3 && holders.contains(&a) && holders.contains(&b)
+        };
+        Outage { stopped: [a, b], left, lost: names(groups(&status).filter(has_both)) }
+    }
+
+    /// Returns the groups for whose sake `quorate node can-stop` refuses this outage.
+    fn predicted(&self, cluster: &Cluster) -> BTreeSet<String> {
+        let [a, b] = self.stopped.map(|at| format!("m{at}"));
+        let asked = cluster.run(&[self.left], &["node", "can-stop", &a, &b, "-w", "json"]);
+        let answer: Value = serde_json::from_slice(&asked.stdout).unwrap_or_default();
+        names(answer["blocking"].as_array().into_iter().flatten().filter(|_| asked.status.code() == Some(1)))
+    }
+}
+
 #[test]
 fn an_outage_is_predicted_named_and_not_made_permanent() {
     let mut store = five_members();
     let cluster = &mut store.cluster;
-    let before = await_health(cluster, 1);
+    await_health(cluster, 1);
     let findings = || said(&cluster.run(&[0], &["status"]));
     let advice = "loss of 1 member; the default keyspace survives that of 2. `quorate replicas 5`";
     wait_until!(findings().contains(advice), TIMEOUT, "{}", findings());
     wait_until!(get(&cluster.endpoint(0), "/health/cluster").status == 200, TIMEOUT, "it is unhealthy");
 
-    let victim = groups(&before).find(|group| group["name"] == "k0").expect("it is listed");
-    let [a, b, left] = holders(&before, victim)[..] else { panic!("{victim}") };
-    let has_both = |group: &&Value| {
-        let holders = holders(&before, group);
-        holders.len() == 3 && holders.contains(&a) && holders.contains(&b)
+    // Replicas can still move or lag after a healthy status. So the prediction is compared with the status of
+    // the same moment.
+    let mut outage = Outage::of_k0(cluster);
+    let mut is_predicted = || {
+        outage = Outage::of_k0(cluster);
+        outage.predicted(cluster) == outage.lost && Outage::of_k0(cluster) == outage
     };
-    let lost = names(groups(&before).filter(has_both));
+    wait_until!(is_predicted(), TIMEOUT, "{:?} for {outage:?}", outage.predicted(cluster));
+    let Outage { stopped: [a, b], left, lost } = outage;
     assert!(!lost.contains(".keys"), "the access keys have a replica on every member");
     let stopped = [a, b].map(|at| format!("m{at}"));
     cluster.retry(&[left], &["node", "can-stop", &stopped[0]], TIMEOUT);
-    let asked = cluster.run(&[left], &["node", "can-stop", &stopped[0], &stopped[1], "-w", "json"]);
-    let predicted: Value = serde_json::from_slice(&asked.stdout).expect("JSON");
-    assert_eq!(asked.status.code(), Some(1));
-    assert_eq!(names(predicted["blocking"].as_array().expect("groups").iter()), lost);
 
     cluster.kill(a);
     cluster.kill(b);
