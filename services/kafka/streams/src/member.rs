@@ -13,6 +13,7 @@
 //! | `offload` | moves tails into segments |
 //! | `compaction` | compacts partitions by key |
 //! | `upkeep` | runs retention and sweeps, and finishes deletions |
+//! | `sweep` | sweeps all shards for an operator |
 //! | `losses` | finds the records whose blocks are lost |
 //! | `owner` | tells the volumes which blobs a shard needs |
 
@@ -36,6 +37,7 @@ mod offload;
 mod owner;
 mod records;
 mod routing;
+mod sweep;
 mod topics;
 mod transactions;
 mod upkeep;
@@ -43,6 +45,7 @@ mod upkeep;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::sync::atomic::AtomicUsize;
 
 use quorate_volumes::{Task, Volumes};
 
@@ -88,11 +91,15 @@ pub struct Streams {
     volumes: Volumes,
     host: Arc<dyn ShardHost>,
     options: Options,
+    /// See [`waiting_appends`](Self::waiting_appends).
+    waiting_appends: Arc<AtomicUsize>,
+    /// The bytes that were to be appended since this member's disk was last checked and found in order.
+    unchecked_bytes: Arc<AtomicUsize>,
 }
 
 impl Streams {
     pub fn new(volumes: Volumes, host: Arc<dyn ShardHost>, options: Options) -> Self {
-        Streams { volumes, host, options }
+        Streams { volumes, host, options, waiting_appends: Arc::default(), unchecked_bytes: Arc::default() }
     }
 
     pub fn volumes(&self) -> &Volumes {
