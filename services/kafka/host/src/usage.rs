@@ -17,6 +17,7 @@ use quorate_node::Cluster;
 use quorate_node::replica::apply::KindHost;
 use quorate_node::rpc::Interface;
 use quorate_protocol::layout;
+use quorate_streams::group::GroupOffsets;
 use quorate_streams::{Answer, Bounds, CATALOG, Catalog, Error, PartitionId, Query, SHARDS, Streams, Topic};
 use tokio::time::{sleep, timeout};
 
@@ -111,7 +112,9 @@ fn page(shard: &ShardReplica, after: Option<&String>) -> Vec<Committed> {
     let mut bytes = 0;
     for name in names.into_iter().filter(|name| Some(name) > after) {
         let query = Query::Offsets { group: name.clone(), partitions: None };
-        let Answer::Offsets(offsets) = shard.query_local(&query) else { continue };
+        let Answer::Offsets(GroupOffsets { committed: offsets, .. }) = shard.query_local(&query) else {
+            continue;
+        };
         bytes += name.len() + OFFSET_BYTES * offsets.len();
         page.push((name, offsets.into_iter().map(|(id, committed)| (id, committed.offset)).collect()));
         if bytes >= PAGE_BYTES {

@@ -7,7 +7,9 @@ use quorate_group::Replicated;
 use quorate_kafka::records::{self, Record};
 use quorate_kv::{MemoryStorage, State};
 use quorate_protocol::codec::{Decode, Reader, Writer};
+use quorate_streams::compaction::Replacement;
 use quorate_streams::group::{GroupRecord, Offset};
+use quorate_streams::transaction::{Marker, Producer, Step, Ticket};
 use quorate_streams::{
     Append, CatalogChange, Command, NewTopic, Offload, PartitionId, Query, Read, Request, Response,
     Retention, Seek, ShardState, TopicId,
@@ -39,10 +41,18 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let topic = TopicId(1);
     let partition = PartitionId { topic, index: 0 };
     let batch = |sequence| records::build(&[Record::default(), Record::default()], Some((7, 0, sequence)));
-    let append = |sequence| Append { partition, batch: batch(sequence), first_new_producer: 0 };
+    let append = |sequence| Append { partition, batch: batch(sequence), first_new_producer: 0, ticket: None };
     let blob = Blob { id: BlobId::default(), size: batch(0).len() as u64, block_bytes: 64 };
     let offset = Offset { offset: 1, leader_epoch: 0, metadata: "m".into() };
     let new = NewTopic { name: "t".into(), partitions: 2, settings: Default::default() };
+    let producer = Producer { id: 8, epoch: 0 };
+    let transact = |step| Command::Transact { id: "e".into(), step };
+    let ticket = Ticket { id: "e".into(), producer, number: 1 };
+    let opening = records::build_transactional(&[Record::default()], (producer.id, producer.epoch, 0));
+    let transactional =
+        Append { partition, batch: opening, first_new_producer: 0, ticket: Some(ticket.clone()) };
+    let other = Blob { id: BlobId { volume: 1, ..blob.id }, ..blob };
+    let segment = Segment { blob: other, end_offset: 2, max_timestamp: 0, appended_ms: 0 };
     let filling = [
         Command::Catalog(vec![CatalogChange::Create { topic: new, salt: 1 }]),
         Command::NewProducer,
@@ -51,11 +61,18 @@ pub fn seeds() -> Vec<Vec<u8>> {
         Command::StoreGroup { name: "g".into(), record: GroupRecord::default() },
         Command::SetOffsets { group: "g".into(), offsets: vec![(partition, Some(offset))] },
         Command::Trim(vec![(partition, 1)]),
+        transact(Step::Init { timeout_ms: 1, current: None, spare_id: Some(producer.id) }),
+        transact(Step::Enlist { producer, shards: [0].into(), partitions: [partition].into() }),
+        Command::Append(vec![transactional]),
+        Command::HoldOffsets { ticket, group: "g".into(), offsets: vec![(partition, Offset::default())] },
+        transact(Step::EndAndRenew { producer, is_commit: false, spare_id: None }),
+        Command::Mark(Marker { producer, number: 1, is_commit: false }),
+        Command::Replace(Replacement { partition, old: vec![blob.id], new: segment, cleaned_offset: 2 }),
     ];
     let queries = [
         Query::Catalog,
         Query::Read {
-            reads: vec![Read { partition, offset: 2, max_bytes: 99 }],
+            reads: vec![Read { partition, offset: 2, max_bytes: 99, is_committed: true }],
             max_bytes: 99,
             has_minimum: true,
         },

@@ -184,6 +184,16 @@ fn check_rights(cluster: &Cluster) {
     assert_refused(cluster, 0, "topic show t --user root:r", "does not exist");
 }
 
+/// Checks that a consumer which has read lost records of a rebuilt partition gets the next new one.
+fn check_skipped_offsets(cluster: &Cluster, at: usize, partition: u64) {
+    let mut kafka = client(cluster, &[at]);
+    assert_eq!(kafka.fetch("t", partition as i32, 1_000).map(|(records, _)| records), Ok(Vec::new()));
+    let offset = kafka.producer("t", partition as i32).send(&mut kafka, &["new"]);
+    assert_eq!(offset, 1_000_000_000_000);
+    let (records, _) = kafka.fetch("t", partition as i32, 1_000).expect("records");
+    assert_eq!(Vec::from_iter(records.iter().map(|record| record.offset)), [offset]);
+}
+
 #[test]
 fn topics_are_recovered_after_two_of_five_members_are_lost() {
     let mut cluster = start(5);
@@ -211,9 +221,10 @@ fn topics_are_recovered_after_two_of_five_members_are_lost() {
 
     let plan = cluster.retry(&[left], &words(&format!("recover m0 m{other} --apply")), TIMEOUT);
     let rebuilt = plan.lines().filter(|line| line.starts_with("Continues") && line.ends_with(" of topics"));
-    assert!(rebuilt.count() == stopped.len() && plan.contains("quorate topic rewind"), "{plan}");
+    assert!(rebuilt.count() == stopped.len() && plan.contains("1,000,000,000,000"), "{plan}");
     let numbers: String = (0..12).map(|number| format!("{number}\n")).collect();
     assert_eq!(cluster.retry(&[left], &words("topic read t"), TIMEOUT), numbers);
+    check_skipped_offsets(cluster, left, *stopped.first().expect("a partition"));
 }
 
 /// Commits offset 1 in all partitions of `t`, for a group in the shard of this partition. Returns its name.
@@ -266,7 +277,7 @@ fn shards_without_a_replica_are_given_up_and_lost_records_are_named() {
 
     let losses = shown(cluster, 0, "files lost");
     assert_eq!(losses["failures"], json!([]));
-    for number in kept {
+    for &number in &kept {
         let read = format!("topic read t --partition {number} --limit 1");
         let Some(range) = items(&losses["records"]).find(|range| range["partition"] == number) else {
             assert_eq!(ok(cluster, 0, &read), format!("{number}\n"));
@@ -276,4 +287,5 @@ fn shards_without_a_replica_are_given_up_and_lost_records_are_named() {
         assert_refused(cluster, 0, &read, "no member that answers has the records");
         assert_eq!(ok(cluster, 0, &format!("{read} --from 6")).len(), 200_001);
     }
+    check_skipped_offsets(cluster, 0, *kept.first().expect("a partition"));
 }

@@ -16,7 +16,6 @@ use crate::batch::{self, Header};
 use crate::command::Command;
 use crate::compaction::{Cleaner, Due, Job, Replacement, Rule};
 use crate::error::Error;
-use crate::limits::MAX_BATCH_BYTES;
 use crate::query::{Answer, Data, Found, Query, Read, Segment};
 use crate::record::{NO_TIMESTAMP, build_gap};
 use crate::topic::{PartitionId, Topic};
@@ -134,9 +133,6 @@ impl Shard {
         let gap = build_gap(end_offset - 1..end_offset).filter(|_| is_short);
         let data: Bytes =
             Vec::from_iter(batches.iter().map(|(_, batch)| &batch[..]).chain(gap.as_deref())).concat().into();
-        if data.len() > MAX_BATCH_BYTES {
-            return Err(Error::SegmentTooLarge);
-        }
         let (blob, hints) = self.write_blob(&data).await?;
         let new = Segment {
             blob,

@@ -10,6 +10,7 @@ use super::partition::Partition;
 use super::state::{ShardState, Writes};
 use crate::compaction::{Due, Replacement, Rule, Tombstones};
 use crate::error::Error;
+use crate::limits::MAX_BATCH_BYTES;
 use crate::topic::PartitionId;
 
 impl Partition {
@@ -53,7 +54,10 @@ impl<S: Storage> ShardState<S> {
     pub(super) fn replace(&mut self, replacement: &Replacement, writes: &mut Writes) -> Result<(), Error> {
         let &Replacement { partition: id, ref old, new, cleaned_offset } = replacement;
         let partition = self.partitions.get_mut(&id).ok_or(Error::NoSuchTopic)?;
-        if new.blob.id.is_fenced(self.counters.epoch) {
+        if new.blob.size > MAX_BATCH_BYTES as u64 {
+            return Err(Error::SegmentTooLarge);
+        }
+        if new.blob.id.is_fenced(self.counters.epoch) || self.blobs.contains_key(&new.blob.id) {
             return Err(Error::StaleOffload);
         }
         let pages = partition.replace_segments(old, new).ok_or(Error::StaleOffload)?;

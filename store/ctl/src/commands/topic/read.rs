@@ -79,7 +79,7 @@ impl Read {
                 continue;
             }
             let first = pb::TopicPosition { partition: number, offset: self.first(partition) };
-            positions.push(self.print_until(context, first, partition.end_offset).await?);
+            positions.push(self.print_until(context, first, partition.stable_offset).await?);
         }
         if !silent.is_empty() {
             return Err(unanswered(&numbered("partition", &silent)));

@@ -67,6 +67,7 @@ impl Call<'_> {
                 answers: bounds.contains_key(&id),
                 start_offset: known.start_offset,
                 end_offset: known.end_offset,
+                stable_offset: known.stable_offset,
                 bytes: known.bytes,
             }
         };

@@ -112,7 +112,7 @@ impl Call<'_> {
         let members = group.members.len() as u32;
         let group =
             pb::ConsumerGroup { name: name.into(), state: state.name().into(), members, offsets: vec![] };
-        Ok((group, self.streams.offsets(name, None).await?))
+        Ok((group, self.streams.offsets(name, None).await?.committed))
     }
 
     pub async fn groups(

@@ -107,7 +107,7 @@ impl Call<'_> {
                 .is_some_and(|(shard, _)| is_lost(shard))
         };
         for group in self.streams.groups_of((0..SHARDS).filter(|it| !is_lost(*it)).collect()).await? {
-            let mut offsets = self.streams.offsets(&group.name, None).await?;
+            let mut offsets = self.streams.offsets(&group.name, None).await?.committed;
             offsets.retain(|(id, committed)| committed.offset > 0 && is_reset(id));
             offsets.iter_mut().for_each(|(_, committed)| committed.offset = 0);
             self.streams.overwrite_offsets(&group.name, offsets).await?;

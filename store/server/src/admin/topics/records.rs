@@ -7,7 +7,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_budget::{Client, Standing};
 use quorate_kafka::Right;
 use quorate_kafka::records::{self, MAX_OPENED_BYTES, Record};
-use quorate_streams::batch::Header;
+use quorate_streams::batch;
 use quorate_streams::{Append, Error, Fetched, PartitionId, Read, Topic};
 use tonic::Status;
 
@@ -67,49 +67,54 @@ fn weight(record: &pb::TopicRecord) -> usize {
     OVERHEAD_BYTES + record.key.len() + record.value.len() + headers
 }
 
-/// Returns the records of these batches from the offset of their read on, until the response is full.
-fn open(batches: Vec<(Read, Bytes)>) -> Result<Vec<pb::TopicRecord>, Status> {
-    let mut opened = Vec::new();
+/// Returns the committed records in these batches from the offsets of their reads on, until the response is
+/// full.
+fn open(fetched: Vec<(Read, Fetched)>) -> Result<pb::TopicReadResponse, Status> {
+    let mut response = pb::TopicReadResponse::default();
     let mut left = READ_BYTES as usize;
-    for (Read { partition, offset, .. }, batch) in batches {
-        let result = records::for_each(&batch, |record| {
-            if left > 0 && record.offset >= offset {
-                let message = to_message(partition.index, &record);
-                left = left.saturating_sub(weight(&message));
-                opened.push(message);
+    for (Read { partition, offset, .. }, Fetched { batches, aborted, .. }) in fetched {
+        let is_aborted = batch::aborted_by(&aborted);
+        let earlier = response.records.len();
+        let mut gap_end = None;
+        for (header, batch) in batches.into_iter().flat_map(batch::split) {
+            let visit = |record: Record<'_>| {
+                if left > 0 && record.offset >= offset {
+                    let message = to_message(partition.index, &record);
+                    left = left.saturating_sub(weight(&message));
+                    response.records.push(message);
+                }
+            };
+            let is_hidden = header.is_control() || is_aborted(&header);
+            match if is_hidden { Ok(()) } else { records::for_each(&batch, visit) } {
+                Ok(()) if left > 0 => gap_end = Some(header.end_offset()),
+                Err(why) if response.records.is_empty() => {
+                    let place = format!("offset {} of partition {}", header.base_offset, partition.index);
+                    return Err(Status::data_loss(format!(
+                        "quorate: the batch at {place} cannot be opened: {why}"
+                    )));
+                }
+                // The caller gets the records before a malformed batch, and the error when it is there.
+                _ => return Ok(response),
             }
-        });
-        match result {
-            Ok(()) if left > 0 => {}
-            Err(why) if opened.is_empty() => {
-                let place = format!("offset {offset} of partition {}", partition.index);
-                return Err(Status::data_loss(format!(
-                    "quorate: the batch at {place} cannot be opened: {why}"
-                )));
-            }
-            // The caller gets the records before a malformed batch, and the error when it is there.
-            _ => break,
         }
+        let gap_end = gap_end.filter(|_| response.records.len() == earlier);
+        response
+            .gap_ends
+            .extend(gap_end.map(|offset| pb::TopicPosition { partition: partition.index, offset }));
     }
-    Ok(opened)
+    Ok(response)
 }
 
-/// Returns the end of the gap for each partition whose first batch has no records.
-fn gap_ends(batches: &[(Read, Bytes)]) -> Vec<pb::TopicPosition> {
-    let firsts = batches.chunk_by(|a, b| a.0.partition == b.0.partition).filter_map(<[_]>::first);
-    let gap_end = |(read, batch): &(Read, Bytes)| {
-        let header = Header::parse(batch).filter(|header| header.records == 0)?;
-        Some(pb::TopicPosition { partition: read.partition.index, offset: header.end_offset() })
-    };
-    firsts.filter_map(gap_end).collect()
+fn is_empty(fetched: &[(Read, Fetched)]) -> bool {
+    fetched.iter().all(|(_, it)| it.batches.is_empty())
 }
 
 impl Call<'_> {
     /// Returns the batches at these positions. The failure of one partition is reported only if no other
     /// partition has batches.
-    async fn fetch(&self, positions: &[Position]) -> Result<Vec<(Read, Bytes)>, Status> {
+    async fn fetch(&self, positions: &[Position]) -> Result<Vec<(Read, Fetched)>, Status> {
         let read = |&(shard, (partition, offset)): &Position| {
-            (shard, Read { partition, offset, max_bytes: READ_BYTES })
+            (shard, Read { partition, offset, max_bytes: READ_BYTES, is_committed: true })
         };
         let reads = Vec::from_iter(positions.iter().map(read));
         let results = self.streams.fetch(reads.clone(), READ_BYTES).await;
@@ -117,11 +122,11 @@ impl Call<'_> {
         let mut failure = None;
         for ((_, read), result) in reads.into_iter().zip(results) {
             match result {
-                Ok(Fetched { batches, .. }) => all.extend(batches.into_iter().map(|batch| (read, batch))),
+                Ok(fetched) => all.push((read, fetched)),
                 Err(error) => failure = failure.or(Some((read, error))),
             }
         }
-        let Some((Read { partition, offset, .. }, error)) = failure.filter(|_| all.is_empty()) else {
+        let Some((Read { partition, offset, .. }, error)) = failure.filter(|_| is_empty(&all)) else {
             return Ok(all);
         };
         let message = format!("quorate: offset {offset} of partition {}: {error}", partition.index);
@@ -132,21 +137,24 @@ impl Call<'_> {
         let topic = self.topic(Right::Consume, &request.name).await?;
         let positions = resolve(&topic, &request.from)?;
         let mut batches = self.fetch(&positions).await?;
-        if batches.is_empty() && request.wait_ms > 0 {
-            self.streams.wait_for_records(positions.clone(), request.wait_ms.min(MAX_WAIT_MS).into()).await;
+        if is_empty(&batches) && request.wait_ms > 0 {
+            let end = |(&(shard, (id, _)), (_, it)): (&Position, &(Read, Fetched))| {
+                (shard, (id, it.bounds.end_offset))
+            };
+            let ends = positions.iter().zip(&batches).map(end).collect();
+            self.streams.wait_for_records(ends, request.wait_ms.min(MAX_WAIT_MS).into()).await;
             batches = self.fetch(&positions).await?;
         }
-        if batches.is_empty() {
+        if is_empty(&batches) {
             return Ok(pb::TopicReadResponse::default());
         }
-        let gap_ends = gap_ends(&batches);
         // Batches are decompressed one at a time, on another thread and within the member's budget.
         let client = Client::default();
         client.set_standing(Standing::Known);
         let lease = self.caller.as_node().node.memory.blocks.acquire(&client, 2 * MAX_OPENED_BYTES).await;
         let lease = lease.map_err(|_| status_of(Error::Overloaded))?;
         let opened = tokio::task::spawn_blocking(move || (open(batches), lease)).await;
-        Ok(pb::TopicReadResponse { records: opened.map_err(|_| status_of(Error::Unavailable))?.0?, gap_ends })
+        opened.map_err(|_| status_of(Error::Unavailable))?.0
     }
 
     pub async fn write(&self, request: pb::TopicWriteRequest) -> Result<pb::TopicWriteResponse, Status> {
@@ -160,7 +168,7 @@ impl Call<'_> {
             records::build(&Vec::from_iter(request.records.iter().map(|it| from_message(it, now_ms))), None);
         let batch =
             records::admit(batch, &topic.settings, now_ms).map_err(|refusal| invalid(refusal.message))?;
-        let append = Append { partition, batch, first_new_producer: topic.first_new_producer };
+        let append = Append { partition, batch, first_new_producer: topic.first_new_producer, ticket: None };
         let appended = only(self.streams.append(vec![(shard, append)]).await)?;
         Ok(pb::TopicWriteResponse { offset: appended.base_offset })
     }
