@@ -4,14 +4,18 @@
 //! only under Raft, to save time: a kind of group does not depend on the consensus protocol.
 
 mod backups;
-mod client;
+pub mod client;
 mod commands;
 mod durability;
 mod members;
+mod operation;
+mod oracle;
 mod outages;
+mod outbox;
 mod requests;
 mod rights;
 mod samples;
+mod transactions;
 
 use quorate_harness::{Cluster, Setup, TIMEOUT};
 use serde_json::Value;

@@ -8,6 +8,7 @@ mod catalog;
 mod groups;
 mod lost;
 mod records;
+mod transactions;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use quorate_kv::GroupKind;
 use quorate_streams::{Bounds, Error, PartitionId, Streams, Topic};
 use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status, async_trait};
+pub use transactions::TRANSACTIONS;
 
 /// How long a report waits for one shard.
 const SHARD_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -43,6 +45,16 @@ struct Call<'s> {
     streams: Streams,
     /// The users of the cluster when the call began.
     users: Users,
+}
+
+fn kafka(caller: &Caller<'_>) -> Result<Arc<KafkaService>, ApiError> {
+    let service: Arc<dyn Any + Send + Sync> =
+        caller.as_node().cluster.service(GroupKind::Shard).ok_or(ApiError::Stopped)?;
+    service.downcast().map_err(|_| ApiError::Stopped)
+}
+
+pub(super) fn streams(caller: &Caller<'_>) -> Result<Streams, ApiError> {
+    Ok(kafka(caller)?.streams.clone())
 }
 
 fn status_of(error: Error) -> Status {
@@ -138,9 +150,7 @@ impl StreamsAdmin {
     fn admit<T: UnaryRequest>(&self, request: Request<T>) -> Result<(Call<'_>, T), ApiError> {
         let (caller, request) = self.0.admit(request)?;
         caller.check_cluster()?;
-        let service: Arc<dyn Any + Send + Sync> =
-            caller.as_node().cluster.service(GroupKind::Shard).ok_or(ApiError::Stopped)?;
-        let streams = service.downcast::<KafkaService>().map_err(|_| ApiError::Stopped)?.streams.clone();
+        let streams = streams(&caller)?;
         Ok((Call { users: caller.as_node().users(), caller, streams }, request))
     }
 }
@@ -225,6 +235,22 @@ impl pb::streams_server::Streams for StreamsAdmin {
     ) -> Result<Response<pb::ConsumerGroupListResponse>, Status> {
         let (call, request) = self.admit(request)?;
         call.groups(request).await.map(Response::new)
+    }
+
+    async fn consumer_group_delete(
+        &self,
+        request: Request<pb::ConsumerGroupDeleteRequest>,
+    ) -> Result<Response<pb::ConsumerGroupDeleteResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.delete_group(request).await.map(Response::new)
+    }
+
+    async fn consumer_group_reset(
+        &self,
+        request: Request<pb::ConsumerGroupResetRequest>,
+    ) -> Result<Response<pb::ConsumerGroupResetResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.reset_group(request).await.map(Response::new)
     }
 
     async fn offsets_rewind(

@@ -30,6 +30,10 @@ pub enum Need {
     Group,
     GroupAndDescribe,
     GroupAndConsume,
+    Transaction,
+    TransactionAndProduce,
+    TransactionAndGroup,
+    TransactionAndGroupAndConsume,
 }
 
 type Exchange = dyn Fn(&mut Connection, i16) -> String;
@@ -85,6 +89,7 @@ macro_rules! with {
 pub fn all(topic_id: u128) -> Vec<Sample> {
     let mut all = of_records(topic_id);
     all.extend(of_topics().into_iter().chain(of_groups(topic_id)).chain(of_cluster()));
+    all.extend(of_transactions(topic_id));
     all.sort_by_key(|sample| sample.api.key);
     assert_eq!(Vec::from_iter(all.iter().map(|sample| sample.api)), APIS, "each call needs a sample");
     all
@@ -149,11 +154,17 @@ fn of_groups(topic_id: u128) -> Vec<Sample> {
         protocol_type: "consumer",
         protocols: [with!(join_group::RequestProtocol { name: "range" })]
     });
+    let sync = with!(sync_group::Request {
+        group: GROUP,
+        member_id: "stranger",
+        protocol_type: "consumer".to_owned(),
+        protocol_name: "range".to_owned()
+    });
     let leaving = with!(leave_group::RequestMember { member_id: "stranger" });
     let leave = with!(leave_group::Request { group: GROUP, member_id: "stranger", members: [leaving] });
     let of_stranger = [
         Sample::new(Need::Group, join),
-        Sample::new(Need::Group, with!(sync_group::Request { group: GROUP, member_id: "stranger" })),
+        Sample::new(Need::Group, sync),
         Sample::new(Need::Group, with!(heartbeat::Request { group: GROUP, member_id: "stranger" })),
         Sample::new(Need::Group, leave),
     ];
@@ -174,9 +185,46 @@ fn of_groups(topic_id: u128) -> Vec<Sample> {
     all
 }
 
+/// No producer has the transactional id, so the calls that get as far as its coordinator fail there.
+fn of_transactions(topic_id: u128) -> Vec<Sample> {
+    const ID: &str = "unknown";
+    let added = m::add_partitions_to_txn::RequestTopic { name: TOPIC.into(), partitions: vec![0] };
+    let partitions = vec![Default::default()];
+    let offsets = m::txn_offset_commit::RequestTopic { name: TOPIC.into(), topic_id, partitions };
+    let described = m::describe_producers::RequestTopic { name: TOPIC.into(), indexes: vec![0] };
+    let of_stranger = [
+        Sample::new(
+            Need::TransactionAndProduce,
+            with!(add_partitions_to_txn::Request { transactional_id: ID, topics: [added] }),
+        ),
+        Sample::new(
+            Need::TransactionAndGroup,
+            with!(add_offsets_to_txn::Request { transactional_id: ID, group: GROUP }),
+        ),
+        Sample::new(
+            Need::TransactionAndGroupAndConsume,
+            with!(txn_offset_commit::Request { transactional_id: ID, group: GROUP, topics: [offsets] }),
+        ),
+        Sample::new(Need::Transaction, with!(end_txn::Request { transactional_id: ID })),
+    ];
+    let mut all = vec![
+        Sample::new(Need::Consume, with!(describe_producers::Request { topics: [described] })),
+        Sample::new(
+            Need::Transaction,
+            with!(describe_transactions::Request { transactional_ids: [ID.into()] }),
+        )
+        .failing(Code::TRANSACTIONAL_ID_NOT_FOUND),
+        Sample::new(Need::Nothing, m::list_transactions::Request::default()),
+    ];
+    all.extend(of_stranger.map(|sample| sample.failing(Code::INVALID_PRODUCER_ID_MAPPING)));
+    all
+}
+
 fn of_cluster() -> Vec<Sample> {
+    let versions =
+        with!(api_versions::Request { client_software_name: "tests", client_software_version: "1" });
     vec![
-        Sample::new(Need::Nothing, m::api_versions::Request::default()),
+        Sample::new(Need::Nothing, versions),
         Sample::new(Need::Nothing, m::describe_cluster::Request::default()),
         Sample::new(Need::Login, m::describe_log_dirs::Request::default()),
         Sample::new(Need::Nothing, m::describe_acls::Request::default()).failing(Code::SECURITY_DISABLED),

@@ -53,7 +53,8 @@ impl<S: Storage> Resource for Data<S> {
         let appends = if first { success } else { failure };
         let partitions = Vec::from_iter(appends.iter().map(|append| append.partition));
         let mut offsets = Vec::new();
-        if let Outcome::Appended(results) = self.state.apply(self.index, time_ms, Command::Append(appends)) {
+        let outcome = self.state.execute(self.index, time_ms, false, Command::Append(appends));
+        if let Outcome::Appended(results) = outcome {
             // A well-formed batch without a producer is refused only if its topic has been deleted.
             let results = partitions.into_iter().zip(results);
             offsets.extend(results.filter_map(|(id, result)| Some((id, result.ok()?.base_offset))));

@@ -14,6 +14,7 @@ mod members;
 mod model;
 mod outbox;
 mod reader;
+mod recovery;
 mod shard;
 mod swarm;
 mod transactions;

@@ -20,6 +20,7 @@ use quorate_streams::outbox::{Part, decode_offsets};
 use quorate_streams::*;
 
 use crate::common::{Batch, START_MS, Shard, mark_of, partition};
+use crate::recovery::{STEP, rebuild};
 
 const KEYS: u32 = 1;
 const SHARD_IDS: [u32; 2] = [2, 3];
@@ -337,6 +338,21 @@ fn a_shard_that_is_given_up_leaves_no_key_locked() {
         world.settle().unwrap();
         assert_eq!(world.key.resource().0.len(), usize::from(has_voted));
         assert_eq!(world.marks(2), world.key.resource().0);
+    }
+}
+
+#[test]
+fn a_transaction_that_outlasts_a_recovery_lets_no_topic_reuse_offsets() {
+    let mut world = prepared();
+    rebuild(&mut world.shards.get_mut(&2).unwrap().1);
+    world.settle().unwrap();
+    assert_eq!(world.offsets(1, 2), Some(vec![(partition(1, 0), STEP)]));
+    // The first topic was created between the beginning of the transaction and the recovery.
+    let shard = &mut world.shards.get_mut(&2).unwrap().1;
+    for (created_ms, base_offset) in [(START_MS + 1_000, STEP), (START_MS + 9_000, 0)] {
+        let append = Append { partition: partition(created_ms * 1024, 0), ..append(0) };
+        let outcome = shard.apply(START_MS + 5_000, Command::Append(vec![append]));
+        assert_eq!(outcome, Outcome::Appended(vec![Ok(Appended { base_offset, start_offset: 0 })]));
     }
 }
 
