@@ -205,7 +205,7 @@ fn partitions(topic: &Topic) -> impl Iterator<Item = (u8, PartitionId)> {
 fn topic_usage(topic: &Topic, bounds: &BTreeMap<PartitionId, Bounds>) -> Option<TopicUsage> {
     let mut usage = TopicUsage { name: topic.name.clone(), bytes: 0, records: 0 };
     for (_, id) in partitions(topic) {
-        let Bounds { start_offset, end_offset, bytes } = *bounds.get(&id)?;
+        let Bounds { start_offset, end_offset, bytes, .. } = *bounds.get(&id)?;
         usage.bytes += bytes;
         usage.records = usage.records.saturating_add(end_offset.abs_diff(start_offset));
     }

@@ -12,7 +12,7 @@ use quorate_streams::group::{GroupRecord, Offset};
 use quorate_streams::transaction::{Marker, Producer, Step, Ticket};
 use quorate_streams::{
     Append, CatalogChange, Command, NewTopic, Offload, PartitionId, Query, Read, Request, Response,
-    Retention, Seek, ShardState, TopicId,
+    Retention, Seek, Segment, ShardState, TopicId,
 };
 
 fn empty() -> State<MemoryStorage> {
