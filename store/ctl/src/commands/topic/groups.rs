@@ -48,10 +48,9 @@ fn position(text: &str) -> Result<i64, &'static str> {
 
 /// Lower the committed offsets that are past the end of their partitions
 ///
-/// A partition can lose its last records in `quorate recover`. New records then get the offsets of those, and
-/// a group that had read them skips the new ones. Run this before producers and consumers start again: once
-/// the partition has grown past such an offset, it can no longer be found. Without --apply, this only prints
-/// the plan.
+/// A group with such an offset may skip new records. That happens if a consumer was still running during
+/// `quorate topic reset-lost`, for example. Once the partition has grown past the offset, it can no longer be
+/// found. Without --apply, this only prints the plan.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Rewind {
     /// Lower each of these offsets to the end of its partition
@@ -194,7 +193,7 @@ impl Groups {
         match wrong.len() as u64 {
             0 => Ok(()),
             count => Err(ClientError::Input(format!(
-                "new records will be skipped because of {} past the end: see `quorate topic rewind`",
+                "new records may be skipped because of {} past the end: see `quorate topic rewind`",
                 counted(count, "offset")
             ))),
         }
