@@ -130,7 +130,7 @@ async fn write(members: Vec<Raw>, seed: u64, progress: Arc<Progress>) -> usize {
 /// Reads the records from `ends` on, checks each against its key, and advances `ends`.
 async fn follow(member: &Raw, ends: &mut BTreeMap<u32, i64>, progress: &Progress) -> Result<(), Status> {
     let from = ends.iter().map(|(&partition, &offset)| pb::TopicPosition { partition, offset }).collect();
-    let request = pb::TopicReadRequest { name: "events".into(), from, wait_ms: 200, ..Default::default() };
+    let request = pb::TopicReadRequest { name: "events".into(), from, wait_ms: 200 };
     for record in member.call(request).await?.records {
         assert_eq!(record.value, (record.offset + 1).to_string(), "lost, repeated or out of order");
         let found = version(member, KEYS[record.partition as usize]).await?;

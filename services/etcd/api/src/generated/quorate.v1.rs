@@ -1506,6 +1506,9 @@ pub struct TopicPartition {
     pub end_offset: i64,
     #[prost(uint64, tag = "6")]
     pub bytes: u64,
+    /// Reads end here: at the oldest open transaction, or else at `end_offset`.
+    #[prost(int64, tag = "7")]
+    pub stable_offset: i64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TopicSetRequest {
@@ -1588,7 +1591,7 @@ pub struct TopicReadRequest {
 pub struct TopicReadResponse {
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<TopicRecord>,
-    /// For the partitions that have a gap at the requested offset, the end of that gap.
+    /// For the partitions that have no committed record at the requested offset and after it, the offset at which to continue.
     #[prost(message, repeated, tag = "2")]
     pub gap_ends: ::prost::alloc::vec::Vec<TopicPosition>,
 }
@@ -1749,10 +1752,11 @@ pub struct ResetTopic {
     pub partitions: ::prost::alloc::vec::Vec<u32>,
 }
 /// What is to be done in one keyspace. Puts cannot have a lease nor keep a value, ranges read the newest revision, and transactions
-/// do not nest.
+/// do not nest. The part for a topic has only records.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactionPart {
-    /// Empty for the default keyspace.
+    /// Empty for the default keyspace, and `topic/NAME` for a topic. The topic is named here so that a member that does not know topics
+    /// refuses the transaction, instead of ignoring its records.
     #[prost(string, tag = "1")]
     pub keyspace: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "2")]
@@ -1761,16 +1765,42 @@ pub struct TransactionPart {
     pub success: ::prost::alloc::vec::Vec<super::super::etcdserverpb::RequestOp>,
     #[prost(message, repeated, tag = "4")]
     pub failure: ::prost::alloc::vec::Vec<super::super::etcdserverpb::RequestOp>,
+    #[prost(message, repeated, tag = "5")]
+    pub success_records: ::prost::alloc::vec::Vec<TransactionRecord>,
+    #[prost(message, repeated, tag = "6")]
+    pub failure_records: ::prost::alloc::vec::Vec<TransactionRecord>,
+}
+/// A record to append. Its timestamp is the cluster's time.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionRecord {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// The key is empty, but not null. Otherwise an empty `key` means that the record has none.
+    #[prost(bool, tag = "2")]
+    pub has_empty_key: bool,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub value: ::prost::bytes::Bytes,
+    /// The value is null.
+    #[prost(bool, tag = "4")]
+    pub is_tombstone: bool,
+    #[prost(message, repeated, tag = "5")]
+    pub headers: ::prost::alloc::vec::Vec<TopicHeader>,
+    /// If this is 0 and `has_partition` is false, the record goes where Kafka's Java client would send its key. The records of a list that
+    /// have no key then all go to one partition.
+    #[prost(uint32, tag = "6")]
+    pub partition: u32,
+    #[prost(bool, tag = "7")]
+    pub has_partition: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactionCommitRequest {
-    /// One for each keyspace.
+    /// One for each keyspace and each topic.
     #[prost(message, repeated, tag = "1")]
     pub parts: ::prost::alloc::vec::Vec<TransactionPart>,
     #[prost(enumeration = "CommitProtocol", tag = "2")]
     pub protocol: i32,
     /// Answer as soon as the transaction is committed, without results. The keyspaces carry it out a moment later, and a client that reads
-    /// what it changes waits for that.
+    /// what it changes waits for that. Records appear a moment later.
     #[prost(bool, tag = "3")]
     pub outcome_only: bool,
 }
@@ -1789,6 +1819,10 @@ pub struct TransactionResult {
     /// Not set if only the outcome was asked for, or is known because a leader has changed. Its header has the revision. Revisions of different keyspaces cannot be compared.
     #[prost(message, optional, tag = "2")]
     pub response: ::core::option::Option<super::super::etcdserverpb::TxnResponse>,
+    /// For a topic, the place of each record that was appended, in the order of the list. An offset is -1 in the cases in which a keyspace
+    /// has no response, and if the topic has been deleted.
+    #[prost(message, repeated, tag = "3")]
+    pub positions: ::prost::alloc::vec::Vec<TopicPosition>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransactionListRequest {}
@@ -1801,7 +1835,7 @@ pub struct TransactionListResponse {
 pub struct TransactionInDoubt {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// The keyspace that has prepared it.
+    /// The keyspace that has prepared it, or `shard/NUMBER` for a shard of the topics.
     #[prost(string, tag = "2")]
     pub keyspace: ::prost::alloc::string::String,
     /// All that take part.
@@ -2252,8 +2286,8 @@ pub mod transactions_server {
 
     #[tonic::async_trait]
     pub trait Transactions: Send + Sync + 'static {
-        /// If all comparisons of all parts hold, every part's `success` is carried out, else every part's `failure`: in all keyspaces or in
-        /// none. Returns once that is done in all of them.
+        /// If all comparisons of all parts hold, every part's `success` is carried out, else every part's `failure`: in all keyspaces and
+        /// topics or in none. Returns once that is done in all of them.
         async fn transaction_commit(&self, request: Request<TransactionCommitRequest>) -> RpcResult<TransactionCommitResponse>;
         /// The transactions that wait for a decision, as the member that was asked knows them.
         async fn transaction_list(&self, request: Request<TransactionListRequest>) -> RpcResult<TransactionListResponse>;

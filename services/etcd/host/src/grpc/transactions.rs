@@ -117,13 +117,13 @@ impl Caller<'_> {
         Ok(parts)
     }
 
-    /// Carries out the parts of a request, which must all be for keyspaces, in one transaction with the work of
-    /// `others`, groups of other kinds. Returns the response, and those results of the others that are known.
+    /// Carries out the parts of a request, which must all be for keyspaces, together with the work of `others`,
+    /// groups of other kinds. Returns the response, and those results of the others that are known.
     /// The caller must have passed [`check_cluster`](Self::check_cluster).
     ///
     /// # Errors
-    /// Fails if a part is invalid or has no room, or if the transaction is aborted until the deadline. Nothing
-    /// has changed then. After a timeout, the transaction may have been committed.
+    /// Fails if a part is invalid or has no room, or if the transaction is aborted until the deadline.
+    /// Nothing has changed then. After a timeout, the transaction may have been committed.
     pub async fn commit_parts(
         &self,
         request: pb::TransactionCommitRequest,

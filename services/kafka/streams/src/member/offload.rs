@@ -86,7 +86,7 @@ impl Streams {
     }
 
     /// Returns the id of a shard's group, once the shard has room for the records of a [transaction with
-    /// keys](crate::outbox). It must be asked beforehand, because it can refuse no transaction that is decided.
+    /// keys](crate::outbox). This comes first, because a shard cannot refuse a decided transaction.
     ///
     /// # Errors
     /// Fails if the shard has no majority, if its disks are full, or if its tails stay too large.

@@ -174,7 +174,7 @@ impl World {
         });
     }
 
-    /// Gives a group a new leader, which loses the proposed entries. A shard's leader starts from a checkpoint.
+    /// Gives a group a new leader, which loses the proposed entries. A shard starts from a checkpoint.
     fn restart(&mut self, group: u32) {
         self.logs.remove(&group);
         self.run(group, |world, context| match world.shards.get_mut(&group) {
@@ -240,7 +240,7 @@ impl World {
         batches.iter().map(|batch| mark_of(batch)).collect()
     }
 
-    /// Checks that each record that can be read is of a transaction that has changed the key or still locks it.
+    /// Checks that each record that can be read is of a transaction that has changed or locked the key.
     fn check_reads(&self) -> Result<(), &'static str> {
         let written = &self.key.resource().0;
         let locking: Vec<u64> =

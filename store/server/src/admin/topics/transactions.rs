@@ -25,12 +25,14 @@ pub const TRANSACTIONS: AdminService = (pb::transactions_server::NAME, |keyspace
 /// The place of a record: its partition, and its position in the batch for that partition.
 type Place = (PartitionId, i64);
 
+type RecordKey<'r> = (PartitionId, &'r [u8]);
+
 /// The records of a transaction, arranged for the shards.
 #[derive(Default)]
 struct Plan<'r> {
     time_ms: u64,
     /// By the number of each shard, its part and the keys of its records.
-    shards: BTreeMap<u8, (Part, Vec<(PartitionId, &'r [u8])>)>,
+    shards: BTreeMap<u8, (Part, Vec<RecordKey<'r>>)>,
     /// The places of the records in each list, by the name of the request's part and by whether the list is
     /// the one for success.
     places: BTreeMap<(&'r str, bool), Vec<Place>>,
