@@ -11,11 +11,21 @@
 //! | ProducerOrder | a producer's records are stored in its order, and a batch that is next in that order is not refused |
 //! | NothingLost | a fetch skips no record; the end never moves back; the start passes only records that a trim or the retention has released; every acknowledged record that remains is fetched |
 //! | RangeTrue | an offset is reported as out of range only if it was, at some moment of the request |
-//! | CommitKept | a consumer group reads back its latest committed offset |
+//! | CommitKept | a consumer group reads back its latest committed offset, including those of committed transactions |
+//! | NoAbortedRead | a committed read finds no record or offset of a transaction whose commit has not been requested, or was refused |
+//! | TransactionKept | a committed fetch skips no record of a transaction whose commit is acknowledged |
+//! | AllOrNothing | nor of a transaction of which a committed read has found any record or offset |
+//! | MarkerFinal | no batch of a transaction is appended after that has ended |
+//! | NewestKept | compaction removes only aborted records, old tombstones, and records that a committed one supersedes |
+//! | DeletedStays | a fetch that lacks a tombstone also lacks the earlier records of its key |
 //!
 //! A fetch may be stale: it need not return the newest records. All other answers must be linearizable.
 //!
-//! The history must end with a [`Step::Bounds`] of each partition and with fetches of all its records.
+//! The history must end with a [`Step::Bounds`] of each partition and with committed fetches of all its
+//! records.
+
+mod fetches;
+mod transactions;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -23,14 +33,19 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::Violation;
+use transactions::Verdicts;
+pub use transactions::{Ending, Transaction};
 
 /// A record. No two records of a partition have the same producer and sequence number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Record {
     pub producer: u64,
     /// The number of records that the producer has written to this partition before this one.
     pub sequence: u64,
     pub key: u64,
+    pub is_tombstone: bool,
+    /// The id of its [`Transaction`].
+    pub transaction: Option<u64>,
 }
 
 /// The answer to one attempt to append a batch.
@@ -44,11 +59,23 @@ pub enum Produced {
     Unknown,
 }
 
-/// A commit of an offset. `id` tells it from all other commits, including those of the same offset.
+/// A commit of an offset. `id` tells it from all other commits, including those of the same offset. A
+/// commit within a [`Transaction`] has the id of that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Commit {
     pub id: u64,
     pub offset: u64,
+}
+
+/// A fetch with its answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fetch {
+    /// From the offset that was asked for up to the consumer's next position.
+    pub offsets: Range<u64>,
+    /// The records that the application gets, with their offsets. They may begin before `offsets`.
+    pub records: Vec<(u64, Record)>,
+    /// The isolation level is `read_committed`.
+    pub is_committed: bool,
 }
 
 /// A request with its answer. Requests that have certainly had no effect and told nothing are left out.
@@ -58,11 +85,7 @@ pub enum Step {
         records: Vec<Record>,
         outcome: Produced,
     },
-    /// A fetch from `offset`. `records` has their offsets, and may begin earlier.
-    Fetch {
-        offset: u64,
-        records: Vec<(u64, Record)>,
-    },
+    Fetch(Fetch),
     /// A fetch from `offset` that was answered with `OFFSET_OUT_OF_RANGE`.
     OutOfRange {
         offset: u64,
@@ -73,7 +96,8 @@ pub enum Step {
     Trim {
         offset: u64,
     },
-    /// Unless `is_acknowledged`, the commit may take effect at any later time, or never.
+    /// Unless `is_acknowledged`, the commit may take effect at any later time, or never. Within a
+    /// transaction, only the fate of that counts.
     Commit {
         group: u64,
         commit: Commit,
@@ -100,6 +124,8 @@ pub enum Retention {
     All,
     /// At least this many of the newest records.
     Newest(u64),
+    /// The newest committed record of each key. A tombstone only if `has_tombstones`.
+    Compacted { has_tombstones: bool },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -112,6 +138,7 @@ pub struct Partition {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     pub partitions: BTreeMap<u64, Partition>,
+    pub transactions: BTreeMap<u64, Transaction>,
 }
 
 /// The record at each offset that any answer has named.
@@ -122,10 +149,11 @@ type Log = BTreeMap<u64, Record>;
 /// # Errors
 /// Fails if one of them is violated.
 pub fn check(history: &History) -> Result<(), Violation> {
+    let verdicts = Verdicts::of(history)?;
     history.partitions.iter().try_for_each(|(number, partition)| {
         let locate =
             |it: Violation| Violation::new(it.property, format!("partition {number}: {}", it.detail));
-        partition.check().map_err(locate)
+        verdicts.resolve_commits(partition).check(&verdicts).map_err(locate)
     })
 }
 
@@ -136,7 +164,7 @@ impl Operation {
             Step::Produce { records, outcome: Produced::At(first) } => {
                 (*first..u64::MAX).zip(records.iter().copied()).collect()
             }
-            Step::Fetch { records, .. } => records.clone(),
+            Step::Fetch(fetch) => fetch.records.clone(),
             _ => Vec::new(),
         }
     }
@@ -145,6 +173,7 @@ impl Operation {
     fn end(&self) -> u64 {
         match &self.step {
             Step::Bounds(bounds) => bounds.end,
+            Step::Fetch(fetch) if !fetch.offsets.is_empty() => fetch.offsets.end,
             _ => self.placed().last().map_or(0, |(offset, _)| offset.saturating_add(1)),
         }
     }
@@ -155,7 +184,7 @@ impl Operation {
 }
 
 impl Partition {
-    fn check(&self) -> Result<(), Violation> {
+    fn check(&self, verdicts: &Verdicts<'_>) -> Result<(), Violation> {
         let log = self.log()?;
         check_order(&log)?;
         for operation in &self.operations {
@@ -163,9 +192,11 @@ impl Partition {
                 Step::Produce { records, outcome: Produced::OutOfSequence } => {
                     self.check_refusal(operation, records)
                 }
-                Step::Fetch { offset, records } => check_fetch(*offset, records),
+                Step::Fetch(fetch) => fetch.check(&log, self.retention, verdicts),
                 Step::OutOfRange { offset } => self.check_out_of_range(operation, *offset),
-                Step::Bounds(bounds) => self.check_bounds(operation, bounds),
+                Step::Bounds(bounds) => self
+                    .check_bounds(operation, bounds)
+                    .and_then(|()| verdicts.check_end(&log, operation.invoked, bounds.end)),
                 Step::ReadCommit { group, found } => self.check_commit(operation, *group, *found),
                 Step::Produce { .. } | Step::Trim { .. } | Step::Commit { .. } => Ok(()),
             };
@@ -242,7 +273,7 @@ impl Partition {
             return Err(Violation::new("NothingLost", format!("the end had already reached {end}")));
         }
         let expired = match self.retention {
-            Retention::All => 0,
+            Retention::All | Retention::Compacted { .. } => 0,
             Retention::Newest(count) => bounds.end.saturating_sub(count),
         };
         let trimmed = self.not_after(operation).filter_map(|other| match other.step {
@@ -258,9 +289,15 @@ impl Partition {
 
     fn check_all_fetched(&self, log: &Log) -> Result<(), Violation> {
         let start = self.operations.iter().filter_map(Operation::bounds).map(|bounds| bounds.start).max();
-        let fetches = self.operations.iter().filter(|operation| matches!(operation.step, Step::Fetch { .. }));
-        let fetched: BTreeSet<u64> = fetches.flat_map(Operation::placed).map(|(offset, _)| offset).collect();
-        match log.range(start.unwrap_or(0)..).find(|(offset, _)| !fetched.contains(offset)) {
+        let is_fetched = |offset: &u64, record: &Record| {
+            self.operations.iter().any(|operation| match &operation.step {
+                Step::Fetch(fetch) => {
+                    fetch.offsets.contains(offset) && (fetch.is_committed || record.transaction.is_none())
+                }
+                _ => false,
+            })
+        };
+        match log.range(start.unwrap_or(0)..).find(|(offset, record)| !is_fetched(offset, record)) {
             Some((offset, record)) => {
                 Err(Violation::new("NothingLost", format!("no fetch returns {record:?}, at {offset}")))
             }
@@ -311,17 +348,6 @@ fn check_order(log: &Log) -> Result<(), Violation> {
                 format!("{record:?}, at {offset}, follows {previous:?}"),
             ));
         }
-    }
-    Ok(())
-}
-
-fn check_fetch(offset: u64, records: &[(u64, Record)]) -> Result<(), Violation> {
-    let mut next = records.first().map_or(offset, |(first, _)| offset.min(*first));
-    for (offset, _) in records {
-        if *offset != next {
-            return Err(Violation::new("NothingLost", format!("a fetch has {offset} in place of {next}")));
-        }
-        next = next.saturating_add(1);
     }
     Ok(())
 }

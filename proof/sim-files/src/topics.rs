@@ -5,15 +5,15 @@
 //! | module | subject |
 //! |---|---|
 //! | `clients` | the topics of a run, and how a client reaches a member |
-//! | `producer`, `consumer` | what the clients do, and record in the history |
+//! | `producer`, `transactions`, `consumer` | what the clients do, and record in the history |
 //! | `batches` | the bytes of records |
 //! | `host` | the [`ShardHost`](quorate_streams::ShardHost) of a member, and most planted bugs |
 //! | `shards` | the checks of what is committed |
 //! | `mirror` | what the tasks know of a replica |
 //!
 //! [`quorate_checker::topics`] checks the history. Beyond that, Liveness demands that every batch is
-//! acknowledged and every partition can be read once the faults have ended. Available demands only that no
-//! request gets an error that a client would not retry.
+//! acknowledged, every transaction ends and every partition can be read once the faults have ended. Available
+//! demands only that no request gets an error that a client would not expect.
 
 mod batches;
 pub mod clients;
@@ -22,3 +22,4 @@ mod host;
 pub mod mirror;
 mod producer;
 mod shards;
+mod transactions;

@@ -1,11 +1,14 @@
 //! Each promise of topics fails on a bad history, and holds on the nearest good one.
 
 use quorate_checker::topics::{
-    Commit, History, Operation, Partition, Produced, Record, Retention, Step, check,
+    Commit, Ending, Fetch, History, Operation, Partition, Produced, Record, Retention, Step, Transaction,
+    check,
 };
 
+const TRANSACTION: u64 = 77;
+
 fn record(sequence: u64) -> Record {
-    Record { producer: 1, sequence, key: 0 }
+    Record { producer: 1, sequence, ..Record::default() }
 }
 
 fn produce(sequence: u64, outcome: Produced) -> Step {
@@ -14,7 +17,9 @@ fn produce(sequence: u64, outcome: Produced) -> Step {
 
 /// `records` are pairs of an offset and a sequence number.
 fn fetch(offset: u64, records: &[(u64, u64)]) -> Step {
-    Step::Fetch { offset, records: records.iter().map(|&(at, sequence)| (at, record(sequence))).collect() }
+    let end = records.last().map_or(offset, |(last, _)| last + 1);
+    let records = records.iter().map(|&(at, sequence)| (at, record(sequence))).collect();
+    Step::Fetch(Fetch { offsets: offset..end, records, is_committed: false })
 }
 
 fn commit(id: u64, is_acknowledged: bool) -> Step {
@@ -29,9 +34,15 @@ fn read(id: Option<u64>) -> Step {
 /// that is violated.
 fn violated_under(retention: Retention, steps: &[Step]) -> Option<&'static str> {
     let first = [produce(0, Produced::At(0)), produce(1, Produced::At(1)), fetch(0, &[(0, 0), (1, 1)])];
+    verdict(retention, Transaction::default(), &[&first, steps].concat())
+}
+
+/// Runs the steps at the times 0, 1 and so on. `transaction` has the id `TRANSACTION`.
+fn verdict(retention: Retention, transaction: Transaction, steps: &[Step]) -> Option<&'static str> {
     let operation = |(step, at): (&Step, u64)| Operation { invoked: at, answered: at, step: step.clone() };
-    let operations = first.iter().chain(steps).zip(0..).map(operation).collect();
-    let history = History { partitions: [(0, Partition { retention, operations })].into() };
+    let operations = steps.iter().zip(0..).map(operation).collect();
+    let partitions = [(0, Partition { retention, operations })].into();
+    let history = History { partitions, transactions: [(TRANSACTION, transaction)].into() };
     check(&history).err().map(|violation| violation.property)
 }
 
@@ -89,4 +100,82 @@ fn the_latest_commit_is_read_back() {
     ] {
         assert_eq!(violated(&steps), Some("CommitKept"), "{steps:?}");
     }
+}
+
+fn transactional(sequence: u64) -> Record {
+    Record { transaction: Some(TRANSACTION), ..record(sequence) }
+}
+
+/// Returns a transaction whose commit is requested at the time 1, and that has ended at the time 2.
+fn committing(is_acknowledged: bool) -> Transaction {
+    Transaction { ending: Ending::Commit { invoked: 1, is_acknowledged }, ended: Some(2) }
+}
+
+fn store(log: &[Record]) -> Step {
+    Step::Produce { records: log.to_vec(), outcome: Produced::At(0) }
+}
+
+/// Returns a committed fetch of all of `log` that finds the records at these offsets.
+fn scan(log: &[Record], found: &[u64]) -> Step {
+    let records = found.iter().map(|&offset| (offset, log[offset as usize])).collect();
+    Step::Fetch(Fetch { offsets: 0..log.len() as u64, records, is_committed: true })
+}
+
+#[test]
+fn a_transaction_is_read_whole_or_not_at_all() {
+    let log = [transactional(0), transactional(1)];
+    let reads = |transaction| {
+        [&[][..], &[0], &[0, 1]]
+            .map(|found| verdict(Retention::All, transaction, &[store(&log), scan(&log, found)]))
+    };
+    assert_eq!(reads(Transaction::default()), [None, Some("NoAbortedRead"), Some("NoAbortedRead")]);
+    assert_eq!(reads(committing(false)), [None, Some("AllOrNothing"), None]);
+    assert_eq!(reads(committing(true)), [Some("TransactionKept"), Some("TransactionKept"), None]);
+    let later = Transaction { ending: Ending::Commit { invoked: 5, is_acknowledged: true }, ended: None };
+    assert_eq!(reads(later)[2], Some("NoAbortedRead"));
+}
+
+#[test]
+fn the_offsets_of_a_transaction_share_its_fate() {
+    let log = [transactional(0)];
+    let reads = |transaction, found: &[u64]| {
+        [None, Some(TRANSACTION)].map(|id| {
+            let steps = [store(&log), commit(TRANSACTION, false), scan(&log, found), read(id)];
+            verdict(Retention::All, transaction, &steps)
+        })
+    };
+    assert_eq!(reads(Transaction::default(), &[]), [None, Some("NoAbortedRead")]);
+    assert_eq!(reads(committing(false), &[]), [None, Some("AllOrNothing")]);
+    assert_eq!(reads(committing(false), &[0]), [Some("CommitKept"), None]);
+}
+
+#[test]
+fn no_batch_follows_its_marker() {
+    let log = [transactional(0)];
+    let ended_at = |time| {
+        let steps = [Step::Trim { offset: 0 }, Step::Bounds(0..0), store(&log), scan(&log, &[])];
+        verdict(Retention::All, Transaction { ending: Ending::Abort, ended: Some(time) }, &steps)
+    };
+    assert_eq!([0, 2].map(ended_at), [Some("MarkerFinal"), None]);
+}
+
+#[test]
+fn compaction_keeps_the_newest_committed_record_of_each_key() {
+    let compacted = |has_tombstones, transaction, log: &[Record], found: &[u64]| {
+        verdict(Retention::Compacted { has_tombstones }, transaction, &[store(log), scan(log, found)])
+    };
+    let aborted = Transaction::default();
+    let log = [record(0), transactional(1)];
+    assert_eq!(compacted(true, committing(true), &log, &[1]), None);
+    assert_eq!(compacted(true, committing(true), &log, &[0]), Some("NewestKept"));
+    assert_eq!(compacted(true, aborted, &log, &[0]), None);
+    assert_eq!(compacted(true, aborted, &log, &[]), Some("NewestKept"));
+    assert_eq!(
+        compacted(true, aborted, &[record(0), Record { key: 1, ..record(1) }], &[1]),
+        Some("NewestKept")
+    );
+    let log = [record(0), Record { is_tombstone: true, ..record(1) }];
+    assert_eq!(compacted(false, aborted, &log, &[]), None);
+    assert_eq!(compacted(true, aborted, &log, &[]), Some("NewestKept"));
+    assert_eq!(compacted(false, aborted, &log, &[0]), Some("DeletedStays"));
 }

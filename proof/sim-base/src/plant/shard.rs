@@ -3,17 +3,22 @@
 use quorate_group::Replicated;
 use quorate_kv::{Command, MemoryStorage, Op, Principal, Put, State, Txn};
 use quorate_streams::ShardState;
+use quorate_streams::batch::Header;
 
 use super::Plant;
 
 /// The prefix of the keys that hold the batches of tails.
 const BATCHES: &[u8] = b"r";
 
-/// The place of the producer's id in the value of such a key: after a time, in the header of the batch.
+/// The value of such a key is a time of this size, and then the batch.
+const TIME_BYTES: usize = 8;
+
+/// The place of the producer's id in that value.
 const PRODUCER: std::ops::Range<usize> = 51..59;
 
 /// Implements [`Plant::SequencesForgotten`] on a state that was just restored. The state is derived again,
-/// from a copy of its store in which the batches of the tails have no producers. The store itself stays.
+/// from a copy of its store in which the batches of the tails have no producers, except in transactions. The
+/// store itself stays.
 pub fn forget_sequences(plant: Option<Plant>, state: &mut ShardState<MemoryStorage>) {
     if plant != Some(Plant::SequencesForgotten) {
         return;
@@ -22,7 +27,9 @@ pub fn forget_sequences(plant: Option<Plant>, state: &mut ShardState<MemoryStora
     let mut success = Vec::new();
     store.scan_keys(BATCHES, BATCHES, store.revision(), &mut |key| {
         let mut value = store.at(key, store.revision()).expect("the key was listed").value.to_vec();
-        value[PRODUCER].fill(0xff);
+        if Header::parse(&value[TIME_BYTES..]).is_some_and(|header| !header.is_transactional()) {
+            value[PRODUCER].fill(0xff);
+        }
         success.push(Op::Put(Put { key: key.to_vec().into(), value: value.into(), ..Put::default() }));
         true
     });

@@ -415,6 +415,12 @@ bugs! {
         "an offload lists a blob that is old enough to be swept";
     StaleOutOfRange: "stale-out-of-range", TOPICS, "the property RangeTrue",
         "a stale replica or a new leader answers OFFSET_OUT_OF_RANGE from its own state";
+    BatchAfterMarker: "batch-after-marker", TOPICS, "the property MarkerFinal",
+        "a shard takes a delayed batch of a transaction that it has ended";
+    AbortedSupersedes: "aborted-supersedes", TOPICS, "the property NewestKept",
+        "a compaction takes an aborted record for the newest of its key";
+    TombstoneDroppedFirst: "tombstone-dropped-first", TOPICS, "the property DeletedStays",
+        "a compaction removes tombstones, but leaves the segments with their keys' earlier records";
 }
 
 impl Plant {

@@ -1,45 +1,87 @@
-//! Encodes and decodes the batches of the simulated clients. The header is Kafka's. A shard reads nothing
-//! else, so the records have a simple format of their own, and the checksum is left out.
+//! Encodes the batches of the simulated clients, and reads fetched ones in the way of Kafka's consumers.
+//!
+//! A record's only header says which record of the history it is. A value could not, since tombstones have
+//! none.
 
-use bytes::{Buf, BufMut, Bytes};
-use quorate_checker::topics::Record;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use bytes::{Buf, Bytes};
+use quorate_checker::topics::{Fetch, Record};
+use quorate_protocol::codec::Malformed;
 use quorate_streams::batch::{HEADER_BYTES, Header};
+use quorate_streams::compaction::Compression;
+use quorate_streams::record::{self, Sequence};
+use quorate_streams::{Fetched, Read};
 
-pub const RECORD_BYTES: usize = 6;
+/// No record is larger, including that in a marker.
+pub const RECORD_BYTES: usize = 20;
 
-/// Returns the batch that the producer with the id `producer` sends for these consecutive records.
-pub fn encode(producer: i64, records: &[Record], timestamp_ms: u64) -> Bytes {
-    let count = records.len() as i32;
-    let mut out = Vec::new();
-    out.put_i64(0);
-    // The length counts neither the base offset nor itself.
-    out.put_u32((HEADER_BYTES - 12 + records.len() * RECORD_BYTES) as u32);
-    // The leader epoch, the format, the checksum and the attributes.
-    out.put_i32(-1);
-    out.put_slice(&[2, 0, 0, 0, 0, 0, 0]);
-    out.put_i32(count - 1);
-    out.put_u64(timestamp_ms);
-    out.put_u64(timestamp_ms);
-    out.put_i64(producer);
-    // The producer's epoch.
-    out.put_i16(0);
-    out.put_i32(records[0].sequence as i32);
-    out.put_i32(count);
-    for record in records {
-        out.put_u8(record.producer as u8);
-        out.put_u32(record.sequence as u32);
-        out.put_u8(record.key as u8);
+/// The simulated producers compress nothing.
+pub struct Uncompressed;
+
+impl Compression for Uncompressed {
+    fn decompress<'a>(&self, codec: i16, data: &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed> {
+        if codec == 0 { Ok(data.into()) } else { Err(Malformed("batch: compressed")) }
     }
-    out.into()
+
+    fn gzip(&self, _: &[u8]) -> Vec<u8> {
+        unreachable!("only the rest of a compressed batch is compressed")
+    }
 }
 
-/// Returns the records of a fetched batch, each with its offset.
-pub fn decode(batch: &Bytes) -> impl Iterator<Item = (u64, Record)> {
-    let header = Header::parse(batch).expect("a fetch returns whole batches");
-    let record = |mut bytes: &[u8]| Record {
-        producer: bytes.get_u8().into(),
-        sequence: bytes.get_u32().into(),
-        key: bytes.get_u8().into(),
+/// Returns the batch for these records, which are all in the same transaction or all in none.
+pub fn encode(sequence: Sequence, records: &[Record], timestamp_ms: u64) -> Bytes {
+    let fields = |record: &Record| {
+        let numbers = [record.sequence, record.transaction.unwrap_or(0)].map(|it| (it as u32).to_be_bytes());
+        ([record.key as u8], [&[record.producer as u8], numbers.as_flattened()].concat())
     };
-    (header.base_offset as u64..).zip(batch[HEADER_BYTES..].chunks_exact(RECORD_BYTES).map(record))
+    let fields = Vec::from_iter(records.iter().map(fields));
+    let real = Vec::from_iter(records.iter().zip(&fields).map(|(record, (key, identity))| record::Record {
+        timestamp: timestamp_ms as i64,
+        key: Some(key),
+        value: (!record.is_tombstone).then_some(b"v"),
+        headers: vec![(b"", Some(identity))],
+        ..record::Record::default()
+    }));
+    match records[0].transaction {
+        Some(_) => record::build_transactional(&real, sequence),
+        None => record::build(&real, Some(sequence)),
+    }
+}
+
+fn decode(real: &record::Record<'_>) -> Option<Record> {
+    let mut identity = real.headers.first()?.1?;
+    Some(Record {
+        producer: identity.try_get_u8().ok()?.into(),
+        sequence: identity.try_get_u32().ok()?.into(),
+        transaction: Some(identity.try_get_u32().ok()?.into()).filter(|id| *id != 0),
+        key: (*real.key?.first()?).into(),
+        is_tombstone: real.value.is_none(),
+    })
+}
+
+/// Returns what an application gets of a fetch. A producer's batches are dropped from the first offset of its
+/// aborted transaction up to its next marker.
+pub fn consume(read: Read, Fetched { batches, mut aborted, .. }: Fetched) -> Fetch {
+    let offset = read.offset as u64;
+    let mut fetch = Fetch { offsets: offset..offset, records: Vec::new(), is_committed: read.is_committed };
+    let mut aborting = BTreeSet::new();
+    for batch in batches {
+        let header = Header::parse(&batch).expect("a fetch returns whole batches");
+        let begun = aborted.extract_if(.., |it| it.first_offset < header.end_offset());
+        aborting.extend(begun.map(|it| it.producer));
+        if header.is_control() {
+            aborting.remove(&header.producer);
+        } else if !(header.is_transactional() && aborting.contains(&header.producer)) {
+            let deliver = |real: record::Record<'_>, _| {
+                fetch
+                    .records
+                    .push((real.offset as u64, decode(&real).expect("a client has built the record")));
+            };
+            record::for_each(&header, &batch[HEADER_BYTES..], deliver).expect("the records are well-formed");
+        }
+        fetch.offsets.end = header.end_offset() as u64;
+    }
+    fetch
 }

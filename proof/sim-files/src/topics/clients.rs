@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
-use quorate_checker::topics::{self, Operation, Retention, Step};
+use quorate_checker::topics::{self, Commit, Operation, Record, Retention, Step};
 use quorate_streams::batch::HEADER_BYTES;
 use quorate_streams::settings::{Edit, Settings};
-use quorate_streams::{Error, NewTopic, PartitionId, Streams, Topic};
+use quorate_streams::{Bounds, Error, NewTopic, PartitionId, Streams, Topic};
 
 use super::batches::RECORD_BYTES;
 use super::consumer::Consumer;
 use super::producer::Producer;
+use super::transactions;
 use crate::draw::one_of;
 use crate::world::{Sim, World, note};
 
@@ -20,10 +21,17 @@ use crate::world::{Sim, World, note};
 const DEADLINE_MS: u64 = 120_000;
 
 /// The longest pause before a client repeats a request.
-const RETRY_MS: u64 = 200;
+pub const RETRY_MS: u64 = 200;
 
 /// The number of records that `retention.bytes` keeps even if each is a batch of its own.
 const KEPT_RECORDS: u64 = 6;
+
+/// The maximum number of records in a batch.
+const MAX_RECORDS: u64 = 3;
+
+const KEYS: u64 = 5;
+
+pub const GROUPS: [&str; 2] = ["readers", "auditors"];
 
 /// A topic of every run.
 struct Plan {
@@ -35,7 +43,7 @@ struct Plan {
 
 /// Runs are shorter than the default retention of a week, so only a wrong clock could expire records of
 /// `kept`. The skew of healthy clocks exceeds the retention of `timed`, so that topic promises nothing.
-const TOPICS: [Plan; 3] = [
+const TOPICS: [Plan; 5] = [
     Plan { name: "kept", partitions: 2, setting: None, retention: Retention::All },
     Plan {
         name: "sized",
@@ -49,6 +57,18 @@ const TOPICS: [Plan; 3] = [
         setting: Some(("retention.ms", 2_000)),
         retention: Retention::Newest(0),
     },
+    Plan {
+        name: "compacted",
+        partitions: 1,
+        setting: Some(("delete.retention.ms", 100)),
+        retention: Retention::Compacted { has_tombstones: false },
+    },
+    Plan {
+        name: "tombstones",
+        partitions: 1,
+        setting: None,
+        retention: Retention::Compacted { has_tombstones: true },
+    },
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +78,7 @@ pub struct Partition {
     pub shard: u8,
     pub id: PartitionId,
     pub first_new_producer: i64,
+    pub is_compacted: bool,
 }
 
 #[derive(Clone)]
@@ -65,6 +86,8 @@ pub struct Client {
     pub sim: Sim,
     pub number: u64,
     pub partitions: Arc<[Partition]>,
+    /// The client waits for each answer until the member gives it or crashes.
+    pub is_patient: bool,
     deadline_ms: u64,
 }
 
@@ -72,13 +95,21 @@ pub struct Client {
 /// Returns a client for [`read_everything`], or `None` if the topics could not be created.
 pub async fn run(sim: Sim) -> Option<Client> {
     let deadline_ms = sim.settings.faults_ms + DEADLINE_MS;
-    let mut admin = Client { sim: sim.clone(), number: 0, partitions: Arc::new([]), deadline_ms };
+    let mut admin =
+        Client { sim: sim.clone(), number: 0, partitions: Arc::new([]), is_patient: false, deadline_ms };
     let topics = admin.insist("the creation of topics", || admin.request(create_topics)).await?;
     let mut partitions = Vec::new();
     for (topic, plan) in topics.iter().zip(TOPICS) {
         for (shard, id) in (0..topic.partitions).filter_map(|index| topic.partition(index)) {
             let number = partitions.len() as u64;
-            partitions.push(Partition { number, shard, id, first_new_producer: topic.first_new_producer });
+            let is_compacted = topic.settings.is_compacted();
+            partitions.push(Partition {
+                number,
+                shard,
+                id,
+                first_new_producer: topic.first_new_producer,
+                is_compacted,
+            });
             sim.world().topics.history.partitions.entry(number).or_default().retention = plan.retention;
         }
     }
@@ -88,10 +119,12 @@ pub async fn run(sim: Sim) -> Option<Client> {
         let producer = sim.runtime.run(None, Producer::run(client.clone()));
         (producer, sim.runtime.run(None, Consumer::new(client).run()))
     };
+    let transactional = sim.runtime.run(None, transactions::run(admin.clone()));
     for (producer, consumer) in Vec::from_iter(clients.map(start)) {
         producer.await;
         consumer.await;
     }
+    transactional.await;
     Some(admin)
 }
 
@@ -99,6 +132,7 @@ pub async fn run(sim: Sim) -> Option<Client> {
 pub async fn read_everything(admin: Client) {
     let sim = admin.sim.clone();
     let admin = Client { deadline_ms: sim.runtime.now() + DEADLINE_MS, ..admin };
+    transactions::wait_for_ends(&admin).await;
     Consumer::new(admin).read_everything().await;
     let mut world = sim.world();
     if let Err(violation) = topics::check(&world.topics.history) {
@@ -107,9 +141,13 @@ pub async fn read_everything(admin: Client) {
 }
 
 async fn create_topics(streams: Streams) -> Result<Vec<Arc<Topic>>, Error> {
-    let new = |Plan { name, partitions, setting, .. }| {
+    let new = |Plan { name, partitions, setting, retention }| {
         let mut settings = Settings::default();
         setting.inspect(|(name, value)| settings.edit(name, &Edit::Set(value.to_string())));
+        if let Retention::Compacted { .. } = retention {
+            settings.edit("cleanup.policy", &Edit::Set("compact".into()));
+            settings.edit("min.cleanable.dirty.ratio", &Edit::Set("0.2".into()));
+        }
         NewTopic { name: name.into(), partitions, settings }
     };
     for result in streams.create_topics(TOPICS.map(new).into()).await {
@@ -141,6 +179,43 @@ impl Client {
         self.partitions[self.below(self.partitions.len() as u64) as usize]
     }
 
+    /// Draws the records of a batch, and advances `sequence` past them.
+    pub fn draw_records(&self, sequence: &mut u64, transaction: Option<u64>) -> Vec<Record> {
+        let first = *sequence;
+        *sequence += 1 + self.below(MAX_RECORDS);
+        let record = |sequence| Record {
+            producer: self.number,
+            sequence,
+            key: self.below(KEYS),
+            is_tombstone: self.below(3) == 0,
+            transaction,
+        };
+        (first..*sequence).map(record).collect()
+    }
+
+    pub async fn bounds(&self, partition: Partition) -> Result<Bounds, Error> {
+        let Partition { shard, id, .. } = partition;
+        let invoked = self.stamp();
+        let bounds =
+            self.request(|streams| async move { only(streams.bounds(vec![(shard, id)]).await) }).await?;
+        self.record(partition, invoked, Step::Bounds(bounds.start_offset as u64..bounds.end_offset as u64));
+        Ok(bounds)
+    }
+
+    /// Reads the committed offset of a consumer group. Also returns whether a transaction holds another.
+    pub async fn committed(&self, partition: Partition, group: u64) -> Result<(Option<Commit>, bool), Error> {
+        let name = GROUPS[group as usize];
+        let wanted = Some(vec![partition.id]);
+        let invoked = self.stamp();
+        let offsets = self.request(|streams| async move { streams.offsets(name, wanted).await }).await?;
+        let found = offsets.committed.first().map(|(_, stored)| Commit {
+            id: stored.metadata.parse().expect("the metadata is the id of a commit"),
+            offset: stored.offset as u64,
+        });
+        self.record(partition, invoked, Step::ReadCommit { group, found });
+        Ok((found, offsets.pending.contains(&partition.id)))
+    }
+
     pub fn record(&self, partition: Partition, invoked: u64, step: Step) {
         let mut world = self.sim.world();
         let answered = world.stamp();
@@ -166,12 +241,14 @@ impl Client {
             Some((member, world.streams(member)?, one_of(&mut world.random, &[100, 500, 500, 3_000])))
         });
         let (member, streams, patience_ms) = chosen.ok_or(Error::Unavailable)?;
+        let patience_ms = if self.is_patient { DEADLINE_MS } else { patience_ms };
         let answer = runtime.within(patience_ms, runtime.run(Some(member), act(streams))).await;
         let result = answer.flatten().unwrap_or(Err(Error::OutcomeUnknown));
         let mut world = self.sim.world();
         world.count("topic requests");
         match result {
             Ok(_) | Err(Error::OffsetOutOfRange | Error::OutOfOrderSequence) => {}
+            Err(Error::TransactionFenced | Error::NotInTransaction | Error::TransactionIsEnding) => {}
             Err(
                 error @ (Error::Unavailable
                 | Error::OutcomeUnknown

@@ -1,33 +1,40 @@
 //! A consumer that assigns all partitions to itself. It fetches, commits its position, resumes from its
-//! group's committed offset, seeks to the end, and sometimes deletes the records that it has read.
+//! group's committed offset, seeks to the start or the end, and sometimes deletes the records that it has read.
+//! Most consumers read only committed records.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use quorate_checker::topics::{Commit, Step};
 use quorate_streams::group::{GroupCall, Identity, Offset};
 use quorate_streams::{Error, Read};
 
 use super::batches;
-use super::clients::{Client, Partition, only};
+use super::clients::{Client, GROUPS, Partition, only};
 use crate::draw::one_of;
-
-const GROUPS: [&str; 2] = ["readers", "auditors"];
 
 /// How long a fetch waits if there are no records.
 const WAIT_MS: u64 = 50;
+
+/// A limit that lets a fetch return all segments of a partition.
+const ALL_BYTES: u32 = 1 << 20;
 
 pub struct Consumer {
     client: Client,
     /// An index into `GROUPS`.
     group: u64,
+    is_committed: bool,
     /// The offset of the next fetch, by the number of the partition.
     positions: BTreeMap<u64, u64>,
 }
 
 impl Consumer {
     pub fn new(client: Client) -> Self {
-        Consumer { group: client.number % GROUPS.len() as u64, client, positions: BTreeMap::new() }
+        Consumer {
+            group: client.number % GROUPS.len() as u64,
+            is_committed: client.number % 3 != 1,
+            client,
+            positions: BTreeMap::new(),
+        }
     }
 
     /// Consumes until the faults end.
@@ -45,16 +52,27 @@ impl Consumer {
     pub async fn read_everything(self) -> Option<()> {
         let client = &self.client;
         for &partition in client.partitions.iter() {
-            let mut left = client.insist("a read of the bounds", || self.bounds(partition)).await?;
+            let stable = || async {
+                let bounds = client.bounds(partition).await?;
+                let offsets = bounds.start_offset as u64..bounds.end_offset as u64;
+                (bounds.stable_offset == bounds.end_offset)
+                    .then_some(offsets)
+                    .ok_or(Error::TransactionIsEnding)
+            };
+            let mut left = client.insist("a read of stable bounds", stable).await?;
             while !left.is_empty() {
                 let offset = left.start;
-                left.start = client.insist("a fetch", || self.fetch(partition, offset)).await?;
+                left.start = client.insist("a fetch", || self.fetch(partition, offset, ALL_BYTES)).await?;
                 if left.start <= offset {
                     client.back_off("the progress of a fetch", Error::Unavailable).await?;
                 }
             }
             for group in 0..GROUPS.len() as u64 {
-                client.insist("a read of an offset", || self.committed(partition, group)).await?;
+                let stable = || async {
+                    let (_, is_pending) = client.committed(partition, group).await?;
+                    if is_pending { Err(Error::TransactionIsEnding) } else { Ok(()) }
+                };
+                client.insist("a read of a stable offset", stable).await?;
             }
         }
         Some(())
@@ -62,32 +80,26 @@ impl Consumer {
 
     /// Takes one random step in a partition. Returns the new position.
     async fn act(&self, partition: Partition) -> Result<u64, Error> {
-        match (self.positions.get(&partition.number).copied(), self.client.below(100)) {
-            (Some(position), 0..55) => self.fetch(partition, position).await,
-            (Some(position), 55..72) => self.commit(partition, position).await.map(|()| position),
-            (Some(position), 72..74) => self.trim(partition, position).await.map(|()| position),
-            (_, 74..84) => self.fetch(partition, self.bounds(partition).await?.end).await,
-            _ => Ok(self.committed(partition, self.group).await?.map_or(0, |commit| commit.offset)),
+        let client = &self.client;
+        let max_bytes = one_of(&mut client.sim.world().random, &[1, 300, ALL_BYTES]);
+        match (self.positions.get(&partition.number).copied(), client.below(100)) {
+            (Some(position), 0..50) => self.fetch(partition, position, max_bytes).await,
+            (Some(position), 50..65) => self.commit(partition, position).await.map(|()| position),
+            (Some(position), 65..67) if !partition.is_compacted => {
+                self.trim(partition, position).await.map(|()| position)
+            }
+            (_, 67..77) => {
+                self.fetch(partition, client.bounds(partition).await?.end_offset as u64, max_bytes).await
+            }
+            (_, 77..87) => self.fetch(partition, 0, ALL_BYTES).await,
+            _ => Ok(client.committed(partition, self.group).await?.0.map_or(0, |commit| commit.offset)),
         }
     }
 
-    async fn bounds(&self, partition: Partition) -> Result<Range<u64>, Error> {
-        let Partition { shard, id, .. } = partition;
-        let invoked = self.client.stamp();
-        let bounds = self
-            .client
-            .request(|streams| async move { only(streams.bounds(vec![(shard, id)]).await) })
-            .await?;
-        let bounds = bounds.start_offset as u64..bounds.end_offset as u64;
-        self.client.record(partition, invoked, Step::Bounds(bounds.clone()));
-        Ok(bounds)
-    }
-
     /// Fetches from `offset`, and returns the next position. That is the start if `offset` is out of range.
-    async fn fetch(&self, partition: Partition, offset: u64) -> Result<u64, Error> {
+    async fn fetch(&self, partition: Partition, offset: u64, max_bytes: u32) -> Result<u64, Error> {
         let Partition { shard, id, .. } = partition;
-        let max_bytes = one_of(&mut self.client.sim.world().random, &[1, 300, 1 << 20]);
-        let read = Read { partition: id, offset: offset as i64, max_bytes };
+        let read = Read { partition: id, offset: offset as i64, max_bytes, is_committed: self.is_committed };
         let invoked = self.client.stamp();
         let fetched = self.client.request(|streams| async move {
             let fetched = only(streams.fetch(vec![(shard, read)], max_bytes).await)?;
@@ -101,12 +113,12 @@ impl Consumer {
             Err(Error::OffsetOutOfRange) => {
                 self.client.sim.world().count("offsets out of range");
                 self.client.record(partition, invoked, Step::OutOfRange { offset });
-                Ok(self.bounds(partition).await?.start)
+                Ok(self.client.bounds(partition).await?.start_offset as u64)
             }
             fetched => {
-                let records: Vec<_> = fetched?.batches.iter().flat_map(batches::decode).collect();
-                let next = records.last().map_or(offset, |(last, _)| last + 1);
-                self.client.record(partition, invoked, Step::Fetch { offset, records });
+                let fetch = batches::consume(read, fetched?);
+                let next = fetch.offsets.end;
+                self.client.record(partition, invoked, Step::Fetch(fetch));
                 Ok(next)
             }
         }
@@ -133,19 +145,5 @@ impl Consumer {
             self.client.record(partition, id, step);
         }
         result.map(|_| self.client.sim.world().count("offsets committed"))
-    }
-
-    async fn committed(&self, partition: Partition, group: u64) -> Result<Option<Commit>, Error> {
-        let name = GROUPS[group as usize];
-        let wanted = Some(vec![partition.id]);
-        let invoked = self.client.stamp();
-        let offsets =
-            self.client.request(|streams| async move { streams.offsets(name, wanted).await }).await?;
-        let found = offsets.first().map(|(_, stored)| Commit {
-            id: stored.metadata.parse().expect("the metadata is the id of a commit"),
-            offset: stored.offset as u64,
-        });
-        self.client.record(partition, invoked, Step::ReadCommit { group, found });
-        Ok(found)
     }
 }

@@ -5,12 +5,14 @@ use std::sync::{Arc, Mutex};
 use quorate_files::ObjectStore;
 use quorate_sim_nodes::node::call::Call;
 use quorate_sim_nodes::node::shard::ShardRequest;
+use quorate_streams::compaction::Job;
 use quorate_streams::group::{GroupAnswer, GroupRequest};
 use quorate_streams::{
-    Answer, Command, Error, Options, Outcome, PartitionId, Query, Request, Response, SegmentCache, ShardHost,
-    Streams, Task,
+    Answer, Command, Error, Options, Outcome, PartitionId, Query, Read, Request, Response, SegmentCache,
+    ShardHost, Streams, Task,
 };
 
+use super::batches::Uncompressed;
 use super::mirror::Mirror;
 use crate::draw::one_of;
 use crate::executor::{channel, lock};
@@ -19,6 +21,9 @@ use crate::world::{Order, Sim};
 
 /// How stale a replica may be when it answers a query that need not be linearizable.
 const MAX_LAG_MS: u64 = 3_000;
+
+/// The longest time that a step of a compaction takes, unless a fault delays it.
+const CLEAN_MS: u64 = 5;
 
 type Reply = Result<Response, Error>;
 
@@ -37,6 +42,7 @@ impl Sim {
             segment_bytes: one_of(&mut world.random, &[100, 600, 2_000]),
             tails_bytes: one_of(&mut world.random, &[1_500, 1 << 20]),
             cache_bytes: one_of(&mut world.random, &[0, 600]),
+            compaction_bytes: one_of(&mut world.random, &[150, 1 << 20]),
             sweep_ms: self.settings.store.sweep_ms,
         };
         let host = Arc::new(Process { sim: self.clone(), id, cache: Mutex::default() });
@@ -96,6 +102,20 @@ impl Process {
         Ok(self.with_hidden_sweeps(shard, answer))
     }
 
+    /// Implements [`Plant::BatchAfterMarker`]: tries an append, and gives the tickets that the shard refuses a
+    /// number that it has not ended.
+    async fn reopen_ended(&self, shard: u32, command: &mut Command, time_ms: u64) -> Result<(), Error> {
+        let trial = ShardRequest::Execute { command: command.clone(), time_ms };
+        if let Command::Append(appends) = command
+            && let Response::Outcome(Outcome::Appended(results)) = self.ask_replica(shard, trial).await?
+        {
+            let refused =
+                appends.iter_mut().zip(results).filter(|(_, it)| *it == Err(Error::TransactionFenced));
+            refused.filter_map(|(append, _)| append.ticket.as_mut()).for_each(|ticket| ticket.number += 1);
+        }
+        Ok(())
+    }
+
     /// Under [`Plant::FencedBlobListed`], adds the sweeps that were never proposed to the epoch in an answer.
     /// New blobs and the removal of garbage then go by an epoch that the shard's fence lags behind.
     fn with_hidden_sweeps(&self, shard: u32, mut answer: Answer) -> Answer {
@@ -119,21 +139,40 @@ impl ShardHost for Process {
                         _ => Err(Error::Internal),
                     }
                 }
+                // Only a compaction reads without a minimum, and only its first pass begins after the start.
+                (Some(Plant::AbortedSupersedes), Query::Read { reads, max_bytes, has_minimum: false })
+                    if reads.iter().all(|read| read.offset > 0) =>
+                {
+                    let reads = reads.into_iter().map(|read| Read { is_committed: false, ..read }).collect();
+                    self.read(shard, Query::Read { reads, max_bytes, has_minimum: false }, is_linearizable)
+                        .await
+                }
                 (_, query) => self.read(shard, query, is_linearizable).await,
             }
         })
     }
 
     fn query_local(&self, shard: u32, query: &Query) -> Result<Answer, Error> {
-        let answer = self.with_mirror(shard, |mirror| mirror.state().query(query))?;
+        let mut answer = self.with_mirror(shard, |mirror| mirror.state().query(query))?;
+        if let (Some(Plant::TombstoneDroppedFirst), Answer::DueCompactions(all)) =
+            (self.sim.plant, &mut answer)
+        {
+            for due in all {
+                due.start_offset = due.dirty_offset;
+                due.tombstones_offset = due.end_offset;
+            }
+        }
         Ok(self.with_hidden_sweeps(shard, answer))
     }
 
-    fn execute(&self, shard: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
+    fn execute(&self, shard: u32, mut command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
         Box::pin(async move {
             if self.sim.has(Plant::FencedBlobListed) && matches!(command, Command::Sweep { .. }) {
                 self.sim.world().topics.shards.entry(shard).or_default().hidden_sweeps += 1;
                 return Ok(Outcome::Done);
+            }
+            if self.sim.has(Plant::BatchAfterMarker) {
+                self.reopen_ended(shard, &mut command, time_ms).await?;
             }
             match self.ask_replica(shard, ShardRequest::Execute { command, time_ms }).await? {
                 Response::Outcome(outcome) => Ok(outcome),
@@ -178,6 +217,13 @@ impl ShardHost for Process {
         }
         let call = |number| Box::new(Call::ShardRequest(number, request));
         self.sim.ask(|number| Order::Send { from: self.id, to, call: call(number) }, Error::OutcomeUnknown)
+    }
+
+    fn clean(&self, job: Job) -> Task<'_, Result<Job, Error>> {
+        Box::pin(async move {
+            self.sim.delay(CLEAN_MS).await;
+            job.run(&Uncompressed).map_err(|_| Error::MalformedBatch)
+        })
     }
 
     fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache)) {

@@ -3,16 +3,13 @@
 
 use bytes::Bytes;
 use quorate_checker::topics::{Produced, Record, Step};
-use quorate_streams::{Append, Error, Streams};
+use quorate_streams::{Append, Appended, Error, Streams};
 
 use super::batches;
 use super::clients::{Client, Partition};
 
-/// The maximum number of batches in flight, and (`MAX_RECORDS`) of records in a batch.
+/// The maximum number of batches in flight.
 const MAX_BATCHES: u64 = 3;
-const MAX_RECORDS: u64 = 3;
-
-const KEYS: u64 = 4;
 
 #[derive(Clone)]
 struct Batch {
@@ -47,12 +44,9 @@ impl Producer {
 
     fn next_batch(&mut self, partition: Partition) -> Batch {
         let client = &self.client;
-        let next = &mut self.sequences[partition.number as usize];
-        let first = *next;
-        *next += 1 + client.below(MAX_RECORDS);
-        let record = |sequence| Record { producer: client.number, sequence, key: client.below(KEYS) };
-        let records: Vec<Record> = (first..*next).map(record).collect();
-        Batch { bytes: batches::encode(self.id, &records, client.sim.world().true_ms()), records }
+        let records = client.draw_records(&mut self.sequences[partition.number as usize], None);
+        let sequence = (self.id, 0, records[0].sequence as i32);
+        Batch { bytes: batches::encode(sequence, &records, client.sim.world().true_ms()), records }
     }
 
     /// Sends batches until all are acknowledged. Returns `None` if the producer has to give up.
@@ -82,20 +76,33 @@ impl Producer {
 /// Sends batches in one request, and records the answers. Returns the error of each batch, if it has failed.
 async fn send(client: Client, partition: Partition, batches: Vec<Batch>) -> Vec<Option<Error>> {
     let Partition { shard, id, first_new_producer, .. } = partition;
-    let append =
-        |batch: &Batch| (shard, Append { partition: id, batch: batch.bytes.clone(), first_new_producer });
+    let append = |batch: &Batch| {
+        (shard, Append { partition: id, batch: batch.bytes.clone(), first_new_producer, ticket: None })
+    };
     let appends = batches.iter().map(append).collect();
     let invoked = client.stamp();
     let answer = client.request(|streams: Streams| async move { Ok(streams.append(appends).await) }).await;
     let results = answer.unwrap_or_else(|error| vec![Err(error); batches.len()]);
     for (Batch { records, .. }, result) in batches.into_iter().zip(&results) {
-        let (outcome, counter) = match result {
-            Ok(appended) => (Produced::At(appended.base_offset as u64), "batches acknowledged"),
-            Err(Error::OutOfOrderSequence) => (Produced::OutOfSequence, "batches out of sequence"),
-            Err(_) => (Produced::Unknown, "batches repeated"),
-        };
-        client.sim.world().count(counter);
-        client.record(partition, invoked, Step::Produce { records, outcome });
+        record_batch(&client, partition, invoked, records, *result);
     }
     results.into_iter().map(Result::err).collect()
+}
+
+/// Records the answer to one attempt to append a batch.
+pub fn record_batch(
+    client: &Client,
+    partition: Partition,
+    invoked: u64,
+    records: Vec<Record>,
+    result: Result<Appended, Error>,
+) {
+    let (outcome, counter) = match result {
+        Ok(appended) => (Produced::At(appended.base_offset as u64), "batches acknowledged"),
+        Err(Error::OutOfOrderSequence) => (Produced::OutOfSequence, "batches out of sequence"),
+        Err(Error::TransactionFenced) => (Produced::Unknown, "batches fenced"),
+        Err(_) => (Produced::Unknown, "batches repeated"),
+    };
+    client.sim.world().count(counter);
+    client.record(partition, invoked, Step::Produce { records, outcome });
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_files::Blob;
 use quorate_kv::MemoryStorage;
-use quorate_streams::{Answer, Command, Data, PartitionId, Query, Read, ShardState};
+use quorate_streams::{Answer, Command, Data, Found, PartitionId, Query, Read, ShardState};
 
 use super::mirror::restore;
 use crate::base::notice::ShardNotice;
@@ -13,11 +13,13 @@ use crate::world::{World, complete, note};
 /// Returns the blobs to which a fetch of a whole partition is directed.
 fn segments(state: &ShardState<MemoryStorage>, partition: PartitionId) -> Vec<Blob> {
     let offset = state.bounds(partition).map_or(0, |bounds| bounds.start_offset);
-    let reads = vec![Read { partition, offset, max_bytes: u32::MAX }];
+    let reads = vec![Read { partition, offset, max_bytes: u32::MAX, is_committed: false }];
     let answer = state.query(&Query::Read { reads, max_bytes: u32::MAX, has_minimum: true });
     let Answer::Data(found) = answer else { return Vec::new() };
     match &found[..] {
-        [Ok((_, Data::Segments(segments)))] => segments.iter().map(|segment| segment.blob).collect(),
+        [Ok(Found { data: Data::Segments(segments), .. })] => {
+            segments.iter().map(|segment| segment.blob).collect()
+        }
         _ => Vec::new(),
     }
 }
@@ -47,11 +49,15 @@ impl World {
         let blobs: Vec<Blob> = shard.partitions.iter().flat_map(|it| segments(state, *it)).collect();
         let before = std::mem::take(&mut shard.named);
         let (named, new) = self.name_blocks(id, &blobs, &before);
-        if !new.is_empty() {
-            self.count("offloads");
-        }
-        if before.keys().any(|block| !named.contains_key(block)) {
-            self.count("trims of segments");
+        let has_removed = before.keys().any(|block| !named.contains_key(block));
+        match command {
+            Command::Offload(_) if !new.is_empty() => self.count("offloads"),
+            Command::Trim(_) if has_removed => self.count("trims of segments"),
+            Command::Replace(_) if has_removed => self.count("segments compacted"),
+            Command::Compacted { done, .. } if done.tombstones_offset > 0 => {
+                self.count("expiries of tombstones")
+            }
+            _ => {}
         }
         self.topics.shards.entry(id).or_default().named = named;
         let volumes = BTreeSet::from_iter(self.volumes().map(|volume| volume.id)).into_iter().collect();

@@ -1,0 +1,113 @@
+//! Decides from a whole history which transactions have committed.
+//!
+//! A producer that gets no answer to its commit does not know. Its transaction counts as committed as soon as
+//! a committed read finds any part of it, and all other parts must then be found, too.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::vec::Vec;
+
+use super::{History, Log, Operation, Partition, Record, Step};
+use crate::Violation;
+
+/// A transaction, as its producer knows it. The producer requests the commit only after all its batches and
+/// offsets are acknowledged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Transaction {
+    pub ending: Ending,
+    /// A time by which all participants had the marker.
+    pub ended: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Ending {
+    /// The commit was never requested, or its only request was refused.
+    #[default]
+    Abort,
+    /// `invoked` is the time of the first request.
+    Commit { invoked: u64, is_acknowledged: bool },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Aborted,
+    Unknown,
+    /// The commit is not acknowledged, but a committed read has found a part of the transaction.
+    Seen,
+    /// Also the verdict on a record outside of transactions.
+    Acknowledged,
+}
+
+pub(super) struct Verdicts<'a> {
+    transactions: &'a BTreeMap<u64, Transaction>,
+    seen: BTreeSet<u64>,
+}
+
+impl<'a> Verdicts<'a> {
+    /// Fails if NoAbortedRead is violated.
+    pub(super) fn of(history: &'a History) -> Result<Self, Violation> {
+        let transactions = &history.transactions;
+        let mut seen = BTreeSet::new();
+        for read in history.partitions.values().flat_map(|partition| &partition.operations) {
+            let found: Vec<u64> = match &read.step {
+                Step::Fetch(fetch) if fetch.is_committed => {
+                    fetch.records.iter().filter_map(|(_, record)| record.transaction).collect()
+                }
+                Step::ReadCommit { found: Some(it), .. } if transactions.contains_key(&it.id) => {
+                    [it.id].into()
+                }
+                _ => continue,
+            };
+            for id in found {
+                let ending = transactions.get(&id).map_or(Ending::Abort, |it| it.ending);
+                if !matches!(ending, Ending::Commit { invoked, .. } if invoked <= read.answered) {
+                    let detail =
+                        format!("transaction {id}, which ends with {ending:?}, is found by {read:?}");
+                    return Err(Violation::new("NoAbortedRead", detail));
+                }
+                seen.insert(id);
+            }
+        }
+        Ok(Verdicts { transactions, seen })
+    }
+
+    pub(super) fn of_record(&self, record: &Record) -> Verdict {
+        record.transaction.map_or(Verdict::Acknowledged, |id| self.of_transaction(id))
+    }
+
+    fn of_transaction(&self, id: u64) -> Verdict {
+        match self.transactions.get(&id).map_or(Ending::Abort, |it| it.ending) {
+            Ending::Abort => Verdict::Aborted,
+            Ending::Commit { is_acknowledged: true, .. } => Verdict::Acknowledged,
+            Ending::Commit { .. } if self.seen.contains(&id) => Verdict::Seen,
+            Ending::Commit { .. } => Verdict::Unknown,
+        }
+    }
+
+    /// Returns a partition in which each offset of a transaction is committed while that transaction is.
+    pub(super) fn resolve_commits(&self, partition: &Partition) -> Partition {
+        let resolve = |operation: &Operation| {
+            let Step::Commit { group, commit, .. } = operation.step else { return Some(operation.clone()) };
+            let Some(transaction) = self.transactions.get(&commit.id) else { return Some(operation.clone()) };
+            let Ending::Commit { invoked, .. } = transaction.ending else { return None };
+            let is_acknowledged = self.of_transaction(commit.id) != Verdict::Unknown;
+            let answered = transaction.ended.unwrap_or(u64::MAX);
+            Some(Operation { invoked, answered, step: Step::Commit { group, commit, is_acknowledged } })
+        };
+        Partition {
+            retention: partition.retention,
+            operations: partition.operations.iter().filter_map(resolve).collect(),
+        }
+    }
+
+    /// Checks MarkerFinal, given that a read which began at `invoked` has found the partition's `end`.
+    pub(super) fn check_end(&self, log: &Log, invoked: u64, end: u64) -> Result<(), Violation> {
+        let ended = |record: &Record| self.transactions.get(&record.transaction?)?.ended;
+        match log.range(end..).find(|(_, record)| ended(record).is_some_and(|ended| ended < invoked)) {
+            Some((offset, record)) => {
+                Err(Violation::new("MarkerFinal", format!("{record:?}, at {offset}, follows its marker")))
+            }
+            None => Ok(()),
+        }
+    }
+}
