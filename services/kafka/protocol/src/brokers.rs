@@ -16,6 +16,10 @@ use crate::calls::Call;
 /// How long a request waits for this member's addresses to be recorded.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The same for the cluster's first client, for which the catalog has yet to elect a leader. If the wait ends
+/// too early, the broker's id changes afterwards, and librdkafka then fails its administrative calls.
+const FIRST_ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The id of this member's broker until the catalog has given it a number.
 const UNLISTED: i32 = 0;
 
@@ -56,8 +60,10 @@ impl Call<'_> {
         if !self.rights.is_known() {
             return;
         }
+        let wait =
+            if service.streams.has_shards() { ANNOUNCEMENT_TIMEOUT } else { FIRST_ANNOUNCEMENT_TIMEOUT };
         match service.streams.create_shards().await {
-            Ok(()) => _ = tokio::time::timeout(ANNOUNCEMENT_TIMEOUT, service.announce()).await,
+            Ok(()) => _ = tokio::time::timeout(wait, service.announce()).await,
             Err(_) if service.has_warned_of_shards.swap(true, Ordering::Relaxed) => {}
             Err(error) => tracing::warn!("a Kafka client cannot be served yet: {error}"),
         }

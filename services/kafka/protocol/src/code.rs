@@ -79,6 +79,7 @@ codes! {
     105 TRANSACTIONAL_ID_NOT_FOUND,
     114 MISMATCHED_ENDPOINT_TYPE,
     115 UNSUPPORTED_ENDPOINT_TYPE,
+    120 TRANSACTION_ABORTABLE,
     129 REBOOTSTRAP_REQUIRED,
 }
 
@@ -163,6 +164,7 @@ impl From<Code> for Refusal {
                 Refusal::new(code, Error::NoSuchTopic.to_string())
             }
             Code::NOT_LEADER_OR_FOLLOWER => Error::Unavailable.into(),
+            Code::INVALID_TOPIC_EXCEPTION => Refusal::new(code, "no topic can have this name"),
             Code::TOPIC_AUTHORIZATION_FAILED
             | Code::GROUP_AUTHORIZATION_FAILED
             | Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED

@@ -16,6 +16,9 @@ use crate::messages::produce::{Request, RequestPartition, Response, ResponsePart
 use crate::records::{self, MAX_OPENED_BYTES};
 use crate::rights::Right;
 
+/// From this version on, a producer knows the code that tells it to abort its transaction.
+const ABORTABLE_VERSION: i16 = 11;
+
 /// From this version on, a batch adds its partition to the transaction by itself (KIP-890).
 const ENLISTING_VERSION: i16 = 12;
 
@@ -162,6 +165,9 @@ impl Call<'_> {
             | Code::NOT_COORDINATOR
             | Code::COORDINATOR_LOAD_IN_PROGRESS
             | Code::CONCURRENT_TRANSACTIONS => Refusal::new(Code::NOT_ENOUGH_REPLICAS, error.to_string()),
+            Code::INVALID_TXN_STATE if self.version() >= ABORTABLE_VERSION => {
+                Refusal::new(Code::TRANSACTION_ABORTABLE, error.to_string())
+            }
             _ => error.into(),
         })
     }

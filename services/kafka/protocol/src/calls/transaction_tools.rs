@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_streams::transaction::{ActiveProducer, Phase, Transaction};
-use quorate_streams::{Catalog, PartitionId};
+use quorate_streams::{Catalog, PartitionId, check_topic_name};
 
 use super::Call;
 use super::lookup::{Key, code_of};
@@ -14,6 +14,9 @@ use crate::rights::Right;
 /// Once a response lists this many producers or partitions, the remaining items get an error that clients
 /// retry.
 const MAX_LISTED: usize = 200_000;
+
+/// The maximum size of the transactional ids in one list. A longer list is refused, and needs a filter.
+const MAX_LISTED_ID_BYTES: usize = 16 << 20;
 
 impl Call<'_> {
     pub(super) async fn describe_producers(
@@ -33,10 +36,11 @@ impl Call<'_> {
         let mut response = Response::default();
         let mut listed = 0;
         for topic in &request.topics {
+            let valid = check_topic_name(&topic.name).map_err(|_| Code::INVALID_TOPIC_EXCEPTION);
+            let named = valid.and(known.topic(Key::Name(&topic.name), Right::Consume));
             let mut partitions = Vec::new();
             for &index in &topic.indexes {
-                let found = match known.partition(known.topic(Key::Name(&topic.name), Right::Consume), index)
-                {
+                let found = match known.partition(named, index) {
                     Ok(_) if listed > MAX_LISTED => Err(Code::NOT_LEADER_OR_FOLLOWER),
                     Ok((shard, id)) => self.service.streams.producers(shard, id).await.map_err(Code::of_read),
                     Err(code) => Err(code),
@@ -144,11 +148,16 @@ impl Call<'_> {
                 && self.rights.has(Right::Transaction, id)
         };
         let mut listed = Vec::new();
+        let mut id_bytes = 0;
         for number in shards {
             let mut after = Some(String::new());
             while let Some(from) = after {
                 let page = streams.transactions(number, from).await.map_err(Code::of_group)?;
                 after = page.last().map(|(id, _)| id.clone());
+                id_bytes += page.iter().filter(|it| is_wanted(it)).map(|(id, _)| id.len()).sum::<usize>();
+                if id_bytes > MAX_LISTED_ID_BYTES {
+                    return Err(Code::POLICY_VIOLATION);
+                }
                 listed.extend(page.into_iter().filter(is_wanted).map(|(transactional_id, it)| {
                     let transaction_state = it.phase.name().into();
                     list_transactions::ResponseTransactionState {

@@ -14,8 +14,11 @@ use crate::messages::{
 };
 use crate::rights::Right;
 
-/// From this version on, `TxnOffsetCommit` adds its group to the transaction by itself, and `EndTxn` gives the
-/// producer a new epoch (KIP-890).
+/// From this version of `TxnOffsetCommit` on, a producer knows the code that tells it to abort.
+const ABORTABLE_VERSION: i16 = 4;
+
+/// From this version on, `TxnOffsetCommit` adds its group to the transaction by itself, and `EndTxn` gives
+/// the producer a new epoch (KIP-890).
 const KIP_890_VERSION: i16 = 5;
 
 fn enlistment_of_group(id: &str, producer: Producer, group: &str) -> Enlistment {
@@ -174,6 +177,7 @@ impl Call<'_> {
         let ticket = self.service.streams.enlist(enlistment, self.version() >= KIP_890_VERSION).await;
         let ticket = ticket.map_err(|error| match error {
             Error::TransactionIsEnding => Code::COORDINATOR_LOAD_IN_PROGRESS,
+            Error::NotInTransaction if self.version() >= ABORTABLE_VERSION => Code::TRANSACTION_ABORTABLE,
             error => Code::of_group(error),
         })?;
         let identity = Identity { id: request.member_id.clone(), instance: request.instance_id.clone() };

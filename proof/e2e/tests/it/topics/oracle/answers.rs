@@ -14,11 +14,12 @@ const HEADING: &str = "\
 ";
 
 /// The fields that tell the items of a list apart, best first.
-const KEYS: [&str; 11] = [
+const KEYS: [&str; 12] = [
     "Name",
     "Topic",
     "ResourceName",
     "GroupId",
+    "TransactionalId",
     "Key",
     "MemberId",
     "GroupInstanceId",

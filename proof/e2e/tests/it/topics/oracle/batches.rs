@@ -63,8 +63,8 @@ pub fn describe(mut bytes: &[u8]) -> Yaml {
     while let Some(header) = Header::parse(bytes) {
         let Some(batch) = bytes.split_off(..header.bytes) else { break };
         assert_eq!(records::seal(batch.into()), batch, "the checksum is wrong");
-        let time =
-            |time: i64| if header.attributes & APPEND_TIME == 0 { time.to_string() } else { "now".into() };
+        let has_brokers_time = header.attributes & APPEND_TIME != 0 || header.is_control();
+        let time = |time: i64| if has_brokers_time { "now".into() } else { time.to_string() };
         let epoch = i32::from_be_bytes(*batch[12..].first_chunk().expect("a header"));
         let Header { attributes, first_sequence, max_timestamp, .. } = header;
         let mut text = format!("e{epoch} a{attributes} s{first_sequence} t{}", time(max_timestamp));

@@ -31,10 +31,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const IDS: [&str; 4] = ["TopicId", "MemberId", "Leader", "ProducerId"];
 
 /// Fields of which only their presence is compared.
-const OPAQUE: [&str; 9] = [
+const OPAQUE: [&str; 11] = [
     "ClusterId",
     "Port",
     "LogAppendTimeMs",
+    "LastTimestamp",
+    "TransactionStartTimeMs",
     "LogDir",
     "TotalBytes",
     "UsableBytes",

@@ -29,7 +29,7 @@ HEADING = """\
 # A message has its key, its versions and its flexible versions. A field is name:type:vVERSIONS:#TAG:=DEFAULT.
 """
 
-# Only what a single broker needs, and a shorter wait for the first rebalance, differ from Kafka's defaults.
+# Only what a single broker needs, and shorter waits for rebalances and timeouts, differ from Kafka's defaults.
 SETTINGS = """\
 process.roles=broker,controller
 node.id=1
@@ -42,6 +42,7 @@ offsets.topic.num.partitions=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=1
+transaction.abort.timed.out.transaction.cleanup.interval.ms=500
 group.initial.rebalance.delay.ms=500
 """
 
