@@ -117,8 +117,8 @@ impl Caller<'_> {
         Ok(parts)
     }
 
-    /// Carries out the parts of a request, which must all be for keyspaces, together with the work of `others`,
-    /// groups of other kinds. Returns the response, and those results of the others that are known.
+    /// Carries out the parts of a request, which must all be for keyspaces, together with the work of
+    /// `others`, groups of other kinds. Returns the response, and those results of the others that are known.
     /// The caller must have passed [`check_cluster`](Self::check_cluster).
     ///
     /// # Errors
