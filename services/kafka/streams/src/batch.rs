@@ -146,7 +146,7 @@ pub fn split(mut data: Bytes) -> impl Iterator<Item = (Header, Bytes)> {
 }
 
 /// Appends a batch to `out`, with this base offset and the leader epoch 0. Clients use the leader epoch to
-/// detect truncation, and a partition is never truncated.
+/// detect truncation, which only a recovery causes here. A partition then skips offsets instead.
 pub(crate) fn place(batch: &[u8], base_offset: i64, out: &mut BytesMut) {
     out.extend_from_slice(&base_offset.to_be_bytes());
     out.extend_from_slice(&batch[8..PREFIX_BYTES]);

@@ -59,8 +59,8 @@ pub struct Import {
     pub end_offset: i64,
     /// The partition starts at `first_offset`, and loses all earlier records. Otherwise it must end there.
     pub is_start: bool,
-    /// Whole batches with their base offsets. Those before `first_offset` are ignored. If the backup has lost
-    /// them, one batch without records spans the gap, so that consumers pass over it.
+    /// Whole batches with their base offsets. Those before `first_offset` are ignored. There are none if the
+    /// backup has lost them.
     pub batches: Bytes,
 }
 
@@ -144,7 +144,8 @@ impl Command {
     /// Returns true if the command stores its time, or allocates ids.
     pub fn needs_time(&self) -> bool {
         match self {
-            Command::Append(_) | Command::Import(_) => self.appended_bytes() > 0,
+            Command::Append(appends) => !appends.is_empty(),
+            Command::Import(_) => true,
             Command::Catalog(_)
             | Command::NewProducer
             | Command::Sweep { .. }

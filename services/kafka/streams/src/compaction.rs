@@ -22,6 +22,7 @@ use quorate_protocol::layout;
 use quorate_volumes::BlobId;
 
 use crate::batch::{self, CODEC, GZIP, HEADER_BYTES, Header};
+use crate::limits::MAX_BATCH_BYTES;
 use crate::query::Segment;
 use crate::record::{self, NO_TIMESTAMP, Record};
 use crate::topic::{PartitionId, TopicId};
@@ -47,7 +48,7 @@ pub struct Rule {
 pub struct Due {
     pub partition: PartitionId,
     pub start_offset: i64,
-    /// No key occurs twice before this offset.
+    /// The records before this offset have been compacted before.
     pub dirty_offset: i64,
     /// The records from this offset on are left alone. All transactions before it have ended.
     pub end_offset: i64,
@@ -91,12 +92,18 @@ pub struct Cleaner {
     pub(crate) due: Due,
     /// A tombstone or a marker has been kept only because it is too young.
     pub(crate) has_tombstones: bool,
-    /// The newest offset of each key among the dirty records.
-    newest: BTreeMap<Box<[u8]>, i64>,
+    /// The newest dirty record of each key.
+    newest: BTreeMap<Box<[u8]>, Newest>,
     /// The memory that `newest` may still take.
     room_bytes: usize,
     /// The producers with batches that were kept since their last markers.
     unmarked: BTreeSet<i64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Newest {
+    offset: i64,
+    is_tombstone: bool,
 }
 
 /// One step of a [`Cleaner`]: a pass over one segment.
@@ -113,10 +120,13 @@ pub struct Job {
 }
 
 impl Job {
+    /// Stops once more is left than a segment may hold, which the caller must check.
+    ///
     /// # Errors
     /// Fails if a batch cannot be opened.
     pub fn run(mut self, compression: &dyn Compression) -> Result<Job, Malformed> {
         let is_aborted = batch::aborted_by(&self.aborted);
+        let mut bytes = 0;
         for (header, batch) in core::mem::take(&mut self.batches) {
             let cleaner = &mut self.cleaner;
             let kept = if header.base_offset >= cleaner.due.end_offset {
@@ -131,7 +141,11 @@ impl Job {
                 cleaner.clean(header, batch, compression)?
             };
             self.has_dropped |= kept.as_ref().map_or(0, |(rest, _)| rest.records) < header.records;
+            bytes += kept.as_ref().map_or(0, |(_, batch)| batch.len());
             self.batches.extend(kept);
+            if bytes > MAX_BATCH_BYTES {
+                break;
+            }
         }
         Ok(self)
     }
@@ -159,25 +173,35 @@ impl Cleaner {
         if header.is_control() || header.end_offset() <= self.due.dirty_offset {
             return Ok(());
         }
-        record::for_each(header, &open(header, batch, compression)?, |Record { offset, key, .. }, _| {
-            let is_dirty = (self.due.dirty_offset..self.due.end_offset).contains(&offset);
-            let Some(key) = key.filter(|_| is_dirty) else { return };
-            match self.newest.get_mut(key) {
-                Some(newest) => *newest = offset,
-                None if self.room_bytes == 0 => self.due.end_offset = offset,
-                None => {
-                    self.room_bytes = self.room_bytes.saturating_sub(KEY_OVERHEAD_BYTES + key.len());
-                    self.newest.insert(key.into(), offset);
+        record::for_each(
+            header,
+            &open(header, batch, compression)?,
+            |Record { offset, key, value, .. }, _| {
+                let is_dirty = (self.due.dirty_offset..self.due.end_offset).contains(&offset);
+                let Some(key) = key.filter(|_| is_dirty) else { return };
+                let found = Newest { offset, is_tombstone: value.is_none() };
+                match self.newest.get_mut(key) {
+                    Some(newest) => *newest = found,
+                    None if self.room_bytes == 0 => self.due.end_offset = offset,
+                    None => {
+                        self.room_bytes = self.room_bytes.saturating_sub(KEY_OVERHEAD_BYTES + key.len());
+                        self.newest.insert(key.into(), found);
+                    }
                 }
-            }
-        })
+            },
+        )
     }
 
     /// A record without a key is from before the topic became a compacted one. Nothing supersedes it.
     fn keeps(&mut self, record: &Record<'_>) -> bool {
         let Some(key) = record.key.filter(|_| record.offset < self.due.end_offset) else { return true };
-        let is_superseded = self.newest.get(key).is_some_and(|newest| *newest > record.offset);
+        let is_superseded = self.newest.get(key).is_some_and(|newest| newest.offset > record.offset);
         !is_superseded && (record.value.is_some() || self.keeps_tombstone(record.offset))
+    }
+
+    fn is_deleted(&self, record: &Record<'_>) -> bool {
+        let newest = record.key.and_then(|key| self.newest.get(key));
+        newest.is_some_and(|newest| newest.is_tombstone && newest.offset > record.offset)
     }
 
     fn keeps_tombstone(&mut self, offset: i64) -> bool {
@@ -192,7 +216,8 @@ impl Cleaner {
     }
 
     /// Returns what is left of a batch. The rest of a compressed one is compressed with gzip, which every
-    /// client reads.
+    /// client reads. If that makes the batch larger, it stays as it is, unless it has a record of a deleted
+    /// key: that record would count again once the tombstone is gone.
     fn clean(
         &mut self,
         header: Header,
@@ -201,11 +226,14 @@ impl Cleaner {
     ) -> Result<Option<(Header, Bytes)>, Malformed> {
         let mut rest = Header { records: 0, max_timestamp: NO_TIMESTAMP, ..header };
         let mut records = Vec::new();
+        let mut has_deleted = false;
         record::for_each(&header, &open(&header, &batch, compression)?, |record, encoded| {
             if self.keeps(&record) {
                 rest.records += 1;
                 rest.max_timestamp = rest.max_timestamp.max(record.timestamp);
                 records.extend_from_slice(encoded);
+            } else {
+                has_deleted |= self.is_deleted(&record);
             }
         })?;
         if rest.records == 0 {
@@ -218,6 +246,9 @@ impl Cleaner {
         if header.attributes & CODEC != 0 {
             rest.attributes = header.attributes & !CODEC | GZIP;
             records = compression.gzip(&records);
+        }
+        if HEADER_BYTES + records.len() > batch.len() && !has_deleted {
+            return Ok(Some((header, batch)));
         }
         let batch = batch::assemble(&rest, &records);
         Ok(Some((Header { bytes: batch.len(), ..rest }, batch)))

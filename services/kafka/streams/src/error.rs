@@ -114,7 +114,9 @@ impl fmt::Display for Error {
             Error::TooManyTransactions => {
                 "there are too many transactional ids: producers should reuse theirs"
             }
-            Error::TooManyPendingOffsets => "the offsets in the transaction exceed 2 MiB",
+            Error::TooManyPendingOffsets => {
+                "the offsets in this transaction, or in all open ones, are too large"
+            }
             Error::NoProducerId => "the transactional id needs a new producer id",
             Error::NoSuchGroup => "the consumer group does not exist",
             Error::GroupNotEmpty => "the consumer group has members: stop them first",

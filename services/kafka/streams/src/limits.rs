@@ -51,10 +51,16 @@ pub const MAX_TRANSACTIONAL_ID_BYTES: usize = 1_024;
 /// How long a transactional id is kept after its last use.
 pub const TRANSACTIONAL_ID_EXPIRY_MS: u64 = 7 * DAY_MS;
 
+/// How long it is kept at least, in a shard that has more than three quarters of its maximum.
+pub const EARLY_TRANSACTIONAL_ID_EXPIRY_MS: u64 = DAY_MS / 24;
+
 /// The range of timeouts that a transaction may have. The maximum is Kafka's default.
 pub const TRANSACTION_TIMEOUT_MS: core::ops::RangeInclusive<u32> = 1..=900_000;
 
 /// The maximum size of the offsets that one transaction commits in one shard.
 pub const MAX_PENDING_OFFSET_BYTES: usize = 2 << 20;
+
+/// Like `MAX_PENDING_OFFSET_BYTES`, for all open transactions of a shard together.
+pub const MAX_ALL_PENDING_OFFSET_BYTES: usize = 16 << 20;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;

@@ -60,6 +60,8 @@ pub struct Transaction {
     pub shards: BTreeSet<u8>,
     pub began_ms: u64,
     pub changed_ms: u64,
+    /// How often a recovery had rebuilt the coordinator when the transaction began.
+    pub rebuilds: u64,
 }
 
 /// Says that a producer is about to write to these shards and partitions. A commit of offsets names only the
@@ -168,7 +170,7 @@ impl Transaction {
 }
 
 layout!(struct Producer { id, epoch });
-layout!(struct Transaction { producer, previous, timeout_ms, number, phase, writer, shards, began_ms, changed_ms });
+layout!(struct Transaction { producer, previous, timeout_ms, number, phase, writer, shards, began_ms, changed_ms, rebuilds });
 layout!(struct Enlistment { id, producer, shards, partitions });
 layout!(struct Ticket { id, producer, number });
 layout!(struct Marker { producer, number, is_commit });

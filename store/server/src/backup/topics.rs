@@ -9,7 +9,6 @@ use bytes::{Bytes, BytesMut};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_etcd_host::grpc::admission::Caller;
-use quorate_kafka::records::build_gap;
 use quorate_kafka_host::KafkaService;
 use quorate_kv::GroupKind;
 use quorate_protocol::codec::Writer;
@@ -238,10 +237,6 @@ async fn upload(
     if let Some(topic) = target(streams, &topic, &origin).await? {
         let pb::SavedRange { partition: index, first_offset, end_offset, start } = range.unwrap_or_default();
         let (shard, partition) = partition(&topic, index)?;
-        if batches.is_empty() {
-            // The backup has lost these records, unless the range is empty.
-            batches.extend_from_slice(&build_gap(first_offset..end_offset).unwrap_or_default());
-        }
         let import =
             Import { partition, first_offset, end_offset, is_start: start, batches: batches.freeze() };
         streams.import(shard, import).await.map_err(status_of)?;

@@ -54,8 +54,18 @@ impl<S: Storage> ShardState<S> {
                 outcome = Outcome::Producer(allocate_id(&mut self.counters.next_producer, time_ms) as i64);
             }
             Command::StoreGroup { name, record } => self.store_group(&name, record, writes),
-            Command::SetOffsets { group, offsets } => self.set_offsets(&group, offsets, writes),
-            Command::DeleteGroup(name) => self.delete_group(&name, writes),
+            Command::SetOffsets { group, offsets } => {
+                self.release_offsets(
+                    &group,
+                    Some(&Vec::from_iter(offsets.iter().map(|(id, _)| *id))),
+                    writes,
+                );
+                self.set_offsets(&group, offsets, writes);
+            }
+            Command::DeleteGroup(name) => {
+                self.release_offsets(&name, None, writes);
+                self.delete_group(&name, writes);
+            }
             Command::Import(it) => outcome = Outcome::Each([self.import(&it, time_ms, writes).err()].into()),
             Command::ImportOffsets(offsets) => self.import_offsets(offsets, writes),
             Command::FinishImports(topic) => self.abort_imported(topic, time_ms, writes),

@@ -10,7 +10,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use quorate_kv::Storage;
 
 use super::keys;
@@ -20,9 +20,9 @@ use crate::command::{GroupOffset, Import};
 use crate::error::Error;
 use crate::group::Offset;
 use crate::query::Answer;
-use crate::record::is_abort_marker;
+use crate::record::{build_gap, build_marker, is_abort_marker};
 use crate::topic::TopicId;
-use crate::transaction::Aborted;
+use crate::transaction::{Aborted, Producer};
 
 /// A page of offsets ends after this many keys of any topic, or once its offsets take this many bytes.
 const PAGE_KEYS: usize = 50_000;
@@ -52,7 +52,8 @@ impl<S: Storage> ShardState<S> {
     pub(super) fn import(&mut self, import: &Import, time_ms: u64, writes: &mut Writes) -> Result<(), Error> {
         let &Import { partition: id, first_offset, end_offset, is_start, .. } = import;
         let reached = self.bounds(id)?.end_offset;
-        let batches = batches_of(import)?;
+        let batches =
+            if import.batches.is_empty() { self.fill_gap(import, time_ms)? } else { batches_of(import)? };
         if end_offset <= reached {
             return Ok(());
         }
@@ -81,6 +82,23 @@ impl<S: Storage> ShardState<S> {
         }
         writes.put(keys::head(id), &self.partitions.entry(id).or_default().head);
         Ok(())
+    }
+
+    /// Returns the batches that stand in for lost ones. The open transactions are aborted, because their
+    /// markers may have been lost, and their producers' next commits would then commit them, too. A batch
+    /// without records spans the rest, so that consumers pass over it.
+    fn fill_gap(&self, import: &Import, time_ms: u64) -> Result<Vec<(Header, Bytes)>, Error> {
+        let mut offsets = import.first_offset..import.end_offset;
+        let mut batches = BytesMut::new();
+        for ((&id, open), offset) in self.partition(import.partition)?.head.open.iter().zip(&mut offsets) {
+            batch::place(
+                &build_marker(Producer { id, epoch: open.epoch }, false, time_ms),
+                offset,
+                &mut batches,
+            );
+        }
+        batches.extend_from_slice(&build_gap(offsets).unwrap_or_default());
+        batches_of(&Import { batches: batches.freeze(), ..*import })
     }
 
     pub(super) fn import_offsets(&self, offsets: Vec<GroupOffset>, writes: &mut Writes) {

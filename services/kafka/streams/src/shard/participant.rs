@@ -13,7 +13,7 @@ use super::partition::Partition;
 use super::state::{ShardState, Writes};
 use crate::error::Error;
 use crate::group::Offset;
-use crate::limits::MAX_PENDING_OFFSET_BYTES;
+use crate::limits::{MAX_ALL_PENDING_OFFSET_BYTES, MAX_PENDING_OFFSET_BYTES};
 use crate::record::build_marker;
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::{Aborted, Marker, Producer, Ticket};
@@ -31,6 +31,21 @@ pub(super) struct Open {
     pub ticket: Ticket,
     /// The offsets that take effect with the commit, by consumer group and partition.
     offsets: BTreeMap<(String, PartitionId), Offset>,
+    /// The size of these offsets.
+    bytes: u64,
+}
+
+impl Open {
+    fn measure(&mut self) {
+        let sizes =
+            self.offsets.iter().map(|((group, _), it)| OFFSET_BYTES + group.len() + it.metadata.len());
+        self.bytes = sizes.sum::<usize>() as u64;
+    }
+
+    fn partitions_of<'a>(&'a self, group: &'a str) -> impl Iterator<Item = PartitionId> + 'a {
+        let from = self.offsets.range((String::from(group), PartitionId::default())..);
+        from.map_while(move |((name, id), _)| (name == group).then_some(*id))
+    }
 }
 
 /// The latest transaction of a producer whose marker has arrived.
@@ -56,9 +71,10 @@ impl<S: Storage> ShardState<S> {
         if open.max(self.last_ended(producer)) >= Some(ticket.number) {
             return Err(Error::TransactionFenced);
         }
-        // The coordinator has completed all earlier transactions, so it does not know one that is open here.
+        // The coordinator has completed all earlier transactions. If one is still open here, a recovery has lost
+        // its marker. Its outcome is no longer known, so it is aborted, even if it was committed elsewhere.
         self.close_transaction(producer, false, time_ms, writes);
-        let open = Open { ticket: ticket.clone(), offsets: BTreeMap::new() };
+        let open = Open { ticket: ticket.clone(), offsets: BTreeMap::new(), bytes: 0 };
         writes.put(keys::numbered(keys::OPEN, producer as u64), &open);
         self.open.insert(producer, open);
         Ok(())
@@ -79,9 +95,10 @@ impl<S: Storage> ShardState<S> {
         self.open_transaction(ticket, 0, writes)?;
         let mut open = self.open.get(&ticket.producer.id).ok_or(Error::Internal)?.clone();
         open.offsets.extend(offsets.into_iter().map(|(id, offset)| ((group.into(), id), offset)));
-        let sizes =
-            open.offsets.iter().map(|((group, _), it)| OFFSET_BYTES + group.len() + it.metadata.len());
-        if sizes.sum::<usize>() > MAX_PENDING_OFFSET_BYTES {
+        open.measure();
+        let others = self.open.iter().filter(|(producer, _)| **producer != ticket.producer.id);
+        let all_bytes = open.bytes + others.map(|(_, other)| other.bytes).sum::<u64>();
+        if open.bytes > MAX_PENDING_OFFSET_BYTES as u64 || all_bytes > MAX_ALL_PENDING_OFFSET_BYTES as u64 {
             return Err(Error::TooManyPendingOffsets);
         }
         writes.put(keys::numbered(keys::OPEN, ticket.producer.id as u64), &open);
@@ -89,12 +106,32 @@ impl<S: Storage> ShardState<S> {
         Ok(())
     }
 
+    /// Takes offsets of a consumer group out of the open transactions, because a later change overrides them:
+    /// those of these partitions, or else all.
+    pub(super) fn release_offsets(
+        &mut self,
+        group: &str,
+        partitions: Option<&[PartitionId]>,
+        writes: &mut Writes,
+    ) {
+        for (producer, open) in
+            self.open.iter_mut().filter(|(_, open)| open.partitions_of(group).next().is_some())
+        {
+            let count = open.offsets.len();
+            match partitions {
+                Some(ids) => ids.iter().for_each(|id| drop(open.offsets.remove(&(group.into(), *id)))),
+                None => open.offsets.retain(|(name, _), _| name != group),
+            }
+            if open.offsets.len() < count {
+                open.measure();
+                writes.put(keys::numbered(keys::OPEN, *producer as u64), open);
+            }
+        }
+    }
+
     /// Returns the partitions for which an open transaction holds an offset of this consumer group.
     pub(super) fn pending_offsets<'a>(&'a self, group: &'a str) -> impl Iterator<Item = PartitionId> + 'a {
-        self.open.values().flat_map(move |open| {
-            let from = open.offsets.range((String::from(group), PartitionId::default())..);
-            from.map_while(move |((name, id), _)| (name == group).then_some(*id))
-        })
+        self.open.values().flat_map(move |open| open.partitions_of(group))
     }
 
     pub(super) fn mark(&mut self, marker: Marker, time_ms: u64, writes: &mut Writes) {
@@ -116,7 +153,7 @@ impl<S: Storage> ShardState<S> {
     }
 
     fn close_transaction(&mut self, producer: i64, is_commit: bool, time_ms: u64, writes: &mut Writes) {
-        let Some(Open { ticket, offsets }) = self.open.remove(&producer) else { return };
+        let Some(Open { ticket, offsets, .. }) = self.open.remove(&producer) else { return };
         writes.remove(keys::numbered(keys::OPEN, producer as u64));
         for id in self.written_by(producer) {
             self.append_marker(id, ticket.producer, is_commit, time_ms, writes);
@@ -181,5 +218,5 @@ impl<S: Storage> ShardState<S> {
     }
 }
 
-layout!(struct Open { ticket, offsets });
+layout!(struct Open { ticket, offsets, bytes });
 layout!(struct Ended { number, ended_ms });

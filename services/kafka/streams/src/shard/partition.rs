@@ -31,7 +31,7 @@ pub struct Head {
     pub producers: Producers,
     /// The transactions that have batches here but no marker, by producer id.
     pub open: BTreeMap<i64, Unmarked>,
-    /// Compaction has left no key twice before this offset.
+    /// The records before this offset have been compacted.
     pub cleaned_offset: i64,
     pub tombstones: Option<Tombstones>,
     /// The number of the shard's [rebuilds](super::recovery) for which offsets have been skipped.

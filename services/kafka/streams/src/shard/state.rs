@@ -31,6 +31,10 @@ use crate::transaction::Transaction;
 /// A shard needs no history, so the store is compacted whenever it has this many revisions.
 const COMPACTION_REVISIONS: i64 = 1_000;
 
+/// It is also compacted after a command that writes more than this, not counting batches. Otherwise small
+/// requests that rewrite one large value could fill the memory with its old revisions.
+const COMPACTION_BYTES: usize = 16 << 10;
+
 /// The size of the time that precedes a batch in its value.
 pub(super) const TIME_BYTES: usize = 8;
 
@@ -116,10 +120,12 @@ impl<S: Storage> ShardState<S> {
             Some(value) => Op::Put(Put { key: key.into(), value, ..Put::default() }),
             None => Op::DeleteRange(DeleteRange { range: KeyRange::single(key), prev_kv: false }),
         };
+        let rewritten = writes.0.iter().filter(|(key, _)| key[0] != keys::BATCH).flat_map(|(_, value)| value);
+        let is_large = rewritten.map(Bytes::len).sum::<usize>() > COMPACTION_BYTES;
         let txn = Txn { success: writes.0.into_iter().map(write).collect(), ..Txn::default() };
         self.store.execute_by(&Principal::Node, index, &kv::Command::Txn(Box::new(txn)));
         let revision = self.store.revision();
-        if frees_batches || revision - self.store.compact_revision() >= COMPACTION_REVISIONS {
+        if frees_batches || is_large || revision - self.store.compact_revision() >= COMPACTION_REVISIONS {
             // This fails only if there is nothing to compact.
             self.store.execute_by(&Principal::Node, index, &kv::Command::Compact { revision });
         }

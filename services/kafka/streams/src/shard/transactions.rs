@@ -10,7 +10,7 @@ use super::keys;
 use super::state::{ShardState, Writes};
 use crate::catalog::allocate_id;
 use crate::error::Error;
-use crate::limits::{MAX_TRANSACTIONAL_IDS, TRANSACTIONAL_ID_EXPIRY_MS};
+use crate::limits::{EARLY_TRANSACTIONAL_ID_EXPIRY_MS, MAX_TRANSACTIONAL_IDS, TRANSACTIONAL_ID_EXPIRY_MS};
 use crate::query::Answer;
 use crate::topic::PartitionId;
 use crate::transaction::{Enlistment, Phase, Producer, Step, Transaction};
@@ -173,6 +173,12 @@ impl<S: Storage> ShardState<S> {
         writes: &mut Writes,
     ) -> Result<Transaction, Error> {
         let mut stored = match (self.transaction(&id), step) {
+            // A recovery may have lost the abort of this transaction, so it must not be continued.
+            (Some((it, _)), Step::Enlist { .. } | Step::End { .. } | Step::EndAndRenew { .. })
+                if self.predates_rebuild(&it) =>
+            {
+                return Err(Error::TransactionFenced);
+            }
             (Some(mut stored), step) => advance(&mut stored, step, time_ms).map(|()| stored)?,
             (None, Step::Init { .. }) if self.count(keys::TRANSACTION) >= MAX_TRANSACTIONAL_IDS => {
                 return Err(Error::TooManyTransactions);
@@ -185,9 +191,16 @@ impl<S: Storage> ShardState<S> {
             (None, _) => return Err(Error::UnknownProducer),
         };
         stored.0.changed_ms = time_ms;
+        if !self.active.contains_key(&id) {
+            stored.0.rebuilds = self.counters.rebuilds;
+        }
         writes.put(keys::transaction(&id), &stored);
         self.track_transaction(id, &stored.0);
         Ok(stored.0)
+    }
+
+    fn predates_rebuild(&self, transaction: &Transaction) -> bool {
+        transaction.phase == Phase::Ongoing && transaction.rebuilds < self.counters.rebuilds
     }
 
     pub(super) fn track_transaction(&mut self, id: String, transaction: &Transaction) {
@@ -218,13 +231,23 @@ impl<S: Storage> ShardState<S> {
         Answer::Transactions(page)
     }
 
-    /// Forgets the transactional ids that have not been used for too long.
+    /// Forgets the transactional ids that have not been used for too long. If the shard has many, the least
+    /// recently used go early, so that producers which take ever new ids do not lock out the others.
     pub(super) fn expire_transactions(&self, now_ms: u64, writes: &mut Writes) {
-        let is_old = |key: &[u8]| {
-            self.get::<Stored>(key).is_some_and(|(it, _)| {
-                !it.phase.is_active() && now_ms.saturating_sub(it.changed_ms) > TRANSACTIONAL_ID_EXPIRY_MS
-            })
+        let all = self.keys(&[keys::TRANSACTION], |_| true);
+        let surplus = all.len().saturating_sub(MAX_TRANSACTIONAL_IDS as usize / 4 * 3);
+        let with_idle_time = |key: Vec<u8>| {
+            let (it, _) = self.get::<Stored>(&key).filter(|(it, _)| !it.phase.is_active())?;
+            Some((now_ms.saturating_sub(it.changed_ms), key))
         };
-        self.keys(&[keys::TRANSACTION], is_old).into_iter().for_each(|key| writes.remove(key));
+        let mut idle = Vec::from_iter(all.into_iter().filter_map(with_idle_time));
+        idle.sort_unstable();
+        for (rank, (idle_ms, key)) in idle.into_iter().rev().enumerate() {
+            if idle_ms
+                > if rank < surplus { EARLY_TRANSACTIONAL_ID_EXPIRY_MS } else { TRANSACTIONAL_ID_EXPIRY_MS }
+            {
+                writes.remove(key);
+            }
+        }
     }
 }

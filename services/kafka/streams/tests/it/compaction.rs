@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use quorate_streams::Append;
+use quorate_streams::batch::{HEADER_BYTES, Header, assemble};
 use quorate_streams::record::build;
 
 use crate::cluster::{Cluster, MEMBERS, Plant, Runner, SWEEP_MS};
@@ -170,4 +171,25 @@ fn a_topic_that_is_not_compacted_keeps_all_records() {
     let place = runner.create("t", 1, &[]).partition(0).unwrap();
     flush(&mut runner, place);
     assert_eq!(read(&mut runner, place).seen.len(), 180);
+}
+
+#[test]
+fn a_batch_that_would_grow_is_rewritten_only_for_a_tombstone() {
+    const ZSTD: i16 = 4;
+    let mut runner = Runner::new(0, None);
+    let cluster = runner.cluster.clone();
+    let settings =
+        [("cleanup.policy", "compact"), ("delete.retention.ms", "0"), ("min.cleanable.dirty.ratio", "0")];
+    let place = runner.create("t", 1, &settings).partition(0).unwrap();
+    let plain = build(&[record(&1, Some(&[0; 8])), record(&2, Some(&[0; 8]))], None);
+    let batch =
+        assemble(&Header { attributes: ZSTD, ..Header::parse(&plain).unwrap() }, &plain[HEADER_BYTES..]);
+    let first = Append { partition: place.1, batch, first_new_producer: 0, ticket: None };
+    runner.run(cluster.member(1).append(vec![(place.0, first)])).remove(0).unwrap();
+    for (value, expected) in [(Some(1), &[1, 2, 1][..]), (None, &[2])] {
+        runner.run(append(&cluster, place, &[(1, value)], None));
+        flush(&mut runner, place);
+        let keys = read(&mut runner, place).seen.into_iter().map(|it| it.key);
+        assert_eq!(Vec::from_iter(keys.filter(|key| *key != FILLER)), expected);
+    }
 }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use quorate_streams::batch::{HEADER_BYTES, Header};
+use quorate_streams::batch::{CODEC, HEADER_BYTES, Header};
+use quorate_streams::compaction::Compression;
 use quorate_streams::record::{self, Record};
 use quorate_streams::{Fetched, PartitionId, Read};
 
 use crate::cluster::Cluster;
+use crate::host::Padding;
 
 /// A partition with the number of its shard.
 pub type Place = (u8, PartitionId);
@@ -45,7 +47,8 @@ impl Reader {
                 aborting.remove(&header.producer);
                 self.markers += 1;
             } else if !(header.is_transactional() && aborting.contains(&header.producer)) {
-                record::for_each(&header, &batch[HEADER_BYTES..], |Record { offset, key, value, .. }, _| {
+                let opened = Padding.decompress(header.attributes & CODEC, &batch[HEADER_BYTES..]).unwrap();
+                record::for_each(&header, &opened, |Record { offset, key, value, .. }, _| {
                     let value = value.map(|value| u64::from_be_bytes(value.try_into().unwrap()));
                     self.seen.extend((offset >= self.offset).then(|| Seen {
                         offset,

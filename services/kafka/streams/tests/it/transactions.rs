@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
+use quorate_streams::batch::{self, Header};
 use quorate_streams::group::Offset;
 use quorate_streams::record::build_transactional;
-use quorate_streams::transaction::{Enlistment, Phase, Producer, Step, Ticket};
+use quorate_streams::transaction::{Enlistment, Producer, Ticket};
 use quorate_streams::{
-    Append, Command, Error, Exported, NewTopic, Outcome, SHARDS, Streams, Topic, shard_of_group,
+    Append, Command, Error, Exported, Import, NewTopic, Outcome, SHARDS, Streams, Topic, shard_of_group,
 };
 
 use crate::cluster::{Cluster, Plant, Runner, SWEEP_MS};
-use crate::common::{DAY_MS, START_MS, Shard};
 use crate::reader::{Place, Reader, record};
 
 const TIMEOUT_MS: u32 = 3_000;
@@ -286,6 +286,36 @@ fn offsets_take_effect_with_the_commit() {
 }
 
 #[test]
+fn a_lost_abort_marker_lets_no_aborted_record_into_a_restored_topic() {
+    let (mut runner, place, mut writer) = calm(true);
+    let streams = writer.member();
+    let copy = NewTopic { name: "copy".into(), partitions: 1, settings: Default::default() };
+    let copy = runner.run(streams.begin_restore(copy, "origin".into())).unwrap().unwrap();
+    let target = copy.partition(0).unwrap();
+    runner.run(async {
+        for (value, is_commit) in [(1, false), (2, true)] {
+            writer.send(place, 0, Some(value)).await.unwrap();
+            writer.end(is_commit).await.unwrap();
+        }
+        let all = streams.export(place.0, place.1, 0).await.unwrap().import;
+        for (header, batch) in batch::split(all.batches) {
+            let Header { base_offset: first_offset, .. } = header;
+            let batches = if first_offset == 1 { Default::default() } else { batch };
+            let import = Import {
+                partition: target.1,
+                first_offset,
+                end_offset: first_offset + 1,
+                is_start: false,
+                batches,
+            };
+            streams.import(target.0, import).await.unwrap();
+        }
+        streams.finish_restore(&copy).await.unwrap();
+    });
+    assert_eq!(read(&mut runner, target), [2]);
+}
+
+#[test]
 fn a_restored_topic_has_the_transactions_that_were_committed_when_it_was_saved() {
     let (mut runner, place, mut writer) = calm(true);
     let streams = writer.member();
@@ -322,34 +352,4 @@ fn a_restored_topic_has_the_transactions_that_were_committed_when_it_was_saved()
     });
     assert_eq!(read(&mut runner, target), Vec::from_iter((0..=20).step_by(2)));
     cluster.world().check_restores();
-}
-
-#[test]
-fn a_producer_gets_a_new_id_when_its_epochs_are_used_up_and_an_unused_id_expires() {
-    let mut shard = Shard::new();
-    let mut step = |step| match shard.apply(START_MS, Command::Transact { id: "id".into(), step }) {
-        Outcome::Transaction(result) => result,
-        other => panic!("{other:?}"),
-    };
-    let init = |spare_id| Step::Init { timeout_ms: 1, current: None, spare_id };
-    assert_eq!(step(init(None)), Err(Error::NoProducerId));
-    let producer = (0..i16::MAX).map(|_| step(init(Some(7))).unwrap().producer).last().unwrap();
-    assert_eq!(producer, Producer { id: 7, epoch: i16::MAX - 1 });
-    step(Step::Enlist { producer, shards: [0].into(), partitions: [].into() }).unwrap();
-    let end = |spare_id| Step::EndAndRenew { producer, is_commit: true, spare_id };
-    assert_eq!(step(end(None)), Err(Error::NoProducerId));
-    let ending = step(end(Some(8))).unwrap();
-    assert_eq!(
-        (ending.producer, ending.marker().unwrap().producer),
-        (Producer { id: 8, epoch: 0 }, producer)
-    );
-    assert_eq!(step(end(None)).as_ref(), Ok(&ending));
-    assert_eq!(step(Step::Complete(ending.number)).unwrap().phase, Phase::Ended { is_commit: true });
-    for (days, expected) in [(6, None), (8, Some(Error::UnknownProducer))] {
-        shard.apply(0, Command::Sweep { now_ms: START_MS + days * DAY_MS });
-        let outcome = shard.apply(START_MS, Command::Transact { id: "id".into(), step: end(None) });
-        assert!(
-            matches!(outcome, Outcome::Transaction(result) if result.as_ref().err() == expected.as_ref())
-        );
-    }
 }

@@ -6,9 +6,9 @@ mod topic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 use std::{fs, mem, thread};
 
@@ -50,6 +50,9 @@ struct Run<'a> {
     shards: u32,
     /// The shards that the run has given up, because they have no majority.
     lost_shards: Mutex<BTreeSet<u32>>,
+    topics: Vec<pb::SavedTopic>,
+    /// Read before the first topic is saved.
+    offsets: OnceLock<topic::Offsets>,
 }
 
 /// A blob, or the bytes of a small object, that must be copied to the pool unless it is already there.
@@ -63,7 +66,10 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
     let begun_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
     let pb::BackupPlanResponse { settings, mut groups } = session.plan()?;
     let (pb::TopicsPlanResponse { topics, shards }, unlisted) = plan_topics(session)?;
-    groups.extend(topics);
+    groups.extend(topics.iter().cloned());
+    let topic_of =
+        |group: pb::SavedGroup| if let Kind::Topic(topic) = group.kind? { Some(topic) } else { None };
+    let topics = topics.into_iter().filter_map(topic_of).collect();
     let folder = Folder::create(path)?;
     let name = folder.begin_run(begun_ms)?;
     if let Some(future) =
@@ -75,7 +81,16 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
     }
     let dir = folder.unfinished_dir(&name);
     let pool = Adder::new(Pool::of(&folder), &dir)?;
-    let run = Run { session, pool, dir, copied: AtomicU64::new(0), shards, lost_shards: Mutex::default() };
+    let run = Run {
+        session,
+        pool,
+        dir,
+        copied: AtomicU64::new(0),
+        shards,
+        lost_shards: Mutex::default(),
+        topics,
+        offsets: OnceLock::new(),
+    };
     let mut manifest = pb::BackupManifest { format: FORMAT, begun_ms, settings, entries: Vec::new() };
     let mut incomplete = Vec::new();
     for (saved, entry) in groups.iter().zip(run.save_all(&groups)?) {

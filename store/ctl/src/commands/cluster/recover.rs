@@ -125,7 +125,8 @@ fn of_topics(plan: &pb::RecoverResponse) -> Vec<&'static str> {
     if has("shard", Fate::Rebuilt) {
         lines.push(
             "The partitions of these shards continue at the next multiple of 1,000,000,000,000, so that no new \
-             record gets the offset of a lost one",
+             record gets the offset of a lost one. Stop transactional producers before the recovery, \
+             or they may commit transactions that have lost records",
         );
     }
     if has("shard", Fate::Lost) {

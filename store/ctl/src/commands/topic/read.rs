@@ -32,7 +32,7 @@ pub(super) struct Read {
     /// Begin at this offset in each partition, or at the partition's start if that is later
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     from: Option<i64>,
-    /// Begin this many records before the end of each partition
+    /// Begin this many offsets before the end of each partition. The end of a transaction takes one, too
     #[arg(long, value_name = "NUMBER", conflicts_with = "from")]
     last: Option<u64>,
     /// Stop after this many records

@@ -1,12 +1,12 @@
-//! Saves a topic: first the offsets of its consumers, and then its records. In that order no saved offset is
-//! past the saved end of its partition.
+//! Saves topics. The offsets of the consumers of all topics are read before any records. In that order no
+//! saved offset is past the saved end of its partition, or past input whose output the run lacks.
 //!
 //! The topic's file has a page for each range of records, in order within each partition. The batches are in
 //! the pool. A segment is known there by its blob, so only the first run that needs it reads it. The newest
 //! records of a partition are not in a segment yet. Each run reads them, and stores them if they have
 //! changed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::path::Path;
 use std::sync::Mutex;
@@ -21,6 +21,9 @@ use crate::commands::backup::session::{has_code, in_parallel, locked};
 use crate::commands::backup::{Result, hex, sealed};
 use crate::commands::files::counted;
 use crate::commands::incomplete;
+
+/// The pages of committed offsets, by the id of their topic and by their shard.
+pub(super) type Offsets = BTreeMap<(Bytes, u32), Vec<Vec<pb::SavedOffset>>>;
 
 /// One attempt to save a topic.
 struct Attempt<'a> {
@@ -43,12 +46,42 @@ impl Run<'_> {
     pub(super) fn topic(&self, name: &str, topic: &pb::SavedTopic, path: &Path) -> Result<pb::BackupEntry> {
         loop {
             let lost = locked(&self.lost_shards).clone();
+            self.offsets.get_or_init(|| self.all_offsets(&lost));
             let output = Mutex::new(Output { file: sealed::Writer::create(path)?, bytes: 0, unreadable: 0 });
             match (Attempt { run: self, name, topic, output }).save(&lost) {
                 Err(error) if has_code(&error, Code::Unavailable) && self.give_up_shards() == Some(true) => {}
                 result => return result,
             }
         }
+    }
+
+    /// Reads the offsets for all topics. What cannot be read now is tried again with its topic.
+    fn all_offsets(&self, lost_shards: &BTreeSet<u32>) -> Offsets {
+        let mut all = Offsets::new();
+        for shard in (0..self.shards).filter(|shard| !lost_shards.contains(shard)) {
+            for topic in &self.topics {
+                match self.offsets_of(topic, shard) {
+                    Ok(pages) => drop(all.insert((topic.id.clone(), shard), pages)),
+                    Err(error) if has_code(&error, Code::NotFound) => {}
+                    Err(_) => break,
+                }
+            }
+        }
+        all
+    }
+
+    fn offsets_of(&self, topic: &pb::SavedTopic, shard: u32) -> Result<Vec<Vec<pb::SavedOffset>>> {
+        let mut pages = Vec::new();
+        let mut next = Some(Bytes::new());
+        while let Some(from) = next {
+            let mut page =
+                self.session.call(&pb::OffsetsSaveRequest { topic_id: topic.id.clone(), shard, from })?;
+            // Partitions that were added after the run began are not saved.
+            page.offsets.retain(|offset| (offset.partition as usize) < topic.shards.len());
+            pages.extend(Some(page.offsets).filter(|offsets| !offsets.is_empty()));
+            next = Some(page.next).filter(|next| !next.is_empty());
+        }
+        Ok(pages)
     }
 
     /// Gives up the shards that have no majority now, for the rest of the run. Returns whether any is new, or
@@ -103,39 +136,40 @@ impl Attempt<'_> {
     }
 
     fn offsets(&self, shard: u32) -> Result<()> {
-        let mut next = Some(Bytes::new());
-        while let Some(from) = next {
-            let request = pb::OffsetsSaveRequest { topic_id: self.topic.id.clone(), shard, from };
-            let mut page = self.run.session.call(&request)?;
-            // Partitions that were added after the run began are not saved.
-            page.offsets.retain(|offset| (offset.partition as usize) < self.topic.shards.len());
-            if !page.offsets.is_empty() {
-                self.write(pb::SavedItem { offsets: page.offsets, ..Default::default() })?;
-            }
-            next = Some(page.next).filter(|next| !next.is_empty());
-        }
-        Ok(())
+        let known = self.run.offsets.get().and_then(|all| all.get(&(self.topic.id.clone(), shard)));
+        let pages =
+            known.map_or_else(|| self.run.offsets_of(self.topic, shard), |pages| Ok(pages.clone()))?;
+        pages.into_iter().try_for_each(|offsets| self.write(pb::SavedItem { offsets, ..Default::default() }))
     }
 
-    /// Saves a partition at least up to the end that it has now, however fast producers write.
+    /// Saves a partition at least up to the end that it has now. A compaction may have dropped records from a
+    /// segment for the sake of newer ones, so a compacted partition is saved up to the end that it had when
+    /// its last segment was read.
     fn partition(&self, partition: u32, shard: u32) -> Result<()> {
         let mut request = pb::RangeSaveRequest { topic_id: self.topic.id.clone(), partition, offset: 0 };
+        let compacts =
+            |it: &pb::SavedTopicSetting| it.name == "cleanup.policy" && it.value.contains("compact");
+        let is_compacted = self.topic.settings.iter().any(compacts);
         let mut goal = None;
         while goal.is_none_or(|goal| request.offset < goal) {
             let pb::RangeSaveResponse { range, content, partition_end } = self.run.session.call(&request)?;
             let range = range.ok_or_else(|| incomplete("range"))?;
-            goal.get_or_insert(partition_end);
+            if goal.is_none() || is_compacted && content.as_ref().is_some_and(|it| !it.blob.is_empty()) {
+                goal = Some(partition_end);
+            }
             if range.end_offset <= request.offset {
                 break;
             }
             let key =
                 format!("partition {partition}, offsets {} to {}", range.first_offset, range.end_offset - 1);
             let mut item = pb::SavedItem { key, range: Some(range), ..Default::default() };
+            let blob = content.as_ref().map(|it| it.blob.clone());
             match content.map(|content| self.copy(shard, content)).transpose() {
                 Ok(content) => item.contents.extend(content),
                 Err(error) if has_code(&error, Code::DataLoss) => {
-                    // Retention may have removed the segment in the meantime. Then nothing is lost.
-                    if self.run.session.call(&request)?.range != item.range {
+                    // Retention or compaction may have removed the segment in the meantime. Then nothing is lost.
+                    let now = self.run.session.call(&request)?;
+                    if now.range != item.range || now.content.map(|it| it.blob) != blob {
                         continue;
                     }
                     self.run.session.warn(format_args!("topic {}, {}: {error}", self.name, item.key));
