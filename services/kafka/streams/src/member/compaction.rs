@@ -3,7 +3,7 @@
 //! A segment is replaced only if it is still listed. So a compaction can stop at any point, and a former
 //! leader that goes on with one does no harm.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -16,6 +16,7 @@ use crate::batch::{self, Header};
 use crate::command::Command;
 use crate::compaction::{Cleaner, Due, Job, Replacement, Rule};
 use crate::error::Error;
+use crate::limits::MAX_BATCH_BYTES;
 use crate::query::{Answer, Data, Found, Query, Read, Segment};
 use crate::record::{NO_TIMESTAMP, build_gap};
 use crate::topic::{PartitionId, Topic};
@@ -23,6 +24,9 @@ use crate::transaction::Aborted;
 
 /// How many times per sweep interval a member looks for partitions that are due.
 const CHECKS_PER_INTERVAL: u64 = 4;
+
+/// How many sweep intervals a partition is left alone after its records have made a compaction fail.
+const PAUSED_INTERVALS: u64 = 60;
 
 /// The size of the segments that one query lists.
 const LISTING_BYTES: u32 = 64 << 20;
@@ -37,15 +41,26 @@ const PARTS_OF_RETENTION: u64 = 4;
 impl Streams {
     pub(super) async fn run_compactions(self) {
         let is_compacted = |topic: &Arc<Topic>| topic.settings.is_compacted();
+        // The partitions that have failed in a way that will repeat itself, each with the time of its next try.
+        let mut paused: BTreeMap<PartitionId, u64> = BTreeMap::new();
         loop {
             self.sleep(self.options.sweep_ms / CHECKS_PER_INTERVAL).await;
+            paused.retain(|_, until_ms| *until_ms > self.volumes.now_ms());
             if !self.known_catalog().is_some_and(|catalog| catalog.topics().any(is_compacted)) {
                 continue;
             }
             for shard in self.led_shards() {
                 // A shard that does not answer is reported by its sweep.
                 for due in shard.due_compactions().await.unwrap_or_default() {
-                    shard.compact_or_log(due).await;
+                    if !paused.contains_key(&due.partition)
+                        && let Err(Error::SegmentTooLarge | Error::MalformedBatch) =
+                            shard.compact_or_log(due).await
+                    {
+                        paused.insert(
+                            due.partition,
+                            self.volumes.now_ms() + PAUSED_INTERVALS * self.options.sweep_ms,
+                        );
+                    }
                 }
             }
         }
@@ -57,7 +72,11 @@ fn rule(topic: &Topic, now_ms: u64) -> Option<Rule> {
     let settings = &topic.settings;
     settings.is_compacted().then(|| Rule {
         topic: topic.id,
-        appended_until_ms: now_ms.saturating_sub(settings.min_compaction_lag_ms()),
+        appended_until_ms: match settings.min_compaction_lag_ms() {
+            // A segment that a wrong clock has dated in the future would hold up all later ones.
+            0 => u64::MAX,
+            lag_ms => now_ms.saturating_sub(lag_ms),
+        },
         dirty_percent: settings.min_dirty_percent(),
         tombstones_since_ms: now_ms.saturating_sub(settings.delete_retention_ms()),
     })
@@ -74,14 +93,15 @@ impl Shard {
         }
     }
 
-    async fn compact_or_log(&self, due: Due) {
+    async fn compact_or_log(&self, due: Due) -> Result<(), Error> {
         let host = self.streams.volumes.host();
         // The partitions before this one may have taken long.
         let catalog = self.streams.known_catalog().filter(|_| host.leads(self.id)).unwrap_or_default();
         let Some(topic) = catalog.by_id(due.partition.topic).filter(|it| it.settings.is_compacted()) else {
-            return;
+            return Ok(());
         };
-        match self.compact(due, topic).await {
+        let result = self.compact(due, topic).await;
+        match result {
             // Retention or another leader has changed the partition, or the topic has been deleted.
             Ok(()) | Err(Error::StaleOffload | Error::OffsetOutOfRange | Error::NoSuchTopic) => {}
             Err(error) => {
@@ -91,6 +111,7 @@ impl Shard {
                 host.log(Severity::Warning, message);
             }
         }
+        result
     }
 
     async fn compact(&self, due: Due, topic: &Topic) -> Result<(), Error> {
@@ -215,6 +236,8 @@ impl<'a> Segments<'a> {
             return Err(Error::MalformedBatch);
         }
         let aborted = self.aborted.clone();
-        streams.host.clean(Job { cleaner, is_first_pass, batches, aborted, has_dropped: false }).await
+        let job =
+            streams.host.clean(Job { cleaner, is_first_pass, batches, aborted, has_dropped: false }).await?;
+        if size_of_all(&job.batches) > MAX_BATCH_BYTES { Err(Error::SegmentTooLarge) } else { Ok(job) }
     }
 }

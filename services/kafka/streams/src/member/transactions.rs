@@ -176,7 +176,8 @@ impl Coordinator<'_> {
 
     async fn end_if_left(&self, transaction: &Transaction, now_ms: u64) -> Result<(), Error> {
         match transaction.phase {
-            Phase::Ongoing if now_ms.saturating_sub(transaction.began_ms) > transaction.timeout_ms.into() => {
+            // A wrong clock may have dated the beginning in the future, and consumers would wait until then.
+            Phase::Ongoing if now_ms.abs_diff(transaction.began_ms) > transaction.timeout_ms.into() => {
                 self.complete(&self.step(Step::Expire(transaction.number)).await?).await
             }
             Phase::Ending { .. } if now_ms.abs_diff(transaction.changed_ms) >= CHECK_MS => {

@@ -1,6 +1,7 @@
 //! Seeded tests of shards, of the group coordinator, and of members on hosts in memory. Each checker is
 //! proven by a *plant*: a bug in the test's host that it must find.
 
+mod clocks;
 mod cluster;
 mod common;
 mod compaction;
@@ -17,4 +18,5 @@ mod reader;
 mod recovery;
 mod shard;
 mod swarm;
+mod transaction_limits;
 mod transactions;
