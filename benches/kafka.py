@@ -1,28 +1,28 @@
-#!/usr/bin/env python3
-"""Measure topics beside genuine Kafka, with Kafka's own load tools: three members, and three brokers, in turn.
+"""Clusters for the benchmarks of topics: three members of quorate, or three brokers of genuine Kafka.
 
-    cargo build --release && benches/kafka.py JARS [--records 200000] [--rounds 3]
-
-JARS is a folder with `kafka_2.13` and `kafka-tools` of Kafka 4 and their dependencies, as Maven's
-`dependency:copy-dependencies` fills it. Prints a Markdown table. Listens on loopback only, and ends what it has
-started.
+kafka_goals.py runs the benchmarks, and says what the folder JARS holds.
 """
 
-import argparse
 import contextlib
+import dataclasses
+import json
 import pathlib
-import re
-import statistics
+import shutil
+import socket
+import struct
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+import time
+import urllib.request
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, Self
 
-from keyspaces import QUORATE, cpu_seconds, free_ports, resident_mb
+from keyspaces import QUORATE, free_ports
 
 SERVERS = 3
 PARTITIONS = 6
-RECORD_BYTES = 1000
+TIMEOUT_SECONDS = 900
 
 # Kafka wants some id of 16 bytes for its cluster.
 CLUSTER_ID = "cXVvcmF0ZS1iZW5jaG1hcg"
@@ -31,109 +31,236 @@ Server = subprocess.Popen[bytes]
 Command = list[str]
 
 
-def java(jars: pathlib.Path, main: str, *words: str) -> Command:
-    return ["java", "-Xmx1g", "-cp", f"{jars}/*", main, *words]
+class Failure(Exception):
+    """A wrong result, or a step that did not work. A missed goal is no failure."""
 
 
-def members(work: pathlib.Path, base: int) -> list[Command]:
+def require(condition: object, failure: str) -> None:
+    if not condition:
+        raise Failure(failure)
+
+
+def progress(text: str) -> None:
+    print(f"  {time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)
+
+
+def run(command: Command, text: str = "") -> str:
+    done = subprocess.run(command, input=text, check=False, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+    require(done.returncode == 0, f"{' '.join(command)}: {done.stdout[-2000:]}{done.stderr[-2000:]}")
+    return done.stdout
+
+
+def member(work: pathlib.Path, base: int, at: int, among: Iterable[int]) -> Command:
+    """Each member has three ports in a row: for Kafka's clients, for peers, and for etcd's clients."""
+
     def url(at: int, port: int) -> str:
         return f"http://127.0.0.1:{base + 3 * at + port}"
 
-    listed = ",".join(f"m{at}={url(at, 1)}" for at in range(SERVERS))
-    return [[
+    listed = ",".join(f"m{other}={url(other, 1)}" for other in among)
+    return [
         str(QUORATE), "serve", f"--name=m{at}", f"--data-dir={work}/m{at}", f"--initial-cluster={listed}",
         f"--listen-kafka-urls={url(at, 0)}", f"--listen-peer-urls={url(at, 1)}",
         f"--initial-advertise-peer-urls={url(at, 1)}", f"--listen-client-urls={url(at, 2)}",
         f"--advertise-client-urls={url(at, 2)}", "--log-level=error",
-    ] for at in range(SERVERS)]
+    ]
 
 
-def brokers(jars: pathlib.Path, work: pathlib.Path, base: int) -> list[Command]:
-    voters = ",".join(f"{at}@127.0.0.1:{base + 3 * at + 1}" for at in range(SERVERS))
-    commands = []
-    for at in range(SERVERS):
-        file = work / f"{at}.properties"
-        file.write_text(
-            f"process.roles=broker,controller\nnode.id={at}\ncontroller.quorum.voters={voters}\nlog.dirs={work}/{at}\n"
-            f"listeners=PLAINTEXT://127.0.0.1:{base + 3 * at},CONTROLLER://127.0.0.1:{base + 3 * at + 1}\n"
-            "controller.listener.names=CONTROLLER\ngroup.initial.rebalance.delay.ms=500\n"
-        )
-        tool = java(jars, "kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", str(file))
-        subprocess.run(tool, check=True, capture_output=True)
-        commands.append(java(jars, "kafka.Kafka", str(file)))
-    return commands
+def members(work: pathlib.Path, base: int) -> list[Command]:
+    return [member(work, base, at, range(SERVERS)) for at in range(SERVERS)]
 
 
-@contextlib.contextmanager
-def running(commands: list[Command]) -> Iterator[list[Server]]:
-    servers = [subprocess.Popen(it, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for it in commands]
-    try:
-        yield servers
-    finally:
-        for server in servers:
+@dataclasses.dataclass
+class Options:
+    jars: pathlib.Path
+    program: pathlib.Path
+    etcd: str | None
+    heap: str
+    rounds: int
+    scale: float
+
+    def scaled(self, amount: int) -> int:
+        return max(1, round(amount * self.scale))
+
+    def essential(self, amount: int) -> int:
+        """Scales an amount without which a figure means something else. It is whole from a scale of 0.1 on."""
+        return min(amount, self.scaled(10 * amount))
+
+
+@dataclasses.dataclass
+class Figure:
+    """A row of the table. With `beside`, the bounds are for the ratio to it."""
+
+    what: str
+    value: float
+    beside: float | None = None
+    at_least: float | None = None
+    at_most: float | None = None
+
+
+class Cluster:
+    """Servers in a new folder, and the programs that are started beside them. All end with `running`."""
+
+    name = ""
+
+    def __init__(self, options: Options) -> None:
+        self.options = options
+        self.base = free_ports(3 * (SERVERS + 1))
+        self.brokers = ",".join(f"127.0.0.1:{self.base + 3 * at}" for at in range(SERVERS))
+        self.servers: dict[int, Server] = {}
+        self.stack = contextlib.ExitStack()
+        self.work = pathlib.Path(tempfile.mkdtemp(prefix="quorate-topics-"))
+
+    def launch(self, at: int) -> None:
+        raise NotImplementedError
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[Self]:
+        """Removes the folder at the end, but for the logs of a failure."""
+        progress(f"starting {self.name}")
+        try:
+            with self.stack:
+                for at in range(SERVERS):
+                    self.launch(at)
+                self.until(lambda: len(json.loads(run(self.kcat("-L", "-J")))["brokers"]) == SERVERS, "the brokers")
+                yield self
+                self.check_servers()
+        except BaseException:
+            for folder in filter(pathlib.Path.is_dir, list(self.work.iterdir())):
+                shutil.rmtree(folder)
+            progress(f"the logs are in {self.work}")
+            raise
+        shutil.rmtree(self.work)
+
+    def start(self, name: str, command: Command, is_piped: bool = False) -> Server:
+        with (self.work / f"{name}.log").open("ab") as log:
+            process = subprocess.Popen(command, stdout=subprocess.PIPE if is_piped else log, stderr=log)
+        self.stack.callback(process.wait)
+        self.stack.callback(process.kill)
+        return process
+
+    def kill(self, *positions: int) -> None:
+        self.check_servers()
+        killed = [self.servers.pop(at) for at in positions]
+        for server in killed:
             server.kill()
+        for server in killed:
             server.wait()
 
+    def check_servers(self) -> None:
+        for at, server in self.servers.items():
+            require(server.poll() is None, f"server {at} of {self.name} has ended with {server.returncode}")
 
-class Load:
-    """Kafka's tools, aimed at one cluster."""
+    def until(self, is_done: Callable[[], object], what: str, pause_seconds: float = 0.5) -> None:
+        """Waits for a condition. One that fails is tried again."""
+        begun = reported = time.monotonic()
+        while True:
+            self.check_servers()
+            reason = ""
+            try:
+                if is_done():
+                    return
+            except (Failure, OSError) as failure:
+                reason = f": {failure}"
+            now = time.monotonic()
+            require(now < begun + TIMEOUT_SECONDS, f"timed out waiting for {what}{reason}")
+            if now > reported + 20:
+                progress(f"waiting for {what}{reason}")
+                reported = now
+            time.sleep(pause_seconds)
 
-    def __init__(self, jars: pathlib.Path, servers: list[Server], port: int) -> None:
-        self.jars = jars
-        self.servers = servers
-        self.address = f"127.0.0.1:{port}"
+    def java(self, main: str, *words: str) -> Command:
+        return ["java", f"-Xmx{self.options.heap}", "-cp", f"{self.options.jars}/*", main, *words]
 
-    def tool(self, name: str, *words: str) -> str:
-        command = java(self.jars, f"org.apache.kafka.tools.{name}", "--bootstrap-server", self.address, *words)
-        done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=900)
-        if done.returncode:
-            raise SystemExit(f"{name}: {done.stdout}{done.stderr}")
-        return done.stdout
+    def tool(self, name: str, topic: str, *words: str) -> Command:
+        return self.java(f"org.apache.kafka.tools.{name}", "--bootstrap-server", self.brokers, "--topic", topic, *words)
 
-    def create(self, topic: str, *settings: str) -> None:
-        configs = [word for setting in ("min.insync.replicas=2", *settings) for word in ("--config", setting)]
-        shape = ["--partitions", str(PARTITIONS), "--replication-factor", str(SERVERS)]
-        self.tool("TopicCommand", "--create", "--topic", topic, *shape, *configs)
+    def kcat(self, *words: str) -> Command:
+        return ["kcat", "-q", "-b", self.brokers, *words]
 
-    def produce(self, topic: str, records: int) -> tuple[float, float]:
-        """Returns records per second, and the servers' processor time in µs per record."""
-        before = sum(map(cpu_seconds, self.servers))
-        size = ["--num-records", str(records), "--record-size", str(RECORD_BYTES)]
-        printed = self.tool("ProducerPerformance", "--topic", topic, "--throughput", "-1", *size)
-        sent, rate = re.findall(r"(\d+) records sent, ([\d.]+) records/sec", printed)[-1]
-        if int(sent) != records:
-            raise SystemExit(f"only {sent} of {records} records were acknowledged")
-        return float(rate), (sum(map(cpu_seconds, self.servers)) - before) / records * 1e6
+    def create(self, topic: str, partitions: int = PARTITIONS, is_synced: bool = True) -> None:
+        """Returns once every partition is served."""
+        settings = {"min.insync.replicas": "2", **({"flush.messages": "1"} if is_synced else {})}
+        self.create_topics([topic], partitions, settings)
+        self.until(lambda: run(self.kcat("-C", "-e", "-t", topic)) == "", f"the partitions of {topic}")
 
-    def measure(self, topic: str, settings: list[str], records: int, rounds: int) -> list[float]:
-        """Returns the medians of `produce`, after one round to warm up, and the largest server's memory in MB."""
-        self.create(topic, *settings)
-        results = []
-        for _ in range(1 + rounds):
-            results.append(self.produce(topic, records))
-            print(f"{topic}: {results[-1][0]:,.0f} records per second", file=sys.stderr)
-        return [*map(statistics.median, zip(*results[1:])), max(map(resident_mb, self.servers))]
+    def create_topics(self, topics: Sequence[str], partitions: int, settings: dict[str, str]) -> None:
+        """Sends one CreateTopics of version 2. None of Kafka's tools can name several topics."""
 
+        def string(text: str) -> bytes:
+            return struct.pack(">h", len(text)) + text.encode()
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jars", type=pathlib.Path)
-    parser.add_argument("--records", type=int, default=200_000)
-    parser.add_argument("--rounds", type=int, default=3)
-    options = parser.parse_args()
-    columns = []
-    base = free_ports(6 * SERVERS)
-    with tempfile.TemporaryDirectory() as work, running(members(pathlib.Path(work), base)) as servers:
-        columns.append(Load(options.jars, servers, base).measure("quorate", [], options.records, options.rounds))
-    base += 3 * SERVERS
-    with tempfile.TemporaryDirectory() as work, running(brokers(options.jars, pathlib.Path(work), base)) as servers:
-        for topic, settings in ("synced", ["flush.messages=1"]), ("unsynced", []):
-            columns.append(Load(options.jars, servers, base).measure(topic, settings, options.records, options.rounds))
-    print("| | quorate | Kafka, synced | ratio | Kafka, not synced | ratio |\n|---|---:|---:|---:|---:|---:|")
-    rows = "records per second", "processor time of the servers, µs per record", "memory of the largest server, MB"
-    for row, own, synced, unsynced in zip(rows, *columns):
-        print(f"| {row} | {own:,.0f} | {synced:,.0f} | {own / synced:.2f} | {unsynced:,.0f} | {own / unsynced:.2f} |")
+        shape = struct.pack(">ihii", partitions, SERVERS, 0, len(settings))
+        shape += b"".join(string(name) + string(value) for name, value in settings.items())
+        request = struct.pack(">hhi", 19, 2, 0) + string("bench") + struct.pack(">i", len(topics))
+        request += b"".join(string(topic) + shape for topic in topics) + struct.pack(">i?", 60_000, False)
+        with socket.create_connection(("127.0.0.1", self.base), TIMEOUT_SECONDS) as link, link.makefile("rb") as answer:
+            link.sendall(struct.pack(">i", len(request)) + request)
+
+            def number(size: int) -> int:
+                read = answer.read(size)
+                require(len(read) == size, "the answer to CreateTopics is incomplete")
+                return int.from_bytes(read, "big", signed=True)
+
+            _size, _correlation, _throttle, count = (number(4) for _ in range(4))
+            require(count == len(topics), f"CreateTopics answers for {count} of {len(topics)} topics")
+            for _ in topics:
+                topic = answer.read(number(2))
+                code = number(2)
+                message = answer.read(max(0, number(2)))
+                require(code == 0, f"creating {topic.decode()} fails with code {code}: {message.decode()}")
 
 
-if __name__ == "__main__":
-    main()
+class Kafka(Cluster):
+    name = "Kafka"
+
+    def launch(self, at: int) -> None:
+        voters = ",".join(f"{other}@127.0.0.1:{self.base + 3 * other + 1}" for other in range(SERVERS))
+        port = self.base + 3 * at
+        file = self.work / f"{at}.properties"
+        file.write_text(
+            f"process.roles=broker,controller\nnode.id={at}\ncontroller.quorum.voters={voters}\n"
+            f"log.dirs={self.work}/{at}\nlisteners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}\n"
+            "controller.listener.names=CONTROLLER\ngroup.initial.rebalance.delay.ms=500\n"
+            # The first broker waits for the others, and a topic exists only as it was asked for.
+            "initial.broker.registration.timeout.ms=300000\nauto.create.topics.enable=false\n"
+        )
+        run(self.java("kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", str(file)))
+        self.servers[at] = self.start(f"broker{at}", self.java("kafka.Kafka", str(file)))
+
+
+class Quorate(Cluster):
+    name = "quorate"
+
+    def launch(self, at: int, *flags: str, among: Iterable[int] = range(SERVERS)) -> None:
+        _program, *words = member(self.work, self.base, at, among)
+        self.servers[at] = self.start(f"m{at}", [str(self.options.program), *words, *flags])
+
+    def peer_port(self, at: int) -> int:
+        return self.base + 3 * at + 1
+
+    def client_port(self, at: int) -> int:
+        return self.base + 3 * at + 2
+
+    def endpoints(self, positions: Iterable[int]) -> str:
+        return ",".join(f"http://127.0.0.1:{self.client_port(at)}" for at in positions)
+
+    def command(self, *words: str, through: Sequence[int] = (), text: str = "") -> str:
+        return run([str(self.options.program), *words, "--endpoints", self.endpoints(through or self.servers)], text)
+
+    def ask(self, *words: str) -> Any:
+        return json.loads(self.command(*words, "-w", "json"))
+
+    def partitions(self, topic: str, field: str) -> list[int]:
+        partitions = self.ask("topic", "show", topic)["partitions"]
+        require(all(it["answers"] for it in partitions), f"a partition of {topic} does not answer")
+        return [it[field] for it in partitions]
+
+    def leader_changes(self) -> int:
+        """Counts the leaders that the members have seen, in all groups."""
+        lines = []
+        for at in self.servers:
+            with urllib.request.urlopen(f"{self.endpoints([at])}/metrics", timeout=TIMEOUT_SECONDS) as answer:
+                lines += answer.read().decode().splitlines()
+        counts = [int(line.split()[1]) for line in lines if line.startswith("etcd_server_leader_changes_seen_total")]
+        require(len(counts) == len(self.servers), "a member does not count changes of leaders")
+        return sum(counts)
