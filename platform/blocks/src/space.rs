@@ -31,11 +31,30 @@ impl Space {
 /// size, but at least 16 MiB and at most 2 GiB. If `path` does not exist, its nearest existing ancestor is
 /// used. A file system that does not report its size counts as having room.
 pub fn has_room(path: &Path) -> bool {
-    let mut ancestors = path.ancestors().chain([Path::new(".")]);
-    ancestors.find_map(|ancestor| rustix::fs::statvfs(ancestor).ok()).is_none_or(|space| {
+    Capacity::of(path).is_none_or(|capacity| capacity.spare_bytes.is_some())
+}
+
+/// The size and the free space of a file system, both without its [reserve](has_room).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Capacity {
+    pub usable_bytes: u64,
+    /// `None` if less than the reserve is free.
+    pub spare_bytes: Option<u64>,
+}
+
+impl Capacity {
+    /// Measures the file system of `path`, or of its nearest existing ancestor. Returns `None` if it does not
+    /// report its size.
+    pub fn of(path: &Path) -> Option<Capacity> {
+        let mut ancestors = path.ancestors().chain([Path::new(".")]);
+        let space = ancestors.find_map(|ancestor| rustix::fs::statvfs(ancestor).ok())?;
         let bytes = |fragments: u64| fragments.saturating_mul(space.f_frsize);
-        space.f_blocks == 0 || bytes(space.f_bavail) >= reserve_bytes(bytes(space.f_blocks))
-    })
+        let reserve = reserve_bytes(bytes(space.f_blocks));
+        (space.f_blocks > 0).then(|| Capacity {
+            usable_bytes: bytes(space.f_blocks).saturating_sub(reserve),
+            spare_bytes: bytes(space.f_bavail).checked_sub(reserve),
+        })
+    }
 }
 
 fn reserve_bytes(total_bytes: u64) -> u64 {

@@ -159,6 +159,10 @@ impl<C: Consensus> Orderer<C> {
                 self.is_suspended = is_suspended;
                 self.quiescence.wake();
             }
+            Input::Retain(bytes) => {
+                self.retention.set_max_bytes(bytes.min(self.limits.retain_bytes));
+                self.on_event(Event::Compact(self.checkpointed), out);
+            }
             Input::Core(Event::Receive { .. }) if self.is_suspended => {}
             Input::Core(event) => self.on_event(event, out),
             Input::Reads(ids) => self.read(ids, out),

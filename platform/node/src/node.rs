@@ -7,6 +7,7 @@
 
 pub mod combiner;
 pub mod descriptors;
+pub mod disk_limits;
 pub mod groups;
 pub mod identity;
 
@@ -37,6 +38,7 @@ use std::time::{Duration, Instant};
 use quorate_budget::Memory;
 
 use descriptors::Descriptors;
+use disk_limits::DiskLimits;
 use groups::Groups;
 use identity::Identity;
 use quorate_config::Config;
@@ -111,6 +113,7 @@ pub struct NodeContext {
     /// The member's shutdown state, which the first group shares.
     pub shutdown: Arc<Shutdown>,
     pub descriptors: Descriptors,
+    pub disk_limits: Arc<DiskLimits>,
     pub threads: ThreadBudget,
     /// The memory budgets for the requests of all ports.
     pub memory: Memory,

@@ -31,6 +31,7 @@ pub mod replay;
 mod snapshots;
 pub mod ticks;
 mod unsaved;
+mod unsaved_log;
 pub mod waiters;
 
 use std::collections::BTreeMap;
@@ -55,6 +56,7 @@ pub use error::RequestError;
 use handles::{AnyMachine, AnyOrderer};
 use leadership::Leadership;
 use unsaved::Unsaved;
+use unsaved_log::UnsavedLog;
 use waiters::Waiters;
 
 /// The maximum number of writes in progress. Reads have a separate limit of the same size.
@@ -113,6 +115,7 @@ pub struct Replica {
     /// Held while the state's files are replaced or a checkpoint is written.
     pub files_lock: Mutex<()>,
     pub unsaved: Unsaved,
+    pub unsaved_log: UnsavedLog,
     pub checkpointer: Parked,
 }
 
@@ -146,6 +149,7 @@ impl Replica {
             files,
             files_lock: Mutex::new(()),
             unsaved: Unsaved::default(),
+            unsaved_log: UnsavedLog::default(),
             checkpointer: Parked::default(),
         }
     }

@@ -78,6 +78,9 @@ pub enum Input<M> {
     MachineActive(bool),
     /// While it is [suspended](crate::cluster::Action::Suspend), a replica ignores its peers.
     Suspend(bool),
+    /// Retains at most this many bytes of applied entries from now on, and never more than
+    /// [`Limits::retain_bytes`].
+    Retain(usize),
 }
 
 impl<M> From<Event<M>> for Input<M> {

@@ -26,6 +26,15 @@ impl Retention {
     pub fn applied(&mut self, entry: &Entry) {
         self.kept.push_back((entry.id.index, entry.data.len()));
         self.bytes += entry.data.len();
+        self.trim();
+    }
+
+    pub fn set_max_bytes(&mut self, max_bytes: usize) {
+        self.max_bytes = max_bytes;
+        self.trim();
+    }
+
+    fn trim(&mut self) {
         while self.kept.len() > self.max_entries || self.bytes > self.max_bytes {
             let Some((index, bytes)) = self.kept.pop_front() else { return };
             self.bytes -= bytes;

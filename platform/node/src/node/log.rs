@@ -38,10 +38,6 @@ const IDLE: Duration = Duration::from_millis(10);
 /// No further writes are added to a commit (a batch with one fdatasync) once it exceeds this many bytes.
 const MAX_COMMIT_BYTES: usize = 16 << 20;
 
-/// An idle group may keep this many of the newest segments from being reused. If it still needs an older
-/// segment, its entries are written again at the end of the log.
-const MAX_PINNED_SEGMENTS: usize = 4;
-
 #[derive(Default)]
 struct Pending {
     /// The sequence number of the group's last write in the frame that is being filled.
@@ -61,6 +57,8 @@ pub struct LogWriter {
     written: Vec<GroupId>,
     /// Wakes the thread that runs [`prepare_segments`].
     prepare: crossbeam_channel::Sender<()>,
+    /// The number of segments that a group could pin at the last commit.
+    pinned_segments: usize,
 }
 
 impl LogWriter {
@@ -70,7 +68,16 @@ impl LogWriter {
         inputs: Receiver<LogInput>,
         prepare: crossbeam_channel::Sender<()>,
     ) -> Self {
-        LogWriter { node, wal, inputs, pending: BTreeMap::new(), written: Vec::new(), prepare }
+        let pinned_segments = node.disk_limits.pinned_segments();
+        LogWriter {
+            node,
+            wal,
+            inputs,
+            pending: BTreeMap::new(),
+            written: Vec::new(),
+            prepare,
+            pinned_segments,
+        }
     }
 
     /// Runs until [`LogInput::Stop`]. A failure of the disk stops the member.
@@ -182,7 +189,8 @@ impl LogWriter {
                 handle.durable(seq, more_to_write);
             }
         }
-        if self.wal.wants_next() {
+        let before = std::mem::replace(&mut self.pinned_segments, self.node.disk_limits.pinned_segments());
+        if self.wal.wants_next() || self.pinned_segments < before {
             let _ = self.prepare.try_send(());
             self.request_rewrites();
         }
@@ -195,7 +203,7 @@ impl LogWriter {
         if self.pending.len() < 2 {
             return;
         }
-        for id in self.wal.groups_pinning(MAX_PINNED_SEGMENTS) {
+        for id in self.wal.groups_pinning(self.pinned_segments) {
             let pending = self.pending.entry(id).or_default();
             if let Some(group) = self.node.groups.get(id).filter(|_| !pending.rewriting) {
                 pending.rewriting = true;

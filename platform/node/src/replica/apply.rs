@@ -249,7 +249,9 @@ impl<H: KindHost> Applier<H> {
         while let count @ 1.. = entries.len().min(SLICE) {
             let (replica, begun) = (self.host.replica(), Instant::now());
             slice.reserve_exact(count);
+            let mut bytes = 0;
             for entry in entries.by_ref().take(count) {
+                bytes += entry.data.len();
                 slice.push(decode::<H::Kind>(entry, replica.node.config.max_level)?);
             }
             let mut state = self.host.state().write();
@@ -262,6 +264,7 @@ impl<H: KindHost> Applier<H> {
             });
             self.host.on_applied(&state, of_kind.unwrap_or_default());
             replica.unsaved.set(state.store().storage().unsaved_bytes());
+            replica.unsaved_log.add(bytes);
             let applied = state.store().meta().applied_index;
             drop(state);
             replica.set_applied(applied);

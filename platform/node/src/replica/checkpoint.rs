@@ -78,6 +78,7 @@ pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
         let has_compacted = progress.compacted != saved.compacted;
         let is_due = bytes >= schedule.max_pending_bytes
             || last.elapsed() >= schedule.max_age
+            || replica.unsaved_log.is_due()
             || has_compacted && schedule.follows_compactions;
         if progress != saved && is_due {
             match checkpoint(replica) {
@@ -122,8 +123,9 @@ fn shrink_if_nearly_empty(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
 pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     let Some(machine) = replica.machine() else { return Ok(0) };
     let (files, began) = (replica.files_lock.lock(), Instant::now());
-    let (locked, checkpoint) =
-        machine.write(true, |store| (Instant::now(), store.storage_mut().begin_checkpoint()));
+    let (locked, log_bytes, checkpoint) = machine.write(true, |store| {
+        (Instant::now(), replica.unsaved_log.applied_bytes(), store.storage_mut().begin_checkpoint())
+    });
     let mut held_up = locked.elapsed();
     let applied = checkpoint.meta().applied_index;
     let committed = checkpoint.commit(true)?;
@@ -140,5 +142,6 @@ pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     // No lock may be held here: this call may run the core, which may install a snapshot, and installing
     // takes the same locks.
     replica.orderer().checkpointed(Index(applied));
+    replica.unsaved_log.set_saved(log_bytes);
     Ok(applied)
 }

@@ -89,6 +89,9 @@ impl<C: Core> AnyOrderer for ConsensusHandle<C> {
     fn checkpointed(&self, index: Index) {
         self.submit(Event::Compact(index).into());
     }
+    fn retain(&self, bytes: usize) {
+        self.defer(ConsensusInput::Orderer(Input::Retain(bytes)));
+    }
     fn set_target(&self, target: Target, at: Index) {
         self.submit(ConsensusInput::Orderer(Input::Target { target, at }));
     }

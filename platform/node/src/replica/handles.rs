@@ -18,6 +18,9 @@ pub trait AnyOrderer: Send + Sync {
 
     fn checkpointed(&self, index: Index);
 
+    /// Limits the size of the applied entries that are retained for followers that fall behind.
+    fn retain(&self, bytes: usize);
+
     fn set_target(&self, target: Target, at: Index);
 
     fn suspend(&self, is_suspended: bool);

@@ -7,13 +7,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_blocks::{BlockError, has_room};
+use quorate_blocks::{BlockError, Capacity, MAX_BLOCK_BYTES, has_room};
 use quorate_volumes::{BlockId, Error, FreeSpace};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::folder::Folder;
-use quorate_config::Config;
+use crate::node::NodeContext;
+use crate::node::disk_limits::DiskLimits;
 
 /// The maximum number of concurrent block writes, which share an fdatasync. The limit keeps the other
 /// blocking threads free for reads.
@@ -27,22 +28,32 @@ pub struct Disk {
     directory: PathBuf,
     /// The directories that hold the log and the groups' state files.
     record_directories: Vec<PathBuf>,
+    limits: Arc<DiskLimits>,
 }
 
 impl Disk {
-    pub fn new(folder: &Arc<Folder>, config: &Config, runtime: &Handle) -> Self {
+    pub fn new(folder: &Arc<Folder>, node: &NodeContext, runtime: &Handle) -> Self {
+        let config = &node.config;
         Disk {
             folder: Arc::clone(folder),
             runtime: runtime.clone(),
             writes: Semaphore::new(MAX_WRITES),
             directory: config.files_directory(),
             record_directories: config.wal_dir.iter().chain([&config.data_dir]).cloned().collect(),
+            limits: Arc::clone(&node.disk_limits),
         }
     }
 
     pub fn free_space(&self) -> FreeSpace {
         let for_records = self.record_directories.iter().all(|directory| has_room(directory));
-        FreeSpace { for_records, for_blocks: has_room(&self.directory) }
+        FreeSpace { for_records, for_blocks: has_room(&self.directory) && self.has_room_for(1) }
+    }
+
+    /// Returns false if this many blocks might take space that is [withheld](DiskLimits::withhold).
+    fn has_room_for(&self, blocks: usize) -> bool {
+        let withheld = self.limits.withheld_bytes();
+        let needed = withheld.saturating_add((blocks * MAX_BLOCK_BYTES) as u64);
+        withheld == 0 || Capacity::of(&self.directory).is_none_or(|it| it.spare_bytes >= Some(needed))
     }
 
     pub fn has_block(&self, block: BlockId) -> bool {
@@ -51,6 +62,9 @@ impl Disk {
 
     pub async fn write(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
         let _turn = self.writes.acquire().await;
+        if !self.has_room_for(MAX_WRITES - self.writes.available_permits()) && !self.has_block(block) {
+            return Err(Error::Full);
+        }
         self.change(move |folder| {
             folder.begin_write().and_then(|()| folder.blocks.write_bytes(block.to_key(), data))
         })

@@ -72,7 +72,7 @@ impl VolumeHost {
             own: own.clone(),
             cluster: Arc::clone(cluster),
             runtime: runtime.clone(),
-            disk: Disk::new(folder, &cluster.node.config, runtime),
+            disk: Disk::new(folder, &cluster.node, runtime),
             next_nonce: entropy().into(),
             state: Mutex::default(),
         });

@@ -17,6 +17,7 @@ use quorate_streams::{
 };
 
 use crate::shard::ShardReplica;
+use crate::space::Allowances;
 
 pub struct ShardCalls;
 
@@ -36,11 +37,12 @@ pub struct MemberHost {
     /// Weak, because tasks in the clients' runtime hold the host, and can outlive the services.
     cluster: Weak<Cluster>,
     cache: Mutex<SegmentCache>,
+    pub allowances: Arc<Allowances>,
 }
 
 impl MemberHost {
     pub fn new(cluster: &Arc<Cluster>) -> Self {
-        MemberHost { cluster: Arc::downgrade(cluster), cache: Mutex::default() }
+        MemberHost { cluster: Arc::downgrade(cluster), cache: Mutex::default(), allowances: Arc::default() }
     }
 
     fn shard(&self, id: u32) -> Result<Arc<ShardReplica>, Error> {
@@ -88,6 +90,14 @@ impl ShardHost for MemberHost {
             let result = tokio::task::spawn_blocking(|| job.run(&Codecs)).await;
             result.map_err(|_| Error::Unavailable)?.map_err(|_| Error::MalformedBatch)
         })
+    }
+
+    fn allowance(&self, member: u64) -> Option<u64> {
+        self.allowances.get(member)
+    }
+
+    fn unsaved_log_bytes(&self, shard: u32) -> u64 {
+        self.shard(shard).map_or(0, |shard| shard.replica().unsaved_log.bytes())
     }
 
     fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache)) {

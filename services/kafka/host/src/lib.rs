@@ -8,8 +8,10 @@ mod fetches;
 mod frontend;
 mod host;
 mod metrics;
+mod plan;
 mod service;
 mod shard;
+mod space;
 mod usage;
 
 pub use service::{KafkaBuilder, KafkaService};

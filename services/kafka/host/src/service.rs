@@ -24,6 +24,7 @@ use crate::frontend::{self, KafkaFrontend};
 use crate::host::{MemberHost, ShardCalls};
 use crate::metrics;
 use crate::shard::ShardReplica;
+use crate::space::{self, Allowances, SpaceCalls};
 use crate::usage::{self, Usage, UsageCalls};
 
 /// How often a member checks that the catalog has its addresses.
@@ -52,6 +53,7 @@ impl ServiceBuilder for KafkaBuilder {
         let node = &cluster.node;
         let volumes = cluster.volumes().expect("the volumes exist before the services").volumes;
         let host = Arc::new(MemberHost::new(cluster));
+        let allowances = Arc::clone(&host.allowances);
         let streams = Streams::new(volumes, Arc::clone(&host) as _, Options::default());
         let address = |url: Url| Address { host: url.host().into(), port: url.port().into() };
         let options = quorate_kafka::Options {
@@ -65,6 +67,7 @@ impl ServiceBuilder for KafkaBuilder {
             cluster: Arc::clone(cluster),
             streams,
             kafka,
+            allowances,
             usage: Arc::default(),
             tasks: Mutex::default(),
         })
@@ -75,6 +78,7 @@ pub struct KafkaService {
     cluster: Arc<Cluster>,
     pub streams: Streams,
     kafka: Arc<quorate_kafka::Service>,
+    allowances: Arc<Allowances>,
     usage: Arc<Mutex<Usage>>,
     tasks: Mutex<Vec<AbortHandle>>,
 }
@@ -106,7 +110,9 @@ impl Service for KafkaService {
         let announcement: Worker = ("broker", Box::pin(announce(Arc::clone(&self.kafka))));
         let measure = usage::run(Arc::clone(&self.cluster), self.streams.clone(), Arc::clone(&self.usage));
         let measurement: Worker = ("topic-usage", Box::pin(measure));
-        let workers = self.streams.workers().into_iter().chain([announcement, measurement]);
+        let plan = space::run(Arc::clone(&self.cluster), self.streams.clone(), Arc::clone(&self.allowances));
+        let planning: Worker = ("topic-space", Box::pin(plan));
+        let workers = self.streams.workers().into_iter().chain([announcement, measurement, planning]);
         self.tasks.lock().extend(workers.map(|worker| node.spawn_when_ready(&node.runtime, worker)));
         let streams = self.streams.clone();
         self.cluster.rpc.serve::<ShardCalls, _>(&node.runtime, move |request| {
@@ -117,6 +123,12 @@ impl Service for KafkaService {
         self.cluster.rpc.serve::<UsageCalls, _>(&node.runtime, move |request| {
             let cluster = cluster.upgrade().ok_or(Error::NotHere);
             async move { usage::serve(&*cluster?, request).await }
+        });
+        let allowances = Arc::clone(&self.allowances);
+        let own = self.cluster.member();
+        self.cluster.rpc.serve::<SpaceCalls, _>(&node.runtime, move |(member, bytes)| {
+            allowances.set(member, bytes);
+            std::future::ready(Ok(allowances.get(own)))
         });
         let connections = frontend::connections(node);
         for (listener, ports) in ports.into_iter().enumerate() {

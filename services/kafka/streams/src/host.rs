@@ -49,6 +49,18 @@ pub trait ShardHost: Send + Sync {
     /// [`Error::MalformedBatch`] if the job does.
     fn clean(&self, job: Job) -> Task<'_, Result<Job, Error>>;
 
+    /// Returns a member's allowance: the most that the tails of one of its replicas may hold, and likewise
+    /// the log since that replica's last checkpoint. Returns `None` until the member has announced it. By
+    /// default, disks have no limit.
+    fn allowance(&self, _member: u64) -> Option<u64> {
+        Some(u64::MAX)
+    }
+
+    /// Returns the size of the entries that the replica has applied since its last checkpoint.
+    fn unsaved_log_bytes(&self, _shard: u32) -> u64 {
+        0
+    }
+
     /// Calls `change` on the member's cache, under a lock. `change` must not call the host.
     fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache));
 }

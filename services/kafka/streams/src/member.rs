@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `routing` | creates the shards, and sends requests to their replicas |
 //! | `topics` | reads and changes the catalog |
+//! | `admission` | lets appends wait until all replicas have room |
 //! | `records` | appends, fetches and trims |
 //! | `cache` | keeps the segments that were written or read last |
 //! | `groups` | reaches the coordinators of consumer groups |
@@ -28,6 +29,7 @@ macro_rules! ask {
     };
 }
 
+mod admission;
 mod backup;
 mod cache;
 mod compaction;
@@ -93,13 +95,13 @@ pub struct Streams {
     options: Options,
     /// See [`waiting_appends`](Self::waiting_appends).
     waiting_appends: Arc<AtomicUsize>,
-    /// The bytes that were to be appended since this member's disk was last checked and found in order.
-    unchecked_bytes: Arc<AtomicUsize>,
+    /// For each shard by number, the size of the batches that this member has admitted and not yet applied.
+    admitted_bytes: Arc<[AtomicUsize; SHARDS as usize]>,
 }
 
 impl Streams {
     pub fn new(volumes: Volumes, host: Arc<dyn ShardHost>, options: Options) -> Self {
-        Streams { volumes, host, options, waiting_appends: Arc::default(), unchecked_bytes: Arc::default() }
+        Streams { volumes, host, options, waiting_appends: Arc::default(), admitted_bytes: Arc::default() }
     }
 
     pub fn volumes(&self) -> &Volumes {

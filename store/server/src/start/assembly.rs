@@ -177,6 +177,7 @@ fn context(
         groups: known_groups,
         log,
         manager,
+        disk_limits: Arc::default(),
         metrics: Metrics::default(),
         workers: Workers::default(),
         stop_signal: StopSignal::new(reasons),

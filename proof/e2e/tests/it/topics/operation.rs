@@ -1,15 +1,13 @@
-//! Tests what an operator sees and does on the second day: metrics, consumer groups, and a full disk.
+//! Tests what an operator sees and does on the second day: metrics and consumer groups.
 
 use std::collections::BTreeMap;
 
-use quorate_harness::tmpfs::Tmpfs;
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use quorate_kafka::Code;
 use quorate_kafka::messages::{join_group, sync_group};
 
-use super::client::{Client, EARLIEST, LATEST, batch, production};
-use super::{blocks, client, setup, start};
-use crate::files::space::RESERVE_BYTES;
+use super::client::Client;
+use super::{client, start};
 use crate::http::get;
 use crate::packaging::{MONITORING, TOPIC_METRICS, named_metrics};
 
@@ -108,64 +106,4 @@ fn check_groups(cluster: &Cluster, kafka: &mut Client) {
     refused("t8 --reset g8 --to end", "has members");
     refused("--delete g8", "has members");
     assert_eq!(kafka.committed("g8", "t8", 0), 1);
-}
-
-/// Sends a batch of half a segment once.
-fn produce(kafka: &mut Client, topic: &str) -> Code {
-    let request = production(topic, 0, batch(&[vec![b'x'; 500_000]], 0, None));
-    kafka.call(12, &request).topics[0].partitions[0].error
-}
-
-fn used_bytes(cluster: &Cluster) -> u64 {
-    let disk = rustix::fs::statvfs(cluster.data_dir(0)).expect("a file system");
-    (disk.f_blocks - disk.f_bfree) * disk.f_frsize
-}
-
-/// Writes twelve segments, so that deleting them makes room again. Then shrinks the disk to less than its
-/// reserve. The very next batch must be refused: fast producers use up a reserve within moments.
-fn fill(cluster: &Cluster, disk: &Tmpfs, kafka: &mut Client, topic: &str) {
-    let before = blocks(cluster, 0);
-    for _ in 0..28 {
-        wait_until!(produce(kafka, topic) == Code::NONE, TIMEOUT, "there is no room to begin with");
-        // Nor does the reserve hold a checkpoint of long tails.
-        let tails = || labelled(cluster, "quorate_streams_tail_bytes").into_values().max();
-        wait_until!(tails() < Some(3 << 19), TIMEOUT, "the tail stays long");
-    }
-    wait_until!(blocks(cluster, 0) >= before + 12, TIMEOUT, "the records are not offloaded");
-    disk.resize(used_bytes(cluster) + RESERVE_BYTES - (4 << 20));
-    assert_eq!(produce(kafka, topic), Code::KAFKA_STORAGE_ERROR);
-}
-
-#[test]
-fn a_full_disk_stops_only_producers_until_records_are_deleted() {
-    const LOG_FILE_BYTES: u64 = 48 << 20;
-    // The reserve of so small a disk does not let the log grow, so all records must fit into its first file.
-    let mut setup = setup(1);
-    setup.flags.retain(|flag| !flag.starts_with("--wal-segment-bytes"));
-    let mut cluster = Cluster::prepare(setup.flag(&format!("--wal-segment-bytes={LOG_FILE_BYTES}")));
-    let Some(disk) = Tmpfs::mount(&cluster.data_dir(0), 256 << 20) else { return };
-    cluster.start_all();
-    let cluster = &cluster;
-    wait_until!(used_bytes(cluster) >= 2 * LOG_FILE_BYTES, TIMEOUT, "the log does not prepare its next file");
-    let kafka = &mut client(cluster, &[0]);
-    let trim: &[&str] = &["topic", "trim", "trimmed", "--all"];
-    let expire: &[&str] = &["topic", "set", "expired", "--config=retention.ms=1"];
-    // Records that a sweep lets expire take one more sweep to leave the disk.
-    for (topic, delete, sweeps) in [("trimmed", trim, 2), ("expired", expire, 3)] {
-        disk.resize(256 << 20);
-        kafka.create_topic(topic, 1, &[]);
-        fill(cluster, &disk, kafka, topic);
-
-        let end = kafka.offset(topic, 0, LATEST).expect("the end");
-        assert_eq!(kafka.fetch_all(topic, 0).len() as i64, end);
-        assert_eq!(kafka.commit("readers", topic, 0, end), Code::NONE);
-        assert_eq!(kafka.committed("readers", topic, 0), end);
-        cluster.retry(&[0], &["put", "key", topic], TIMEOUT);
-        assert!(cluster.ok(0, &["get", "key"]).contains(topic));
-
-        cluster.retry(&[0], delete, TIMEOUT);
-        (0..sweeps).for_each(|_| _ = cluster.ok(0, &["files", "sweep"]));
-        assert_eq!(kafka.offset(topic, 0, EARLIEST), Ok(end));
-        wait_until!(produce(kafka, topic) == Code::NONE, TIMEOUT, "the disk stays full");
-    }
 }

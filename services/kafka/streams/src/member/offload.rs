@@ -4,12 +4,11 @@
 //! the blob is never listed, and the volumes remove it as garbage.
 
 use alloc::vec::Vec;
-use core::future::ready;
-use core::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use quorate_volumes::{Blob, Hints, Severity};
 
+use super::admission::kept_bytes;
 use super::routing::Shard;
 use super::{Streams, join_all};
 use crate::command::{Command, Offload};
@@ -24,31 +23,7 @@ const SEGMENTS_AT_ONCE: u32 = 4;
 const MIN_PAUSE_MS: u64 = 10;
 const MAX_PAUSE_MS: u64 = 1_000;
 
-/// How long an append waits while the tails of its shard are too large.
-const BACK_PRESSURE_MS: u64 = 5_000;
-
-/// Counts an append as waiting until it is dropped.
-struct Waiting<'c>(&'c AtomicUsize);
-
-impl<'c> Waiting<'c> {
-    fn new(count: &'c AtomicUsize) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Waiting(count)
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 impl Streams {
-    /// Returns the number of appends that wait at this member because the tails of their shard are too large.
-    pub fn waiting_appends(&self) -> usize {
-        self.waiting_appends.load(Ordering::Relaxed)
-    }
-
     pub(super) async fn run_offloads(self) {
         self.for_each_shard(|number| self.run_offloads_of(number)).await;
     }
@@ -79,53 +54,17 @@ impl Streams {
             }
         }
     }
-
-    /// Waits until the tails in this member's replica of a shard leave room for more batches.
-    pub(super) async fn wait_for_offloads(&self, shard: u32) -> Result<(), Error> {
-        self.wait_for_tails(|| ready(self.host.query_local(shard, &Query::Summary))).await
-    }
-
-    /// Returns the id of a shard's group, once the shard has room for the records of a [transaction with
-    /// keys](crate::outbox). This comes first, because a shard cannot refuse a decided transaction.
-    ///
-    /// # Errors
-    /// Fails if the shard has no majority, if its disks are full, or if its tails stay too large.
-    pub async fn admit_part(&self, number: u8) -> Result<u32, Error> {
-        let shard = self.shard(number).ok().filter(Shard::has_majority).ok_or(Error::Unavailable)?;
-        if shard.entry().is_some_and(|entry| !self.volumes.has_space_in(&entry)) {
-            return Err(Error::Full);
-        }
-        self.wait_for_tails(|| shard.query(Query::Summary, false)).await?;
-        Ok(shard.id)
-    }
-
-    async fn wait_for_tails<F>(&self, summary: impl Fn() -> F) -> Result<(), Error>
-    where
-        F: Future<Output = Result<Answer, Error>>,
-    {
-        let deadline_ms = self.volumes.now_ms() + BACK_PRESSURE_MS;
-        while let Answer::Summary { tail_bytes, .. } = summary().await? {
-            if tail_bytes < 2 * self.options.tails_bytes {
-                break;
-            }
-            if self.volumes.now_ms() >= deadline_ms {
-                return Err(Error::Overloaded);
-            }
-            let _waiting = Waiting::new(&self.waiting_appends);
-            self.sleep(MIN_PAUSE_MS).await;
-        }
-        Ok(())
-    }
 }
 
 impl Shard {
     /// Offloads some of the tails that are due. Returns the number of new segments.
     async fn offload(&self) -> Result<usize, Error> {
         let options = &self.streams.options;
+        let kept_bytes = self.allowance().map_or(u64::MAX, kept_bytes);
         let due = Query::Tails {
             count: SEGMENTS_AT_ONCE,
             segment_bytes: options.segment_bytes,
-            total_bytes: options.tails_bytes,
+            total_bytes: options.tails_bytes.min(kept_bytes),
         };
         let Answer::Tails(tails) = self.streams.host.query_local(self.id, &due)? else {
             return Err(Error::Internal);

@@ -10,6 +10,7 @@ use core::task::Poll;
 use bytes::Bytes;
 use quorate_volumes::tasks::race;
 
+use super::admission::max_command_bytes;
 use super::routing::Shard;
 use super::{Streams, join_all};
 use crate::batch;
@@ -169,13 +170,14 @@ impl Shard {
         if self.entry().is_some_and(|entry| !self.streams.volumes.has_space_in(&entry)) {
             return Err(Error::Full);
         }
+        let max_bytes = self.allowance().map_or(u64::MAX, max_command_bytes).min(MAX_APPEND_BYTES as u64);
         let count = appends.len();
         let mut appends = appends.into_iter().peekable();
         let mut results = Vec::new();
         while let Some(first) = appends.next() {
             let mut bytes = first.batch.len();
             let mut chunk = Vec::from([first]);
-            while let Some(next) = appends.next_if(|next| bytes + next.batch.len() <= MAX_APPEND_BYTES) {
+            while let Some(next) = appends.next_if(|next| bytes + next.batch.len() <= max_bytes as usize) {
                 bytes += next.batch.len();
                 chunk.push(next);
             }

@@ -2,7 +2,6 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use core::sync::atomic::Ordering;
 
 use quorate_kv::{DirectoryEntry, GroupKind};
 use quorate_volumes::tasks::within;
@@ -21,9 +20,6 @@ const RETRY_MS: u64 = 20;
 
 /// How long a member waits for another to say who leads a shard.
 const LEADER_TIMEOUT_MS: u64 = 300;
-
-/// A member checks its disk each time it has appended this much.
-const DISK_CHECK_BYTES: usize = 256 << 10;
 
 /// A handle to a shard or to the catalog.
 #[derive(Clone)]
@@ -105,21 +101,6 @@ impl Streams {
             || self.volumes.is_up(member) && !self.volumes.is_suspected(member)
     }
 
-    /// Refuses appends if this member's disk is full and the member has not reported that yet. Reports come
-    /// twice a second, and in between fast producers could use up the reserve, which would stop the member.
-    /// After the report, [`has_space_in`](quorate_volumes::Volumes::has_space_in) decides.
-    fn check_disk(&self, bytes: usize) -> Result<(), Error> {
-        if self.unchecked_bytes.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes) < DISK_CHECK_BYTES {
-            return Ok(());
-        }
-        let host = self.volumes.host();
-        if !host.free_space().for_records && self.volumes.free_space_of(host.member()).for_records {
-            return Err(Error::Full);
-        }
-        self.unchecked_bytes.store(0, Ordering::Relaxed);
-        Ok(())
-    }
-
     /// Serves a request with this member's replica.
     ///
     /// # Errors
@@ -130,10 +111,10 @@ impl Streams {
                 self.host.query(shard, query, is_linearizable).await.map(Response::Answer)
             }
             Request::Execute { shard, command } => {
-                if command.appended_bytes() > 0 {
-                    self.wait_for_offloads(shard).await?;
-                    self.check_disk(command.appended_bytes())?;
-                }
+                let _admitted = match command.appended_bytes() {
+                    0 => None,
+                    bytes => Some(self.admit(shard, bytes).await?),
+                };
                 let time_ms = if command.needs_time() { self.volumes.stamp_ms().await? } else { 0 };
                 self.host.execute(shard, command, time_ms).await.map(Response::Outcome)
             }

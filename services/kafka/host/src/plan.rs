@@ -1,0 +1,181 @@
+//! Calculates the disk space that the log and the shards' state files can still take, and from that a
+//! member's [allowance](quorate_streams::ShardHost::allowance).
+//!
+//! Neither kind of file shrinks, and a member that cannot extend one stops. So their sizes are bounded by the
+//! allowance, and blocks leave the space up to those bounds free. When a disk fills up, offloads fail, the
+//! tails reach the allowance, and producers are refused. That does not depend on how fast they are.
+//!
+//! | what | at most, for each shard |
+//! |---|---|
+//! | tails | the allowance, and `MAX_TAILS_BYTES` |
+//! | state file | `STATE_FACTOR` times that, plus the index and the offsets |
+//! | log since the last checkpoint | the allowance |
+//! | log before it, for followers that lag | a quarter of the allowance |
+//!
+//! A larger fixed reserve would not do: the bounds for full speed add up to gigabytes. So the allowance
+//! follows the size of the disk, and falls as the disk fills up, which leaves most of it to blocks.
+
+use quorate_node::disk_limits::MAX_PINNED_SEGMENTS;
+
+/// The greatest allowance. A shard does not write this much between two checkpoints.
+const MAX_ALLOWANCE: u64 = 1 << 30;
+
+/// The allowance on a disk that is full of blocks, unless the disk is small. It admits batches of 1 MiB.
+const BASE_ALLOWANCE: u64 = 2 << 20;
+
+const MIN_ALLOWANCE: u64 = 64 << 10;
+
+/// The size of its tails at which a shard's producers wait in any case.
+const MAX_TAILS_BYTES: u64 = 64 << 20;
+
+/// A state file can hold the tails of three checkpoints, because the storage engine reuses the pages of one
+/// only after the next two. It also rounds the size of a value up to a power of two.
+const STATE_FACTOR: u64 = 6;
+
+/// The allowance is at most this fraction of the disk, so that state files leave most of it to blocks.
+const DISK_FRACTION: u64 = 256;
+
+/// Like `DISK_FRACTION`, for the base allowance. The state files can then take a little more than half.
+const BASE_FRACTION: u64 = 128;
+
+/// Blocks leave this much more free than the allowance needs. Otherwise the next write to a keyspace would
+/// lower the allowance of a member whose disk is full of blocks.
+const MARGIN_BYTES: u64 = 4 << 20;
+
+/// A file system, without its reserve.
+#[derive(Clone, Copy, Debug)]
+pub struct Disk {
+    pub device: u64,
+    pub usable_bytes: u64,
+    /// `None` if less than the reserve is free.
+    pub spare_bytes: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StateFile {
+    /// The disk space of the file that holds tails, or is free for them.
+    pub reusable_bytes: u64,
+    pub tail_bytes: u64,
+}
+
+/// A member's disks and files at one moment.
+#[derive(Clone, Debug)]
+pub struct Measurement {
+    pub log_disk: Disk,
+    pub state_disk: Disk,
+    pub blocks_device: u64,
+    pub segment_bytes: u64,
+    /// The disk space of all files of the log, including the spare ones.
+    pub log_bytes: u64,
+    /// One for each shard of which the member has a replica.
+    pub states: Vec<StateFile>,
+}
+
+pub fn retained_bytes(allowance: u64) -> u64 {
+    allowance / 4
+}
+
+impl Measurement {
+    /// Returns the greatest allowance that needs at most half of the spare space, or else the base allowance.
+    /// If other files have taken the space for that, returns a fraction of it that fits, or else 0.
+    pub fn allowance(&self) -> u64 {
+        let base = self.base_allowance();
+        let greatest = (self.workspace_bytes() / DISK_FRACTION).min(MAX_ALLOWANCE);
+        // Powers of two change rarely.
+        let steps = (0..u64::BITS).rev().map(|exponent| 1 << exponent);
+        let mut steps = steps.filter(|step| (base..=greatest).contains(step));
+        let mut fractions = (0..u64::BITS).map(|shift| base >> shift).take_while(|it| *it >= MIN_ALLOWANCE);
+        let ample = steps.find(|step| self.fits(*step, 2));
+        ample.or_else(|| fractions.find(|fraction| self.fits(*fraction, 1))).unwrap_or(0)
+    }
+
+    /// Returns the allowance for which space is kept free even when the disk is full.
+    pub fn base_allowance(&self) -> u64 {
+        (self.workspace_bytes() / BASE_FRACTION).clamp(MIN_ALLOWANCE, BASE_ALLOWANCE)
+    }
+
+    /// Returns what blocks must leave free beyond the reserve.
+    pub fn withheld_bytes(&self, allowance: u64) -> u64 {
+        let is_shared = [self.log_disk.device, self.state_disk.device].contains(&self.blocks_device);
+        if is_shared { self.growth_on(self.blocks_device, allowance) + MARGIN_BYTES } else { 0 }
+    }
+
+    /// Returns how many segments of the log a group may pin. If they hold twice the entries that all shards
+    /// keep, writing those again takes at most half of the log's writes.
+    pub fn pinned_segments(&self, allowance: u64) -> u64 {
+        (2 * self.kept_log_bytes(allowance)).div_ceil(self.segment_bytes).clamp(1, MAX_PINNED_SEGMENTS as u64)
+    }
+
+    /// Returns how much the log and the state files can still grow on a file system.
+    pub fn growth_on(&self, device: u64, allowance: u64) -> u64 {
+        // The log has the pinned segments, those that take their entries again, and the next one.
+        let rewritten = self.kept_log_bytes(allowance).div_ceil(self.segment_bytes).max(1);
+        let log_bytes = (self.pinned_segments(allowance) + rewritten + 1) * self.segment_bytes;
+        let of_state = |state: &StateFile| {
+            // Tails can be above an allowance that has fallen. They then take no more batches.
+            let bytes = (STATE_FACTOR * allowance.min(MAX_TAILS_BYTES)).max(2 * state.tail_bytes);
+            bytes.saturating_sub(state.reusable_bytes)
+        };
+        let growths = [
+            (self.log_disk, log_bytes.saturating_sub(self.log_bytes)),
+            (self.state_disk, self.states.iter().map(of_state).sum()),
+        ];
+        growths.iter().filter(|(disk, _)| disk.device == device).map(|(_, bytes)| bytes).sum()
+    }
+
+    fn fits(&self, allowance: u64, times: u64) -> bool {
+        let has_room = |disk: &Disk| disk.spare_bytes >= Some(times * self.growth_on(disk.device, allowance));
+        [self.log_disk, self.state_disk].iter().all(has_room)
+    }
+
+    fn kept_log_bytes(&self, allowance: u64) -> u64 {
+        self.states.len() as u64 * (allowance + retained_bytes(allowance))
+    }
+
+    /// Returns the size of the state files' disk, without the shortest possible log.
+    fn workspace_bytes(&self) -> u64 {
+        let is_shared = self.log_disk.device == self.state_disk.device;
+        self.state_disk.usable_bytes.saturating_sub(if is_shared { 3 * self.segment_bytes } else { 0 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_streams::SHARDS;
+
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Returns a new member with one disk. The sizes are in MiB.
+    fn member(usable: u64, spare: u64) -> Measurement {
+        let disk = Disk { device: 1, usable_bytes: usable * MIB, spare_bytes: Some(spare * MIB) };
+        Measurement {
+            log_disk: disk,
+            state_disk: disk,
+            blocks_device: 1,
+            segment_bytes: 64 * MIB,
+            log_bytes: 128 * MIB,
+            states: vec![StateFile::default(); SHARDS.into()],
+        }
+    }
+
+    #[test]
+    fn the_allowance_follows_the_size_of_the_disk_and_its_free_space() {
+        let disks = [(256, 128), (448, 320), (19_000, 18_000), (19_000, 1_100), (19_000, 208), (19_000, 207)];
+        let allowances = disks.map(|(usable, spare)| member(usable, spare).allowance());
+        assert_eq!(allowances, [MIB / 2, 2 * MIB, 64 * MIB, 4 * MIB, 2 * MIB, MIB]);
+        assert_eq!(member(19_000, 65).allowance(), 0);
+        assert_eq!(member(184, 56).allowance(), 0, "a third segment of the log does not fit");
+    }
+
+    #[test]
+    fn each_file_system_is_charged_with_its_own_files() {
+        let mut member = member(19_000, 18_000);
+        assert_eq!(member.withheld_bytes(2 * MIB), (64 + 144) * MIB + MARGIN_BYTES);
+        member.log_disk = Disk { device: 2, usable_bytes: 200 * MIB, spare_bytes: Some(72 * MIB) };
+        assert_eq!((member.allowance(), member.withheld_bytes(2 * MIB)), (2 * MIB, 144 * MIB + MARGIN_BYTES));
+        member.blocks_device = 3;
+        assert_eq!(member.withheld_bytes(2 * MIB), 0);
+    }
+}

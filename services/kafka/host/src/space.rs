@@ -1,0 +1,219 @@
+//! Measures a member's disks, applies the [plan](crate::plan) for them, and announces its allowance.
+//!
+//! Nothing happens until the shards exist, so a cluster without topics has no such limits.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_group::Replicated;
+use quorate_kv::{DirectoryEntry, GroupKind, Storage};
+use quorate_node::Cluster;
+use quorate_node::disk_limits::Capacity;
+use quorate_node::replica::apply::KindHost;
+use quorate_node::rpc::Interface;
+use quorate_streams::{Answer, CATALOG, Error, Query, Streams};
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use crate::plan::{Disk, Measurement, StateFile, retained_bytes};
+use crate::shard::ShardReplica;
+
+const INTERVAL: Duration = Duration::from_millis(200);
+
+/// Space is kept free for the greatest allowance of this many intervals, because the other members go by an
+/// allowance until they learn of the next. An unchanged allowance is announced again after as many.
+const REMEMBERED: usize = 10;
+
+pub struct SpaceCalls;
+
+impl Interface for SpaceCalls {
+    const PREFIX: &'static [u8] = b"\0topic-space";
+
+    /// The caller's id and allowance.
+    type Request = (u64, u64);
+    /// The allowance of the member that is called, or nothing if it has not measured its disks yet.
+    type Response = Option<u64>;
+    type Error = Error;
+}
+
+/// The allowance that each member has announced last, including this one.
+#[derive(Default)]
+pub struct Allowances(Mutex<BTreeMap<u64, u64>>);
+
+impl Allowances {
+    pub fn get(&self, member: u64) -> Option<u64> {
+        self.0.lock().get(&member).copied()
+    }
+
+    pub fn set(&self, member: u64, bytes: u64) {
+        self.0.lock().insert(member, bytes);
+    }
+}
+
+/// The latest announcement to one member.
+struct Announcement {
+    allowance: u64,
+    round: usize,
+    call: JoinHandle<()>,
+}
+
+struct Planner {
+    cluster: Arc<Cluster>,
+    streams: Streams,
+    allowances: Arc<Allowances>,
+    /// The latest allowances, oldest first.
+    recent: VecDeque<u64>,
+    announcements: BTreeMap<u64, Announcement>,
+    round: usize,
+}
+
+pub async fn run(cluster: Arc<Cluster>, streams: Streams, allowances: Arc<Allowances>) {
+    let mut planner = Planner {
+        cluster,
+        streams,
+        allowances,
+        recent: VecDeque::new(),
+        announcements: BTreeMap::new(),
+        round: 0,
+    };
+    loop {
+        if planner.streams.has_shards() {
+            let cluster = Arc::clone(&planner.cluster);
+            let Ok(measurement) = spawn_blocking(move || measure(&cluster)).await else { return };
+            let allowance = planner.apply(&measurement);
+            planner.announce(allowance);
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+impl Planner {
+    /// Sets the limits of this member, and returns its allowance.
+    fn apply(&mut self, measurement: &Measurement) -> u64 {
+        let allowance = measurement.allowance();
+        let base = measurement.base_allowance();
+        let before = self.recent.back().copied();
+        if allowance == 0 && before != Some(0) {
+            let growth = |disk: Disk| measurement.growth_on(disk.device, base);
+            let mib = growth(measurement.log_disk).max(growth(measurement.state_disk)).div_ceil(1 << 20);
+            tracing::warn!(
+                "producers are refused: the log and the shards need {mib} MiB beyond the disk's reserve. Free \
+                 some space, or lower --wal-segment-bytes"
+            );
+        }
+        if self.recent.len() == REMEMBERED {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(allowance);
+        let limits = &self.cluster.node.disk_limits;
+        limits.withhold(measurement.withheld_bytes(self.recent.iter().copied().fold(base, u64::max)));
+        let own = if allowance == 0 { base } else { allowance };
+        limits.set_pinned_segments(measurement.pinned_segments(own) as usize);
+        self.allowances.set(self.cluster.member(), allowance);
+        for (entry, shard) in own_shards(&self.cluster) {
+            let Some(shard) = shard else { continue };
+            // Appends wait for this member's checkpoints even if the least allowance is another member's.
+            let least = self.streams.allowance(&entry).filter(|bytes| *bytes > 0).unwrap_or(own);
+            shard.replica().unsaved_log.set_due_bytes(least / 2);
+            // The repetition is for replicas that have started since.
+            if before != Some(allowance) || self.round.is_multiple_of(REMEMBERED) {
+                shard.replica().orderer().retain(retained_bytes(own) as usize);
+            }
+        }
+        allowance
+    }
+
+    /// Has at most one call to each member in flight, so that an old allowance cannot overtake a new one.
+    fn announce(&mut self, allowance: u64) {
+        let own = self.cluster.member();
+        let members = self.cluster.members();
+        let is_member = |id: &u64| members.get(*id).is_some();
+        self.announcements.retain(|id, _| is_member(id));
+        self.allowances.0.lock().retain(|id, _| *id == own || is_member(id));
+        self.round += 1;
+        for member in members.voters().chain(members.learners()).filter(|id| *id != own) {
+            if let Some(last) = self.announcements.get(&member) {
+                let is_current = last.allowance == allowance && self.round < last.round + REMEMBERED;
+                if !last.call.is_finished() || is_current && self.allowances.get(member).is_some() {
+                    continue;
+                }
+            }
+            if self.streams.volumes().is_up(member) {
+                let call = tokio::spawn(self.exchange(member, allowance));
+                self.announcements.insert(member, Announcement { allowance, round: self.round, call });
+            }
+        }
+    }
+
+    fn exchange(&self, member: u64, allowance: u64) -> impl Future<Output = ()> + use<> {
+        let cluster = Arc::clone(&self.cluster);
+        let allowances = Arc::clone(&self.allowances);
+        async move {
+            let answer = cluster.rpc.call::<SpaceCalls>(member, &(cluster.member(), allowance)).await;
+            // The answer only fills a gap: the member's own announcement may be newer.
+            if let Ok(Ok(Some(bytes))) = answer {
+                allowances.0.lock().entry(member).or_insert(bytes);
+            }
+        }
+    }
+}
+
+/// Returns the shards that the directory places on this member, each with its replica if that has started.
+fn own_shards(cluster: &Cluster) -> Vec<(DirectoryEntry, Option<Arc<ShardReplica>>)> {
+    let directory = cluster.directory();
+    let shards = directory.of_kind(GroupKind::Shard);
+    let own = shards.filter(|(name, entry)| *name != CATALOG && entry.replicas.contains(&cluster.member()));
+    own.map(|(_, entry)| (entry.clone(), cluster.host(entry.id))).collect()
+}
+
+/// Measures the files before the free space, so that what is written in between counts as used.
+fn measure(cluster: &Cluster) -> Measurement {
+    let config = &cluster.node.config;
+    let log = config.wal_dir.as_ref().unwrap_or(&config.data_dir);
+    let states = own_shards(cluster).into_iter().map(|(_, shard)| shard.map(|shard| state_file(&shard)));
+    Measurement {
+        states: states.map(Option::unwrap_or_default).collect(),
+        log_bytes: allocated_bytes(&config.data_dir.join("wal")),
+        segment_bytes: config.wal_segment_bytes,
+        blocks_device: device(&config.files_directory()),
+        log_disk: disk(log),
+        state_disk: disk(&config.data_dir),
+    }
+}
+
+fn state_file(shard: &ShardReplica) -> StateFile {
+    let state = shard.state().read();
+    let Answer::Summary { tail_bytes, .. } = state.query(&Query::Summary) else {
+        return StateFile::default();
+    };
+    let in_use = state.store().storage().size().in_use;
+    drop(state);
+    // What is in use includes the tails of the last checkpoint. The tails and the log since then make up for
+    // most of them.
+    let other_bytes = in_use.saturating_sub(tail_bytes + shard.replica().unsaved_log.bytes());
+    let reusable_bytes = allocated_bytes(&shard.replica().files.directory).saturating_sub(other_bytes);
+    StateFile { reusable_bytes, tail_bytes }
+}
+
+/// Returns the disk space of the files in a directory. A state file's length includes holes.
+fn allocated_bytes(directory: &Path) -> u64 {
+    let files = fs::read_dir(directory).into_iter().flatten().flatten();
+    files.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.blocks() * 512).sum()
+}
+
+/// Returns the device of `path`, or of its nearest existing ancestor.
+fn device(path: &Path) -> u64 {
+    let mut ancestors = path.ancestors().chain([Path::new(".")]);
+    ancestors.find_map(|ancestor| fs::metadata(ancestor).ok()).map_or(0, |metadata| metadata.dev())
+}
+
+/// A file system that does not report its size counts as having room.
+fn disk(path: &Path) -> Disk {
+    let unlimited = Capacity { usable_bytes: u64::MAX, spare_bytes: Some(u64::MAX) };
+    let Capacity { usable_bytes, spare_bytes } = Capacity::of(path).unwrap_or(unlimited);
+    Disk { device: device(path), usable_bytes, spare_bytes }
+}

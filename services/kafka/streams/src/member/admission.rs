@@ -1,0 +1,142 @@
+//! Lets appends wait until their shard has room for them, in memory and on the disks of all its replicas.
+//!
+//! Each member announces an [allowance](crate::ShardHost::allowance), and keeps the disk space for it free. A
+//! shard goes by the least allowance of its replicas, because a replica cannot refuse what a majority has
+//! committed. Only batches wait here: commits of offsets, markers and upkeep do not.
+
+use core::future::ready;
+use core::sync::atomic::{AtomicUsize, Ordering};
+
+use quorate_kv::{DirectoryEntry, GroupKind};
+
+use super::Streams;
+use super::routing::Shard;
+use crate::error::Error;
+use crate::limits::MAX_BATCH_BYTES;
+use crate::query::{Answer, Query};
+
+/// How long an append waits for room, and (`RETRY_MS`) how long it pauses between two checks.
+const TIMEOUT_MS: u64 = 5_000;
+const RETRY_MS: u64 = 10;
+
+/// Returns the size of a shard's tails above which they are offloaded, however short each of them is.
+pub(super) fn kept_bytes(allowance: u64) -> u64 {
+    allowance.saturating_sub(MAX_BATCH_BYTES as u64).clamp(allowance / 4, allowance / 2)
+}
+
+/// Returns the size of the largest command for which offloads are sure to make room.
+pub(super) fn max_command_bytes(allowance: u64) -> u64 {
+    allowance - kept_bytes(allowance)
+}
+
+/// An amount that is part of a sum until it is dropped.
+pub(super) struct Counted<'s> {
+    sum: &'s AtomicUsize,
+    amount: usize,
+    /// The sum just after the amount was added.
+    total: usize,
+}
+
+impl<'s> Counted<'s> {
+    fn new(sum: &'s AtomicUsize, amount: usize) -> Self {
+        Counted { sum, amount, total: sum.fetch_add(amount, Ordering::SeqCst) + amount }
+    }
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.sum.fetch_sub(self.amount, Ordering::SeqCst);
+    }
+}
+
+impl Streams {
+    /// Returns the number of appends that wait at this member because their shard has no room.
+    pub fn waiting_appends(&self) -> usize {
+        self.waiting_appends.load(Ordering::Relaxed)
+    }
+
+    /// Returns the least allowance of a shard's replicas, or `None` if one that is alive has announced none.
+    /// A member that is down may come back, so it counts too, unless it allows nothing.
+    pub fn allowance(&self, shard: &DirectoryEntry) -> Option<u64> {
+        shard.replicas.iter().try_fold(u64::MAX, |least, &member| match self.host.allowance(member) {
+            None | Some(0) if !self.is_alive(member) => Some(least),
+            allowance => allowance.map(|bytes| bytes.min(least)),
+        })
+    }
+
+    /// Waits until a shard with a replica on this member has room for batches of this size. The result holds
+    /// the room, and must be kept until the batches are applied.
+    pub(super) async fn admit(&self, id: u32, bytes: usize) -> Result<Counted<'_>, Error> {
+        let directory = self.volumes.host().directory();
+        let found = directory.of_kind(GroupKind::Shard).find(|(_, entry)| entry.id == id);
+        let number = found.and_then(|(name, _)| name.parse().ok()).ok_or(Error::NotHere)?;
+        self.wait_for_room(number, bytes, || ready(self.host.query_local(id, &Query::Summary))).await
+    }
+
+    /// Returns the id of a shard's group, once the shard has room for the records of a [transaction with
+    /// keys](crate::outbox). This comes first, because a shard cannot refuse a decided transaction.
+    ///
+    /// # Errors
+    /// Fails if the shard has no majority, if its disks are full, or if its tails stay too large.
+    pub async fn admit_part(&self, number: u8) -> Result<u32, Error> {
+        let shard = self.shard(number).ok().filter(Shard::has_majority).ok_or(Error::Unavailable)?;
+        if shard.entry().is_some_and(|entry| !self.volumes.has_space_in(&entry)) {
+            return Err(Error::Full);
+        }
+        self.wait_for_room(number, 1, || shard.query(Query::Summary, false)).await?;
+        Ok(shard.id)
+    }
+
+    async fn wait_for_room<F>(
+        &self,
+        number: u8,
+        bytes: usize,
+        summary: impl Fn() -> F,
+    ) -> Result<Counted<'_>, Error>
+    where
+        F: Future<Output = Result<Answer, Error>>,
+    {
+        let shard = self.shard(number)?;
+        let sum = self.admitted_bytes.get(usize::from(number)).ok_or(Error::NotHere)?;
+        let deadline_ms = self.volumes.now_ms() + TIMEOUT_MS;
+        loop {
+            if let Some(allowance) = shard.allowance() {
+                if bytes as u64 > max_command_bytes(allowance) {
+                    return Err(Error::Full);
+                }
+                // The sum is read before the tails, so that a batch that is applied in between is not missed.
+                let admitted = Counted::new(sum, bytes);
+                let Answer::Summary { tail_bytes, .. } = summary().await? else {
+                    return Err(Error::Internal);
+                };
+                let fits = |used: u64| used.saturating_add(admitted.total as u64) <= allowance;
+                let is_log_short = fits(self.host.unsaved_log_bytes(shard.id));
+                if is_log_short && fits(tail_bytes) && tail_bytes < 2 * self.options.tails_bytes {
+                    return Ok(admitted);
+                }
+                if !fits(tail_bytes) && !self.can_offload() {
+                    return Err(Error::Full);
+                }
+            }
+            if self.volumes.now_ms() >= deadline_ms {
+                return Err(Error::Overloaded);
+            }
+            let _waiting = Counted::new(&self.waiting_appends, 1);
+            self.sleep(RETRY_MS).await;
+        }
+    }
+
+    /// Returns false if too few members have room for blocks to form the majority of any volume.
+    fn can_offload(&self) -> bool {
+        let members = self.volumes.host().members();
+        let with_room = members.voters().filter(|member| self.volumes.free_space_of(*member).for_blocks);
+        with_room.count() >= members.voters().count().min(2)
+    }
+}
+
+impl Shard {
+    pub(super) fn allowance(&self) -> Option<u64> {
+        let directory = self.streams.volumes.host().directory();
+        self.streams.allowance(directory.get(&self.name)?)
+    }
+}
