@@ -4,6 +4,7 @@
 //! only under Raft, to save time: a kind of group does not depend on the consensus protocol.
 
 mod backups;
+mod busy_backups;
 pub mod client;
 mod commands;
 mod durability;
@@ -15,6 +16,7 @@ mod outbox;
 mod requests;
 mod rights;
 mod samples;
+mod space;
 mod transactions;
 
 use quorate_harness::{Cluster, Setup, TIMEOUT};
