@@ -139,6 +139,7 @@ pub struct Topics {
     /// The running replicas, by member and group.
     pub replicas: BTreeMap<(u64, u32), Mirror>,
     pub shards: BTreeMap<u32, ShardGroup>,
+    pub transactional_ids: BTreeSet<String>,
     pub history: topics::History,
 }
 

@@ -85,13 +85,24 @@ impl<'a> Verdicts<'a> {
     }
 
     /// Returns a partition in which each offset of a transaction is committed while that transaction is.
+    /// As in Kafka, a plain commit overrides the offset that an open transaction holds.
     pub(super) fn resolve_commits(&self, partition: &Partition) -> Partition {
         let resolve = |operation: &Operation| {
             let Step::Commit { group, commit, .. } = operation.step else { return Some(operation.clone()) };
             let Some(transaction) = self.transactions.get(&commit.id) else { return Some(operation.clone()) };
             let Ending::Commit { invoked, .. } = transaction.ending else { return None };
-            let is_acknowledged = self.of_transaction(commit.id) != Verdict::Unknown;
             let answered = transaction.ended.unwrap_or(u64::MAX);
+            let may_override = |other: &Operation| match other.step {
+                Step::Commit { group: of, commit, is_acknowledged } => {
+                    of == group
+                        && !self.transactions.contains_key(&commit.id)
+                        && other.invoked <= answered
+                        && (!is_acknowledged || other.answered >= operation.invoked)
+                }
+                _ => false,
+            };
+            let is_acknowledged = self.of_transaction(commit.id) != Verdict::Unknown
+                && !partition.operations.iter().any(may_override);
             Some(Operation { invoked, answered, step: Step::Commit { group, commit, is_acknowledged } })
         };
         Partition {

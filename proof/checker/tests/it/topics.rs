@@ -150,6 +150,18 @@ fn the_offsets_of_a_transaction_share_its_fate() {
 }
 
 #[test]
+fn only_a_later_commit_overrides_the_offset_of_a_transaction() {
+    let held = || commit(TRANSACTION, false);
+    let transaction =
+        Transaction { ending: Ending::Commit { invoked: 2, is_acknowledged: true }, ended: Some(2) };
+    let read_after = |[first, second]: [Step; 2]| {
+        verdict(Retention::All, transaction, &[first, second, Step::Bounds(0..0), read(Some(1))])
+    };
+    assert_eq!(read_after([held(), commit(1, true)]), None);
+    assert_eq!(read_after([commit(1, true), held()]), Some("CommitKept"));
+}
+
+#[test]
 fn no_batch_follows_its_marker() {
     let log = [transactional(0)];
     let ended_at = |time| {

@@ -405,7 +405,7 @@ bugs! {
         "a member that is connected is taken to answer";
     UnknownTakenForNone: "unknown-taken-for-none", FILES, "the property StatusTrue",
         "a member that has not counted its missing blocks reports none";
-    SequencesForgotten: "sequences-forgotten", TOPICS, "the property StoredOnce",
+    SequencesForgotten: "sequences-forgotten", TOPICS, "the property ProducerOrder",
         "a restored shard does not learn its producers' sequence numbers from the tails";
     TailDeletedEarly: "tail-deleted-early", TOPICS, "the property Durable",
         "batches leave the tail before the blocks of their segment are synced";

@@ -1,6 +1,6 @@
 //! A consumer that assigns all partitions to itself. It fetches, commits its position, resumes from its
-//! group's committed offset, seeks to the start or the end, and sometimes deletes the records that it has read.
-//! Most consumers read only committed records.
+//! group's committed offset, seeks to the start or the end, and sometimes deletes the records that it has
+//! read. Most consumers read only committed records.
 
 use std::collections::BTreeMap;
 

@@ -102,8 +102,8 @@ impl Process {
         Ok(self.with_hidden_sweeps(shard, answer))
     }
 
-    /// Implements [`Plant::BatchAfterMarker`]: tries an append, and gives the tickets that the shard refuses a
-    /// number that it has not ended.
+    /// Implements [`Plant::BatchAfterMarker`]: tries an append, and gives the tickets that the shard refuses
+    /// a number that it has not ended.
     async fn reopen_ended(&self, shard: u32, command: &mut Command, time_ms: u64) -> Result<(), Error> {
         let trial = ShardRequest::Execute { command: command.clone(), time_ms };
         if let Command::Append(appends) = command

@@ -1,5 +1,5 @@
 //! Transactional producers. Each writes batches and offsets, and then commits, aborts, or abandons its
-//! transaction. Two of them have the same transactional id, and fence each other.
+//! transaction.
 //!
 //! A producer either gets a new epoch with each transaction (KIP-890), or keeps its epoch. In the latter case
 //! Kafka's protocol cannot tell a delayed request from one of the next transaction. So such a producer waits
@@ -18,8 +18,19 @@ use super::clients::{Client, GROUPS, Partition, RETRY_MS, only};
 use super::producer::record_batch;
 use crate::draw::one_of;
 
-/// The transactional id of each producer. The last producer is a rival that appears only now and then.
-const IDS: [&str; 3] = ["orders", "payments", "orders"];
+/// The transactional id of the steady producer and its rival.
+const SHARED_ID: &str = "orders";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Steady,
+    /// Appears now and then, and fences the steady producer.
+    Rival,
+    /// Takes a new transactional id whenever it has left a transaction, so only the coordinator can end that.
+    Forgetful,
+}
+
+const ROLES: [Role; 3] = [Role::Steady, Role::Rival, Role::Forgetful];
 
 /// The number of the first producer in the history. The other clients have lower numbers.
 const FIRST_NUMBER: u64 = 100;
@@ -34,22 +45,25 @@ const STRAY_MS: u64 = 400;
 
 /// Runs the producers until the faults have ended. Their last transactions may stay open.
 pub async fn run(admin: Client) {
-    let start = |(index, id): (usize, &'static str)| {
+    let start = |(index, role): (usize, Role)| {
         let mut client = admin.clone();
         client.number = FIRST_NUMBER + index as u64;
-        admin.sim.runtime.run(None, Application::new(client, id).run(index + 1 == IDS.len()))
+        admin.sim.runtime.run(None, Application::new(client).run(role))
     };
-    for producer in Vec::from_iter(IDS.into_iter().enumerate().map(start)) {
+    for producer in Vec::from_iter(ROLES.into_iter().enumerate().map(start)) {
         producer.await;
     }
 }
 
 /// Waits until the coordinators have ended all transactions, without the help of a producer.
 pub async fn wait_for_ends(admin: &Client) -> Option<()> {
-    for id in IDS {
-        let has_ended = |streams: Streams| async move {
-            let is_active = streams.transaction(id).await?.is_some_and(|(it, _)| it.phase.is_active());
-            if is_active { Err(Error::TransactionIsEnding) } else { Ok(()) }
+    for id in admin.sim.with(|world| world.topics.transactional_ids.clone()) {
+        let has_ended = |streams: Streams| {
+            let id = id.clone();
+            async move {
+                let is_active = streams.transaction(&id).await?.is_some_and(|(it, _)| it.phase.is_active());
+                if is_active { Err(Error::TransactionIsEnding) } else { Ok(()) }
+            }
         };
         admin.insist("the end of a transaction", || admin.request(has_ended)).await?;
     }
@@ -73,33 +87,38 @@ struct Open {
 
 struct Application {
     client: Client,
-    id: &'static str,
+    id: String,
     producer: Producer,
     renews_epoch: bool,
-    /// By partition: the sequence number of the next record in the history, and that at which the epoch began.
+    /// By partition: the sequence number of the next record in the history, and of the epoch's first.
     sequences: BTreeMap<u64, (u64, u64)>,
 }
 
 impl Application {
-    fn new(client: Client, id: &'static str) -> Self {
+    fn new(client: Client) -> Self {
         Application {
             client,
-            id,
+            id: SHARED_ID.into(),
             producer: Producer::default(),
             renews_epoch: false,
             sequences: BTreeMap::new(),
         }
     }
 
-    async fn run(mut self, is_rival: bool) -> Option<()> {
+    async fn run(mut self, role: Role) -> Option<()> {
         let sim = self.client.sim.clone();
-        let mut left = None;
+        let mut left: Option<Open> = None;
         loop {
-            if is_rival {
+            if role == Role::Rival {
                 sim.idle(sim.settings.faults_ms / 2).await;
             }
             if !self.client.is_faulty() {
                 return Some(());
+            }
+            // Only the same id keeps a stray batch from following the next transaction's batches.
+            if role == Role::Forgetful && left.as_ref().is_none_or(|open| open.stray.is_none()) {
+                self.id = format!("job-{}", self.client.stamp());
+                left = None;
             }
             self.init(left.is_some()).await?;
             if let Some(open) = left.take() {
@@ -122,12 +141,13 @@ impl Application {
         self.renews_epoch = self.client.below(2) == 0;
         self.client.is_patient = !self.renews_epoch;
         let client = &self.client;
-        let id = self.id;
+        client.sim.world().topics.transactional_ids.insert(self.id.clone());
         let timeout_ms = one_of(&mut client.sim.world().random, &[500, 2_000, 5_000]);
         let attempt = || {
+            let id = self.id.clone();
             let current = Some(self.producer).filter(|_| has_producer && client.below(2) == 0);
             client.request(
-                move |streams| async move { streams.init_transactions(id, timeout_ms, current).await },
+                move |streams| async move { streams.init_transactions(&id, timeout_ms, current).await },
             )
         };
         let producer = client.insist("the start of a transactional producer", attempt).await?;
@@ -237,7 +257,7 @@ impl Application {
 
     fn enlistment(&self, shard: u8) -> Enlistment {
         Enlistment {
-            id: self.id.into(),
+            id: self.id.clone(),
             producer: self.producer,
             shards: [shard].into(),
             partitions: [].into(),
@@ -274,11 +294,12 @@ impl Application {
 
     /// Commits or aborts. Returns `None` unless that is acknowledged.
     async fn end(&mut self, open: &Open, is_commit: bool) -> Option<()> {
-        let Application { ref client, id, producer, renews_epoch, .. } = *self;
+        let Application { ref client, ref id, producer, renews_epoch, .. } = *self;
         let invoked = client.stamp();
         let attempt = || {
+            let id = id.clone();
             client.request(move |streams| async move {
-                streams.end_transaction(id, producer, is_commit, renews_epoch).await
+                streams.end_transaction(&id, producer, is_commit, renews_epoch).await
             })
         };
         let result = match attempt().await {
