@@ -223,7 +223,7 @@ export const en = {
     silent: "no answer",
     /** @param {number} partition */
     newest: (partition) => `Newest records of partition ${partition}`,
-    noRecords: "This partition has no records.",
+    noRecords: "The last 20 offsets of this partition have no committed records.",
     recordsDenied: "You may not read the records of this topic.",
     offset: "Offset",
     time: "Time",

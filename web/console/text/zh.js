@@ -191,7 +191,7 @@ export const zh = {
     end: "下一个偏移量",
     silent: "无应答",
     newest: (partition) => `分区 ${partition} 的最新记录`,
-    noRecords: "这个分区没有记录。",
+    noRecords: "这个分区最后 20 个偏移量中没有已提交的记录。",
     recordsDenied: "你无权读取这个主题的记录。",
     offset: "偏移量",
     time: "时间",

@@ -1,6 +1,7 @@
 //! Compaction by key: removes the records that a later record with the same key has superseded.
 //!
-//! A shard's leader compacts one partition at a time, in two passes over its segments. The tail is left alone.
+//! A shard's leader compacts one partition at a time, in two passes over its segments. The tail is left
+//! alone.
 //!
 //! 1. It reads the *dirty* records, which no earlier compaction has seen, and notes the newest offset of each
 //!    key. If the keys fill their memory, the remaining records stay dirty.
@@ -8,8 +9,8 @@
 //!    Aborted batches are dropped, too. Offsets never change.
 //!
 //! Segments are replaced in order, so a tombstone or a marker is never removed before the records that it
-//! refers to. It stays for at least `delete.retention.ms` after the compaction that has first seen it, so that
-//! a consumer which has read those records can still find it.
+//! refers to. It stays for at least `delete.retention.ms` after the compaction that has first seen it, so
+//! that a consumer which has read those records can still find it.
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;

@@ -17,8 +17,8 @@
 //! 2. A batch leaves the tail only in the command that lists its segment, or that trims the partition.
 //! 3. A batch of an idempotent producer is appended at most once, and in the order of its sequence numbers.
 //! 4. A topic's id is never used again, and its name is freed only after all shards refuse that id.
-//! 5. A [transaction] ends in the same way in all its partitions, and none takes its batches after its marker.
-//! 6. [Compaction](compaction) keeps the newest committed record of each key, unless that is an old tombstone.
+//! 5. A [transaction] ends in the same way in all its partitions. None takes its batches after its marker.
+//! 6. A [compaction] keeps the newest committed record of each key, unless that is an old tombstone.
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -47,7 +47,7 @@ pub use catalog::{Address, Broker, Catalog, CatalogChange, NewTopic};
 pub use command::{Append, Appended, Command, GroupOffset, Import, Offload, Outcome, Proposal};
 pub use error::Error;
 pub use host::{Call, ShardHost};
-pub use member::{Exported, Fetched, Options, SegmentCache, Streams};
+pub use member::{Counted, Exported, Fetched, Options, SegmentCache, Streams};
 pub use message::{Request, Response};
 pub use query::{Answer, Bounds, Data, Found, Query, Read, Retention, Seek, Segment, Tail};
 pub use quorate_volumes::Task;

@@ -53,6 +53,7 @@ use quorate_volumes::{Task, Volumes};
 
 use crate::host::ShardHost;
 use crate::topic::SHARDS;
+pub use admission::Counted;
 pub use backup::Exported;
 pub use cache::SegmentCache;
 pub use records::Fetched;

@@ -17,6 +17,7 @@ mod recovery;
 mod site;
 mod state;
 mod transactions;
+mod writes;
 
 use alloc::vec::Vec;
 use core::marker::PhantomData;

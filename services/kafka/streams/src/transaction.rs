@@ -1,11 +1,11 @@
 //! Kafka's transactions (KIP-98, KIP-447, KIP-890): what their coordinators and participants exchange.
 //!
-//! The *coordinator* of a transactional id is a [shard](crate::shard_of_group), and all its steps are commands
-//! in that shard's log. The *participants* are the shards that take the transaction's batches or offsets. No
-//! participant can refuse to commit, so there is no vote:
+//! The *coordinator* of a transactional id is a [shard](crate::shard_of_group), and all its steps are
+//! commands in that shard's log. The *participants* are the shards that take the transaction's batches or
+//! offsets. No participant can refuse to commit, so there is no vote:
 //!
-//! 1. Before each write, the member that serves it gets a [`Ticket`] from the coordinator. The coordinator has
-//!    then recorded the participant.
+//! 1. Before each write, the member that serves it gets a [`Ticket`] from the coordinator. The coordinator
+//!    has then recorded the participant.
 //! 2. One entry in the coordinator's log decides the transaction.
 //! 3. A [`Marker`] ends it in each participant. The member that has asked for the decision sends the markers.
 //!    If that member fails, the coordinator's leader does.

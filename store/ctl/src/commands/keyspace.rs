@@ -195,7 +195,11 @@ pub(super) async fn list(context: &Context) -> Result<Vec<pb::Keyspace>, ClientE
 async fn in_doubt(context: &Context) -> Result<(), ClientError> {
     let members = targets(context, true).await?;
     let mut waiting: Vec<pb::TransactionInDoubt> = Vec::new();
-    for reply in members.each(&pb::TransactionListRequest {}).await {
+    let mut replies = members.each(&pb::TransactionListRequest {}).await;
+    if replies.iter().all(|reply| reply.answer.is_err()) {
+        replies.pop().map(|reply| reply.answer).transpose()?;
+    }
+    for reply in replies {
         match reply.answer {
             Ok(answer) => waiting.extend(answer.transactions),
             Err(error) => eprintln!("quorate: {error}"),

@@ -180,6 +180,7 @@ fn check_rights(cluster: &Cluster) {
     ] {
         assert_refused(cluster, 0, &format!("topic {line} --user ann:a"), "permission denied");
     }
+    assert_refused(cluster, 0, "keyspace in-doubt --user ann:a", "permission denied");
     ok(cluster, 0, "topic delete t --user root:r");
     assert_refused(cluster, 0, "topic show t --user root:r", "does not exist");
 }

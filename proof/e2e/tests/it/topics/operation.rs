@@ -78,6 +78,7 @@ fn check_groups(cluster: &Cluster, kafka: &mut Client) {
     assert_eq!(run("t9 --reset g9 --to end"), Ok("0, 9\n1, 9\n".into()));
     assert_eq!(run("t9 --reset g9 --to start"), Ok("0, 0\n1, 4\n".into()));
     assert_eq!(run("t9 --reset g9 --to 7 --partition 0"), Ok("0, 7\n".into()));
+    refused("t9 --reset= --to end", "is empty");
     refused("t9 --reset g9 --to 5", "add --partition");
     refused("t9 --reset g9 --to 3 --partition 1", "starts at 4 and ends at 9");
     refused("t9 --reset g9 --to 10 --partition 1", "starts at 4 and ends at 9");

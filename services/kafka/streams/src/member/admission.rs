@@ -30,7 +30,7 @@ pub(super) fn max_command_bytes(allowance: u64) -> u64 {
 }
 
 /// An amount that is part of a sum until it is dropped.
-pub(super) struct Counted<'s> {
+pub struct Counted<'s> {
     sum: &'s AtomicUsize,
     amount: usize,
     /// The sum just after the amount was added.
@@ -75,16 +75,17 @@ impl Streams {
 
     /// Returns the id of a shard's group, once the shard has room for the records of a [transaction with
     /// keys](crate::outbox). This comes first, because a shard cannot refuse a decided transaction.
+    /// The second value holds the room, and must be kept until the transaction has ended.
     ///
     /// # Errors
     /// Fails if the shard has no majority, if its disks are full, or if its tails stay too large.
-    pub async fn admit_part(&self, number: u8) -> Result<u32, Error> {
+    pub async fn admit_part(&self, number: u8, bytes: usize) -> Result<(u32, Counted<'_>), Error> {
         let shard = self.shard(number).ok().filter(Shard::has_majority).ok_or(Error::Unavailable)?;
         if shard.entry().is_some_and(|entry| !self.volumes.has_space_in(&entry)) {
             return Err(Error::Full);
         }
-        self.wait_for_room(number, 1, || shard.query(Query::Summary, false)).await?;
-        Ok(shard.id)
+        let room = self.wait_for_room(number, bytes, || shard.query(Query::Summary, false)).await?;
+        Ok((shard.id, room))
     }
 
     async fn wait_for_room<F>(

@@ -41,7 +41,8 @@ const PARTS_OF_RETENTION: u64 = 4;
 impl Streams {
     pub(super) async fn run_compactions(self) {
         let is_compacted = |topic: &Arc<Topic>| topic.settings.is_compacted();
-        // The partitions that have failed in a way that will repeat itself, each with the time of its next try.
+        // The partitions that have failed in a way that will repeat itself, each with the time of its next
+        // try.
         let mut paused: BTreeMap<PartitionId, u64> = BTreeMap::new();
         loop {
             self.sleep(self.options.sweep_ms / CHECKS_PER_INTERVAL).await;
@@ -84,7 +85,8 @@ fn rule(topic: &Topic, now_ms: u64) -> Option<Rule> {
 
 impl Shard {
     async fn due_compactions(&self) -> Result<Vec<Due>, Error> {
-        // As for retention, a majority of the clocks has reached this time, and the settings are read after it.
+        // As for retention, a majority of the clocks has reached this time, and the settings are read after
+        // it.
         let now_ms = self.streams.volumes.reached_ms().await?;
         let rules = self.streams.catalog().await?.topics().filter_map(|it| rule(it, now_ms)).collect();
         match self.streams.host.query_local(self.id, &Query::DueCompactions(rules))? {

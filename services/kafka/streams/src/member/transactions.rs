@@ -35,7 +35,8 @@ impl Streams {
         Ok(Coordinator { shard: self.shard(shard_of_group(id))?, id })
     }
 
-    /// Executes [`Step::Init`], and returns the new producer. Its predecessor's transaction has ended by then.
+    /// Executes [`Step::Init`], and returns the new producer. Its predecessor's transaction has ended by
+    /// then.
     ///
     /// # Errors
     /// Fails if `current` has been fenced, or if a shard does not answer.
@@ -56,8 +57,9 @@ impl Streams {
         Err(Error::TransactionIsEnding)
     }
 
-    /// Returns the ticket for the writes of an enlistment. If the producer's ongoing transaction lacks some of
-    /// it, `may_add` decides whether that is added or refused. Adding begins a transaction if there is none.
+    /// Returns the ticket for the writes of an enlistment. If the producer's ongoing transaction lacks some
+    /// of it, `may_add` decides whether that is added or refused. Adding begins a transaction if there is
+    /// none.
     ///
     /// # Errors
     /// Fails if the coordinator refuses the producer or does not answer.
@@ -124,7 +126,8 @@ impl Streams {
         self.for_each_shard(|number| self.watch_transactions_of(number)).await;
     }
 
-    /// Failures are not logged: the next round tries again, and the sweeps report a shard that does not answer.
+    /// Failures are not logged: the next round tries again, and the sweeps report a shard that does not
+    /// answer.
     async fn watch_transactions_of(&self, number: u8) {
         loop {
             self.sleep(CHECK_MS).await;
@@ -189,8 +192,9 @@ impl Coordinator<'_> {
 }
 
 impl Shard {
-    /// Ends the open transactions whose coordinators will send no marker. There are such only after a recovery
-    /// has lost writes, or after a ticket was delayed for an hour. Each would stop its partitions' consumers.
+    /// Ends the open transactions whose coordinators will send no marker. There are such only after a
+    /// recovery has lost writes, or after a ticket was delayed for an hour. Each would stop its partitions'
+    /// consumers.
     pub(super) async fn end_orphans(&self) -> Result<(), Error> {
         let Answer::Tickets(open) = self.streams.host.query_local(self.id, &Query::OpenTransactions)? else {
             return Err(Error::Internal);

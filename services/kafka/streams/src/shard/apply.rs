@@ -11,7 +11,8 @@ use quorate_kv::Storage;
 
 use super::keys;
 use super::partition::{Partition, TailBatch};
-use super::state::{ShardState, TIME_BYTES, Writes};
+use super::state::{ShardState, TIME_BYTES};
+use super::writes::Writes;
 use crate::batch::{self, Header};
 use crate::catalog::{CatalogChange, Touched, allocate_id};
 use crate::command::{Append, Appended, Command, Offload, Outcome};

@@ -7,7 +7,8 @@ use quorate_kv::Storage;
 
 use super::keys;
 use super::partition::Partition;
-use super::state::{ShardState, Writes};
+use super::state::ShardState;
+use super::writes::Writes;
 use crate::compaction::{Due, Replacement, Rule, Tombstones};
 use crate::error::Error;
 use crate::limits::MAX_BATCH_BYTES;
@@ -65,7 +66,8 @@ impl<S: Storage> ShardState<S> {
         old.iter().for_each(|blob| _ = self.blobs.remove(blob));
         self.blobs.insert(new.blob.id, new.blob.block_count());
         self.counters.changes += 1;
-        // A consumer that is told of an aborted transaction must find its marker, and this may have removed it.
+        // A consumer that is told of an aborted transaction must find its marker, and this may have removed
+        // it.
         self.remove_aborted(id, cleaned_offset, writes);
         Ok(())
     }

@@ -7,7 +7,8 @@ use quorate_kv::{KeyRange, Storage};
 use quorate_protocol::layout;
 
 use super::keys;
-use super::state::{ShardState, Writes};
+use super::state::ShardState;
+use super::writes::Writes;
 use crate::group::{GroupOffsets, GroupRecord, Offset};
 use crate::limits::OFFSET_EXPIRY_MS;
 use crate::topic::PartitionId;

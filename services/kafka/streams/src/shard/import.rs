@@ -14,7 +14,8 @@ use bytes::{Bytes, BytesMut};
 use quorate_kv::Storage;
 
 use super::keys;
-use super::state::{ShardState, Writes};
+use super::state::ShardState;
+use super::writes::Writes;
 use crate::batch::{self, Header};
 use crate::command::{GroupOffset, Import};
 use crate::error::Error;

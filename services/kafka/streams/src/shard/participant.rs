@@ -10,7 +10,8 @@ use quorate_protocol::layout;
 
 use super::keys;
 use super::partition::Partition;
-use super::state::{ShardState, Writes};
+use super::state::ShardState;
+use super::writes::Writes;
 use crate::error::Error;
 use crate::group::Offset;
 use crate::limits::{MAX_ALL_PENDING_OFFSET_BYTES, MAX_PENDING_OFFSET_BYTES};
@@ -71,8 +72,9 @@ impl<S: Storage> ShardState<S> {
         if open.max(self.last_ended(producer)) >= Some(ticket.number) {
             return Err(Error::TransactionFenced);
         }
-        // The coordinator has completed all earlier transactions. If one is still open here, a recovery has lost
-        // its marker. Its outcome is no longer known, so it is aborted, even if it was committed elsewhere.
+        // The coordinator has completed all earlier transactions. If one is still open here, a recovery has
+        // lost its marker. Its outcome is no longer known, so it is aborted, even if it was committed
+        // elsewhere.
         self.close_transaction(producer, false, time_ms, writes);
         let open = Open { ticket: ticket.clone(), offsets: BTreeMap::new(), bytes: 0 };
         writes.put(keys::numbered(keys::OPEN, producer as u64), &open);

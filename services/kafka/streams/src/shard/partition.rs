@@ -10,7 +10,7 @@ use quorate_volumes::BlobId;
 use super::aborted::AbortedIndex;
 use super::keys;
 use super::producers::Producers;
-use super::state::Writes;
+use super::writes::Writes;
 use crate::batch::Header;
 use crate::compaction::Tombstones;
 use crate::query::{Bounds, Retention, Segment};

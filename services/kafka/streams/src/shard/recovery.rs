@@ -10,7 +10,8 @@ use quorate_group::Replicated;
 use quorate_kv::{Rebuild, Storage};
 
 use super::keys;
-use super::state::{ShardState, Writes};
+use super::state::ShardState;
+use super::writes::Writes;
 use crate::catalog::allocate_id;
 use crate::record::build_gap;
 use crate::topic::{PartitionId, TopicId};

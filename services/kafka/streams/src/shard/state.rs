@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_group::Replicated;
 use quorate_kv::{self as kv, DeleteRange, KeyRange, Op, Principal, Put, State, Storage, Txn};
-use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
+use quorate_protocol::codec::{Decode, Malformed, Reader};
 use quorate_protocol::layout;
 use quorate_volumes::BlobId;
 
@@ -21,6 +21,7 @@ use super::keys;
 use super::participant::{Ended, Open};
 use super::partition::Partition;
 use super::transactions::Stored;
+use super::writes::Writes;
 use crate::batch::Header;
 use crate::catalog::Catalog;
 use crate::group::Offset;
@@ -69,24 +70,6 @@ pub struct ShardState<S> {
     pub(super) active: BTreeMap<String, Transaction>,
     /// The transactions that are open in this shard, by producer id.
     pub(super) open: BTreeMap<i64, Open>,
-}
-
-/// The writes of one command; `None` removes a key.
-#[derive(Default)]
-pub(super) struct Writes(BTreeMap<Vec<u8>, Option<Bytes>>);
-
-impl Writes {
-    pub fn put(&mut self, key: impl Into<Vec<u8>>, value: &impl Encode) {
-        self.put_bytes(key.into(), Writer::whole(value));
-    }
-
-    pub fn put_bytes(&mut self, key: Vec<u8>, value: Bytes) {
-        self.0.insert(key, Some(value));
-    }
-
-    pub fn remove(&mut self, key: Vec<u8>) {
-        self.0.insert(key, None);
-    }
 }
 
 impl<S: Storage> ShardState<S> {

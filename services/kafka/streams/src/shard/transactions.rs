@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 use quorate_kv::Storage;
 
 use super::keys;
-use super::state::{ShardState, Writes};
+use super::state::ShardState;
+use super::writes::Writes;
 use crate::catalog::allocate_id;
 use crate::error::Error;
 use crate::limits::{EARLY_TRANSACTIONAL_ID_EXPIRY_MS, MAX_TRANSACTIONAL_IDS, TRANSACTIONAL_ID_EXPIRY_MS};

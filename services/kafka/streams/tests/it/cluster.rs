@@ -233,7 +233,8 @@ impl Runner {
         self.run(streams.catalog()).unwrap().topic(name).unwrap().clone()
     }
 
-    /// Lets time pass, while one member after the other is down for a while and a tenth of the answers is lost.
+    /// Lets time pass, while one member after the other is down for a while and a tenth of the answers is
+    /// lost.
     pub fn suffer(&mut self, outages: u64) {
         let cluster = self.cluster.clone();
         cluster.world().loss_percent = 10;

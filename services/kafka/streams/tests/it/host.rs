@@ -27,15 +27,17 @@ pub struct Process {
     cache: Mutex<SegmentCache>,
 }
 
-/// No test of this crate compresses its batches.
-struct Uncompressed;
+/// Leaves data as it is, except that gzip pads it, and so makes a batch larger.
+pub struct Padding;
 
-impl Compression for Uncompressed {
-    fn decompress<'a>(&self, _: i16, data: &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed> {
-        Ok(Cow::Borrowed(data))
+const GZIP_PADDING: [u8; 100] = [0; 100];
+
+impl Compression for Padding {
+    fn decompress<'a>(&self, codec: i16, data: &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed> {
+        Ok(Cow::Borrowed(if codec == batch::GZIP { &data[GZIP_PADDING.len()..] } else { data }))
     }
-    fn gzip(&self, _: &[u8]) -> Vec<u8> {
-        unreachable!()
+    fn gzip(&self, data: &[u8]) -> Vec<u8> {
+        [&GZIP_PADDING, data].concat()
     }
 }
 
@@ -174,7 +176,7 @@ impl ShardHost for Process {
         self.send(member, async move { streams.serve(request).await })
     }
     fn clean(&self, job: Job) -> Task<'_, Result<Job, Error>> {
-        at_once(job.run(&Uncompressed).map_err(|_| Error::MalformedBatch))
+        at_once(job.run(&Padding).map_err(|_| Error::MalformedBatch))
     }
     fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache)) {
         change(&mut self.cache.lock().unwrap());

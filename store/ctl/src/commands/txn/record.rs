@@ -13,6 +13,7 @@ use crate::commands::topic::pair;
 #[command(no_binary_name = true, disable_help_flag = true, disable_help_subcommand = true)]
 enum Line {
     Write {
+        #[arg(allow_negative_numbers = true)]
         value: Option<OsString>,
         #[arg(long)]
         tombstone: bool,

@@ -63,6 +63,9 @@ impl Call<'_> {
         pb::ConsumerGroupResetRequest { name, topic, to }: pb::ConsumerGroupResetRequest,
     ) -> Result<pb::ConsumerGroupResetResponse, Status> {
         self.check_group(&name)?;
+        if name.is_empty() {
+            return Err(invalid("the name of the group is empty"));
+        }
         let topic = self.topic(Right::Consume, &topic).await?;
         let asked = resolve(&topic, &to)?;
         if asked.is_empty() {
@@ -95,7 +98,7 @@ impl Call<'_> {
                 silent.push(shard);
                 continue;
             };
-            for group in listed.into_iter().filter(|group| *group.name > *after) {
+            for group in listed.into_iter().filter(|group| after.is_empty() || *group.name > *after) {
                 groups.extend(self.has(Right::Group, &group.name)?.then_some(group));
             }
         }

@@ -13,7 +13,7 @@ use quorate_etcd_host::keyspace::shared::AdminService;
 use quorate_kafka::Right;
 use quorate_kafka::records::{self, Record};
 use quorate_streams::outbox::{Part, decode_offsets};
-use quorate_streams::{Append, PartitionId, Topic};
+use quorate_streams::{Append, Counted, PartitionId, Topic};
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{Call, StreamsAdmin, invalid, kafka, partition, status_of};
@@ -104,12 +104,16 @@ impl Call<'_> {
         Ok(plan)
     }
 
-    /// Returns the work of each shard, once all have room for it.
-    async fn works(&self, plan: &Plan<'_>) -> Result<Vec<(SiteId, Work)>, Status> {
-        let admitted = try_join_all(plan.shards.keys().map(|number| self.streams.admit_part(*number)));
-        let groups = self.caller.patiently(admitted).await?.map_err(status_of)?;
-        let works = plan.shards.values().map(|(part, keys)| part.work(keys.iter().copied()));
-        Ok(groups.into_iter().map(|group| SiteId(group.into())).zip(works).collect())
+    /// Returns the work of each shard once all have room for it, and what holds that room.
+    async fn works(&self, plan: &Plan<'_>) -> Result<(Vec<(SiteId, Work)>, Vec<Counted<'_>>), Status> {
+        let works = Vec::from_iter(plan.shards.values().map(|(part, keys)| part.work(keys.iter().copied())));
+        let sizes = plan.shards.keys().zip(&works).map(|(number, work)| (*number, work.payload.len()));
+        let sizes = Vec::from_iter(sizes);
+        let admitted =
+            try_join_all(sizes.into_iter().map(|(number, bytes)| self.streams.admit_part(number, bytes)));
+        let (groups, room): (Vec<u32>, _) =
+            self.caller.patiently(admitted).await?.map_err(status_of)?.into_iter().unzip();
+        Ok((groups.into_iter().map(|group| SiteId(group.into())).zip(works).collect(), room))
     }
 
     async fn transact(
@@ -120,7 +124,8 @@ impl Call<'_> {
         let order = Vec::from_iter(request.parts.iter().map(is_topic));
         let topics = Vec::from_iter(request.parts.extract_if(.., |part| is_topic(part)));
         let plan = self.plan(&topics).await?;
-        let (response, others) = self.caller.commit_parts(request, self.works(&plan).await?).await?;
+        let (works, _room) = self.works(&plan).await?;
+        let (response, others) = self.caller.commit_parts(request, works).await?;
         let succeeded = response.succeeded;
         let bases = BTreeMap::from_iter(others.iter().flat_map(decode_offsets));
         let position = |(id, at): &Place| pb::TopicPosition {

@@ -167,7 +167,8 @@ impl Attempt<'_> {
             match content.map(|content| self.copy(shard, content)).transpose() {
                 Ok(content) => item.contents.extend(content),
                 Err(error) if has_code(&error, Code::DataLoss) => {
-                    // Retention or compaction may have removed the segment in the meantime. Then nothing is lost.
+                    // Retention or compaction may have removed the segment in the meantime. Then nothing is
+                    // lost.
                     let now = self.run.session.call(&request)?;
                     if now.range != item.range || now.content.map(|it| it.blob) != blob {
                         continue;
