@@ -65,10 +65,6 @@ def member(work: pathlib.Path, base: int, at: int, among: Iterable[int]) -> Comm
     ]
 
 
-def members(work: pathlib.Path, base: int) -> list[Command]:
-    return [member(work, base, at, range(SERVERS)) for at in range(SERVERS)]
-
-
 @dataclasses.dataclass
 class Options:
     jars: pathlib.Path
