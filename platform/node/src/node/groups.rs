@@ -26,6 +26,9 @@ pub trait GroupHandle: Send + Sync {
     /// [`LogInput::Rewrite`](super::log_input::LogInput::Rewrite).
     fn rewrite_log(&self);
 
+    /// Limits the size of the applied entries that the group retains for followers that fall behind.
+    fn limit_retention(&self, bytes: usize);
+
     /// Delivers a peer's message, still encoded.
     ///
     /// # Errors

@@ -132,6 +132,10 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
         self.core.defer(ConsensusInput::RewriteLog);
     }
 
+    fn limit_retention(&self, bytes: usize) {
+        self.core.defer(ConsensusInput::Orderer(Input::Retain(bytes)));
+    }
+
     fn receive(&self, from: NodeId, message: Bytes) -> io::Result<()> {
         let message = Reader::whole::<C::Message>(message).map_err(io::Error::other)?;
         if C::carries_snapshot(&message).is_some() {

@@ -15,6 +15,8 @@
 //! A larger fixed reserve would not do: the bounds for full speed add up to gigabytes. So the allowance
 //! follows the size of the disk, and falls as the disk fills up, which leaves most of it to blocks.
 
+use std::ops::RangeInclusive;
+
 use quorate_node::disk_limits::MAX_PINNED_SEGMENTS;
 
 /// The greatest allowance. A shard does not write this much between two checkpoints.
@@ -38,9 +40,13 @@ const DISK_FRACTION: u64 = 256;
 /// Like `DISK_FRACTION`, for the base allowance. The state files can then take a little more than half.
 const BASE_FRACTION: u64 = 128;
 
-/// Blocks leave this much more free than the allowance needs. Otherwise the next write to a keyspace would
-/// lower the allowance of a member whose disk is full of blocks.
-const MARGIN_BYTES: u64 = 4 << 20;
+/// Blocks leave this fraction of the disk free beyond what the allowance needs, within `MARGIN_BYTES`.
+/// Otherwise the next writes to a keyspace would lower the allowance on a disk that is full of blocks.
+const MARGIN_FRACTION: u64 = 64;
+const MARGIN_BYTES: RangeInclusive<u64> = 4 << 20..=1 << 30;
+
+/// A group may always retain this much of its log, so that a short lag does not cost a snapshot.
+const MIN_RETAINED_BYTES: u64 = 256 << 10;
 
 /// A file system, without its reserve.
 #[derive(Clone, Copy, Debug)]
@@ -97,13 +103,24 @@ impl Measurement {
     /// Returns what blocks must leave free beyond the reserve.
     pub fn withheld_bytes(&self, allowance: u64) -> u64 {
         let is_shared = [self.log_disk.device, self.state_disk.device].contains(&self.blocks_device);
-        if is_shared { self.growth_on(self.blocks_device, allowance) + MARGIN_BYTES } else { 0 }
+        let margin = (self.state_disk.usable_bytes / MARGIN_FRACTION)
+            .clamp(*MARGIN_BYTES.start(), *MARGIN_BYTES.end());
+        if is_shared { self.growth_on(self.blocks_device, allowance) + margin } else { 0 }
     }
 
     /// Returns how many segments of the log a group may pin. If they hold twice the entries that all shards
     /// keep, writing those again takes at most half of the log's writes.
     pub fn pinned_segments(&self, allowance: u64) -> u64 {
         (2 * self.kept_log_bytes(allowance)).div_ceil(self.segment_bytes).clamp(1, MAX_PINNED_SEGMENTS as u64)
+    }
+
+    /// Returns how much of its log each of this many groups that are not shards may retain. Together they
+    /// must stay well within the pinned segments, or each rewrite of their entries would cause the next.
+    pub fn retained_by_others(&self, allowance: u64, groups: usize) -> u64 {
+        match self.pinned_segments(allowance) {
+            pinned if pinned == MAX_PINNED_SEGMENTS as u64 => u64::MAX,
+            pinned => (pinned * self.segment_bytes / 4 / groups.max(1) as u64).max(MIN_RETAINED_BYTES),
+        }
     }
 
     /// Returns how much the log and the state files can still grow on a file system.
@@ -170,11 +187,19 @@ mod tests {
     }
 
     #[test]
+    fn a_short_log_is_shared_with_the_other_groups() {
+        let member = member(19_000, 18_000);
+        assert_eq!(member.retained_by_others(64 * MIB, 8), u64::MAX);
+        assert_eq!([8, 1_000].map(|groups| member.retained_by_others(2 * MIB, groups)), [2 * MIB, MIB / 4]);
+    }
+
+    #[test]
     fn each_file_system_is_charged_with_its_own_files() {
         let mut member = member(19_000, 18_000);
-        assert_eq!(member.withheld_bytes(2 * MIB), (64 + 144) * MIB + MARGIN_BYTES);
+        let margin = 19_000 * MIB / MARGIN_FRACTION;
+        assert_eq!(member.withheld_bytes(2 * MIB), (64 + 144) * MIB + margin);
         member.log_disk = Disk { device: 2, usable_bytes: 200 * MIB, spare_bytes: Some(72 * MIB) };
-        assert_eq!((member.allowance(), member.withheld_bytes(2 * MIB)), (2 * MIB, 144 * MIB + MARGIN_BYTES));
+        assert_eq!((member.allowance(), member.withheld_bytes(2 * MIB)), (2 * MIB, 144 * MIB + margin));
         member.blocks_device = 3;
         assert_eq!(member.withheld_bytes(2 * MIB), 0);
     }

@@ -1,8 +1,8 @@
 //! Measures a member's disks, applies the [plan](crate::plan) for them, and announces its allowance.
 //!
-//! Nothing happens until the shards exist, so a cluster without topics has no such limits.
+//! Nothing happens until the shards exist, so a cluster that no Kafka client has used has no such limits.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -14,6 +14,7 @@ use quorate_group::Replicated;
 use quorate_kv::{DirectoryEntry, GroupKind, Storage};
 use quorate_node::Cluster;
 use quorate_node::disk_limits::Capacity;
+use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::replica::apply::KindHost;
 use quorate_node::rpc::Interface;
 use quorate_streams::{Answer, CATALOG, Error, Query, Streams};
@@ -23,6 +24,10 @@ use crate::plan::{Disk, Measurement, StateFile, retained_bytes};
 use crate::shard::ShardReplica;
 
 const INTERVAL: Duration = Duration::from_millis(200);
+
+/// A member with at least `AMPLE_ALLOWANCE` has gigabytes to spare, and measures less often.
+const LONG_INTERVAL: Duration = Duration::from_secs(1);
+const AMPLE_ALLOWANCE: u64 = 64 << 20;
 
 /// Space is kept free for the greatest allowance of this many intervals, because the other members go by an
 /// allowance until they learn of the next. An unchanged allowance is announced again after as many.
@@ -69,6 +74,9 @@ struct Planner {
     recent: VecDeque<u64>,
     announcements: BTreeMap<u64, Announcement>,
     round: usize,
+    /// What the groups that are not shards may retain of their logs, and the groups that have been told.
+    others_bytes: u64,
+    limited: BTreeSet<GroupId>,
 }
 
 pub async fn run(cluster: Arc<Cluster>, streams: Streams, allowances: Arc<Allowances>) {
@@ -79,15 +87,22 @@ pub async fn run(cluster: Arc<Cluster>, streams: Streams, allowances: Arc<Allowa
         recent: VecDeque::new(),
         announcements: BTreeMap::new(),
         round: 0,
+        others_bytes: u64::MAX,
+        limited: BTreeSet::new(),
     };
     loop {
+        let mut interval = INTERVAL;
         if planner.streams.has_shards() {
             let cluster = Arc::clone(&planner.cluster);
             let Ok(measurement) = spawn_blocking(move || measure(&cluster)).await else { return };
             let allowance = planner.apply(&measurement);
             planner.announce(allowance);
+            let knows_all = planner.allowances.0.lock().len() >= planner.cluster.members().len();
+            if allowance >= AMPLE_ALLOWANCE && knows_all {
+                interval = LONG_INTERVAL;
+            }
         }
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(interval).await;
     }
 }
 
@@ -97,12 +112,13 @@ impl Planner {
         let allowance = measurement.allowance();
         let base = measurement.base_allowance();
         let before = self.recent.back().copied();
-        if allowance == 0 && before != Some(0) {
+        if allowance < base && before != Some(allowance) {
             let growth = |disk: Disk| measurement.growth_on(disk.device, base);
             let mib = growth(measurement.log_disk).max(growth(measurement.state_disk)).div_ceil(1 << 20);
             tracing::warn!(
-                "producers are refused: the log and the shards need {mib} MiB beyond the disk's reserve. Free \
-                 some space, or lower --wal-segment-bytes"
+                allowance,
+                "large batches or all batches are refused: the log and the shards need {mib} MiB beyond the \
+                 disk's reserve. Free some space, or lower --wal-segment-bytes"
             );
         }
         if self.recent.len() == REMEMBERED {
@@ -113,6 +129,7 @@ impl Planner {
         limits.withhold(measurement.withheld_bytes(self.recent.iter().copied().fold(base, u64::max)));
         let own = if allowance == 0 { base } else { allowance };
         limits.set_pinned_segments(measurement.pinned_segments(own) as usize);
+        self.limit_others(measurement, own);
         self.allowances.set(self.cluster.member(), allowance);
         for (entry, shard) in own_shards(&self.cluster) {
             let Some(shard) = shard else { continue };
@@ -125,6 +142,29 @@ impl Planner {
             }
         }
         allowance
+    }
+
+    /// Limits the retained entries of the groups that are not shards, while the log is short.
+    fn limit_others(&mut self, measurement: &Measurement, allowance: u64) {
+        if measurement.retained_by_others(allowance, 1) == u64::MAX && self.others_bytes == u64::MAX {
+            return;
+        }
+        let directory = self.cluster.directory();
+        let shards = BTreeSet::from_iter(own_shards(&self.cluster).into_iter().map(|(entry, _)| entry.id));
+        let ids = directory
+            .iter()
+            .map(|(_, entry)| entry.id)
+            .chain([FIRST_GROUP])
+            .filter(|id| !shards.contains(id));
+        let running = BTreeMap::from_iter(ids.filter_map(|id| Some((id, self.cluster.node.groups.get(id)?))));
+        let bytes = measurement.retained_by_others(allowance, running.len());
+        for (_, group) in
+            running.iter().filter(|(id, _)| bytes != self.others_bytes || !self.limited.contains(id))
+        {
+            group.limit_retention(usize::try_from(bytes).unwrap_or(usize::MAX));
+        }
+        self.others_bytes = bytes;
+        self.limited = running.into_keys().collect();
     }
 
     /// Has at most one call to each member in flight, so that an old allowance cannot overtake a new one.
@@ -192,8 +232,8 @@ fn state_file(shard: &ShardReplica) -> StateFile {
     };
     let in_use = state.store().storage().size().in_use;
     drop(state);
-    // What is in use includes the tails of the last checkpoint. The tails and the log since then make up for
-    // most of them.
+    // What is in use includes the tails as of the last checkpoint. Their size is not known, but it is rarely
+    // more than that of the present tails plus the log since then.
     let other_bytes = in_use.saturating_sub(tail_bytes + shard.replica().unsaved_log.bytes());
     let reusable_bytes = allocated_bytes(&shard.replica().files.directory).saturating_sub(other_bytes);
     StateFile { reusable_bytes, tail_bytes }

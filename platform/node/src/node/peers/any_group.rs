@@ -24,6 +24,7 @@ struct AnyGroup(tempfile::TempDir);
 impl GroupHandle for AnyGroup {
     fn durable(&self, _: Seq, _: bool) {}
     fn rewrite_log(&self) {}
+    fn limit_retention(&self, _: usize) {}
     fn receive(&self, _: NodeId, _: Bytes) -> io::Result<()> {
         Ok(())
     }

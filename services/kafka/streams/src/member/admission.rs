@@ -19,6 +19,9 @@ use crate::query::{Answer, Query};
 const TIMEOUT_MS: u64 = 5_000;
 const RETRY_MS: u64 = 10;
 
+/// This allowance admits batches of the default size, so a member that is down never stops their producers.
+const MIN_ABSENT_ALLOWANCE: u64 = 2 << 20;
+
 /// Returns the size of a shard's tails above which they are offloaded, however short each of them is.
 pub(super) fn kept_bytes(allowance: u64) -> u64 {
     allowance.saturating_sub(MAX_BATCH_BYTES as u64).clamp(allowance / 4, allowance / 2)
@@ -56,10 +59,12 @@ impl Streams {
     }
 
     /// Returns the least allowance of a shard's replicas, or `None` if one that is alive has announced none.
-    /// A member that is down may come back, so it counts too, unless it allows nothing.
+    /// A member that is down may come back, so it counts too, but not below `MIN_ABSENT_ALLOWANCE`, and not
+    /// at all if it allows nothing.
     pub fn allowance(&self, shard: &DirectoryEntry) -> Option<u64> {
         shard.replicas.iter().try_fold(u64::MAX, |least, &member| match self.host.allowance(member) {
             None | Some(0) if !self.is_alive(member) => Some(least),
+            Some(bytes) if !self.is_alive(member) => Some(bytes.max(MIN_ABSENT_ALLOWANCE).min(least)),
             allowance => allowance.map(|bytes| bytes.min(least)),
         })
     }
