@@ -34,7 +34,7 @@ struct File {
     /// The path after [`ROOT`].
     path: &'static str,
     media_type: &'static str,
-    content: &'static [u8],
+    source: &'static str,
 }
 
 /// Builds the list of files from each file's path, media type and source under `web`.
@@ -43,7 +43,7 @@ macro_rules! files {
         &[$(File {
             path: $path,
             media_type: $media_type,
-            content: include_bytes!(concat!("../../../../../web/", $source)),
+            source: include_str!(concat!("../../../../../web/", $source)),
         }),*]
     };
 }
@@ -96,9 +96,31 @@ const FILES: &[File] = files! {
     "views/verdict.js" SCRIPT "console/views/verdict.js"
 };
 
+/// What is served for each of [`FILES`].
+static CONTENTS: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let content =
+        |file: &File| if file.media_type == SCRIPT { without_docs(file.source) } else { file.source.into() };
+    FILES.iter().map(content).collect()
+});
+
+/// Leaves out the JSDoc comments that have their lines to themselves. They are a fifth of the scripts, and
+/// only the type checker needs them. All other lines keep their numbers.
+fn without_docs(script: &str) -> String {
+    let mut kept = String::new();
+    let mut rest = script;
+    while let Some(line) = rest.split_inclusive('\n').next() {
+        let end = if line.trim_start().starts_with("/**") { rest.find("*/") } else { None };
+        let end = end.filter(|end| rest[*end..].starts_with("*/\n"));
+        let (taken, after) = rest.split_at(end.map_or(line.len(), |end| end + "*/\n".len()));
+        kept.extend(taken.chars().filter(|it| end.is_none() || *it == '\n'));
+        rest = after;
+    }
+    kept
+}
+
 /// The `ETag`, which is the same for all files, since each release replaces all of them.
 static TAG: LazyLock<String> = LazyLock::new(|| {
-    let hash = FILES.iter().fold(Sha1::new(), |hash, file| hash.chain_update(file.content)).finalize();
+    let hash = CONTENTS.iter().fold(Sha1::new(), Sha1::chain_update).finalize();
     format!("\"{}\"", BASE64_URL_SAFE_NO_PAD.encode(hash))
 });
 
@@ -116,7 +138,7 @@ async fn serve(request: Request) -> Response {
     let Some(path) = request.uri().path().strip_prefix(ROOT) else {
         return (StatusCode::PERMANENT_REDIRECT, [(header::LOCATION, ROOT)]).into_response();
     };
-    let Some(file) = FILES.iter().find(|file| file.path == path) else {
+    let Some((file, content)) = FILES.iter().zip(&*CONTENTS).find(|(file, _)| file.path == path) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let headers = [
@@ -130,7 +152,7 @@ async fn serve(request: Request) -> Response {
     if has_newest(&request) {
         return (StatusCode::NOT_MODIFIED, headers).into_response();
     }
-    (headers, [(header::CONTENT_TYPE, file.media_type)], file.content).into_response()
+    (headers, [(header::CONTENT_TYPE, file.media_type)], content.as_str()).into_response()
 }
 
 fn has_newest(request: &Request) -> bool {
@@ -161,7 +183,16 @@ mod tests {
                 assert!(FILES.iter().any(|file| file.path == name), "{name} is not in the table");
             }
         }
-        let bytes: usize = FILES.iter().map(|file| file.content.len()).sum();
+        let bytes: usize = CONTENTS.iter().map(String::len).sum();
         assert!(bytes <= 200_000, "the console has {bytes} bytes");
+    }
+
+    #[test]
+    fn only_comments_on_lines_of_their_own_are_left_out() {
+        let code = "/** @type {A} */ (a).b();\nf(/** @type {B} */\n  b);\n";
+        assert_eq!(
+            without_docs(&format!("/** One. */\n  /**\n   * Two.\n   */\n{code}")),
+            format!("\n\n\n\n{code}")
+        );
     }
 }
