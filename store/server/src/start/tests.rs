@@ -14,15 +14,23 @@ mod waiting;
 
 use std::net::TcpListener;
 use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_config::{Config, Url};
 
-/// Returns ports that are free now.
+/// Returns free ports that no other test of this process gets. They are below the ephemeral range, from which
+/// an outgoing connection could take one before its member listens on it.
 fn free_ports(count: usize) -> Vec<u16> {
-    let bind = |_| TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let listeners: Vec<TcpListener> = (0..count).map(bind).collect();
-    listeners.iter().map(|listener| listener.local_addr().expect("an address").port()).collect()
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    // Processes that run at the same time begin at different ports.
+    let first = std::process::id() % 13 * 200;
+    let candidates =
+        (0..2_600).map(|_| 30_000 + ((first + NEXT.fetch_add(1, Ordering::Relaxed)) % 2_600) as u16);
+    let ports =
+        Vec::from_iter(candidates.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).take(count));
+    assert_eq!(ports.len(), count, "too few ports are free");
+    ports
 }
 
 /// Returns the configuration of member `own`. Each member has a client port and a peer port in `ports`.
