@@ -13,11 +13,12 @@
 //!
 //! Invariants:
 //! 1. A batch is acknowledged only after its command is committed. Its offsets never change or return, not
-//!    even after a recovery that loses the batch.
+//!    even after a recovery that loses the batch. Only a shard that an operator resets begins again at 0.
 //! 2. A batch leaves the tail only in the command that lists its segment, or that trims the partition.
 //! 3. A batch of an idempotent producer is appended at most once, and in the order of its sequence numbers.
 //! 4. A topic's id is never used again, and its name is freed only after all shards refuse that id.
-//! 5. A [transaction] ends in the same way in all its partitions. None takes its batches after its marker.
+//! 5. A [transaction] ends in the same way in all its partitions, unless a recovery loses its last writes.
+//!    No partition takes its batches after its marker.
 //! 6. A [compaction] keeps the newest committed record of each key, unless that is an old tombstone.
 #![no_std]
 #![forbid(unsafe_code)]

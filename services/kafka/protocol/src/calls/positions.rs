@@ -1,5 +1,5 @@
 //! The calls about the offsets of partitions: `ListOffsets`, `OffsetForLeaderEpoch` and `DeleteRecords`. All
-//! are linearizable. The leader epoch is always 0, because a partition is never truncated.
+//! are linearizable. The leader epoch is always 0, because a recovery skips the offsets that it truncates.
 
 use bytes::Bytes;
 use quorate_streams::batch::Header;
