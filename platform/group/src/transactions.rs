@@ -43,8 +43,8 @@ pub fn group_of(site: SiteId) -> GroupId {
     GroupId::try_from(site.0).unwrap_or(0)
 }
 
-/// Returns the answer that a coordinator gets in place of a participant whose group has been removed from the
-/// directory. Without it, the other participants would keep their locks for ever.
+/// Returns the answer to a coordinator's message on behalf of a participant whose group has been removed from
+/// the directory. Without this answer, the other participants would keep their locks for ever.
 ///
 /// A vote of No is safe even if the group has voted Yes before: it counts only while the coordinator has
 /// recorded neither a decision nor a pre-commit, and until then no participant has committed. A parallel
@@ -188,7 +188,8 @@ impl Transactions {
     }
 
     /// Lets a participant forget the decisions that are much older than `txn`. A coordinator does that by
-    /// itself. The epoch is the earlier one of two clocks, because a site refuses all that it has forgotten.
+    /// itself. Age counts from the epoch of `txn` or from this member's clock, whichever is earlier, because
+    /// a site refuses every transaction of an epoch that it has forgotten.
     pub fn forget_older(
         &mut self,
         site: &State<impl Resource>,

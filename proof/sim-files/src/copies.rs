@@ -71,8 +71,8 @@ impl World {
         }
     }
 
-    /// Returns the blocks of the blobs that the group `id` names now, each with the moment since which it has
-    /// named it. Also returns those among them that are not in `before`.
+    /// Returns the blocks of `blobs`, to which the group `id` refers now, each with the moment of the group's
+    /// first reference to it. Also returns those of the blocks that are not in `before`.
     pub fn name_blocks(
         &mut self,
         id: u32,

@@ -140,7 +140,7 @@ async fn administer<F: Future<Output = Result<(), Error>> + Send + 'static>(
 
 /// Sweeps twice, and checks that no garbage remains. Blobs that are still reserved at the start are exempt.
 /// An abandoned upload's reservation expires only after two sweeps, and until then its blob is not garbage.
-/// So are the blocks of shards, which only the periodic sweeps remove.
+/// The blocks of shards are exempt too, because only the periodic sweeps remove them.
 async fn sweep_twice(sim: &Sim) -> Verdict {
     let of_bucket = |world: &World, block: BlockId| world.buckets.contains_key(&block.bucket);
     let reserved: BTreeSet<BlockId> = sim.with(|world| {

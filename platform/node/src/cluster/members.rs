@@ -44,7 +44,8 @@ impl Cluster {
         }
     }
 
-    /// Answers [`InSync`](quorate_wire::PeerRequest::InSync). A member that does not lead says only that.
+    /// Answers [`InSync`](quorate_wire::PeerRequest::InSync). A member that does not lead the first group
+    /// answers `NotLeader`.
     pub fn in_sync_here(&self, id: u64) -> PeerResponse {
         if !self.first.leadership.is_leader() {
             return PeerResponse::NotLeader;

@@ -1,7 +1,8 @@
 //! Limits by which a service keeps the log and the blocks within a disk that is small or nearly full.
 //!
-//! The reserve of a disk suits groups that write little. A service whose groups write faster than that can
-//! cover plans the space itself. Until it sets a limit here, none has an effect.
+//! The space that a member keeps free on each disk, the *reserve*, is enough for groups that write little. A
+//! service whose groups write faster must plan the space itself. These limits have no effect until a service
+//! sets them.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -24,7 +25,7 @@ impl Default for DiskLimits {
 }
 
 impl DiskLimits {
-    /// Makes blocks leave this much free on their file system, in addition to its reserve.
+    /// Makes the block store leave this many bytes free on its file system, in addition to the reserve.
     pub fn withhold(&self, bytes: u64) {
         self.withheld_bytes.store(bytes, Ordering::Relaxed);
     }
@@ -33,7 +34,8 @@ impl DiskLimits {
         self.withheld_bytes.load(Ordering::Relaxed)
     }
 
-    /// Replaces [`MAX_PINNED_SEGMENTS`]. With fewer, the log is shorter, and is written again more often.
+    /// Overrides [`MAX_PINNED_SEGMENTS`]. A lower count makes the log shorter, but the entries of idle groups
+    /// are rewritten more often.
     pub fn set_pinned_segments(&self, count: usize) {
         self.pinned_segments.store(count.clamp(1, MAX_PINNED_SEGMENTS), Ordering::Relaxed);
     }

@@ -57,7 +57,7 @@ pub struct LogWriter {
     written: Vec<GroupId>,
     /// Wakes the thread that runs [`prepare_segments`].
     prepare: crossbeam_channel::Sender<()>,
-    /// The number of segments that a group could pin at the last commit.
+    /// The limit on the segments that a group may keep from being reused, as of the log's last commit.
     pinned_segments: usize,
 }
 

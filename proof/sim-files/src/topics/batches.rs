@@ -1,7 +1,7 @@
 //! Encodes the batches of the simulated clients, and reads fetched ones in the way of Kafka's consumers.
 //!
-//! A record's only header says which record of the history it is. A value could not, since tombstones have
-//! none.
+//! Each record has one header, which identifies the record in the history. The record's value cannot serve
+//! for that, since a tombstone has no value.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use quorate_streams::compaction::Compression;
 use quorate_streams::record::{self, Sequence};
 use quorate_streams::{Fetched, Read};
 
-/// No record is larger, including that in a marker.
+/// The maximum size of a record, including the record in a transaction's commit or abort marker.
 pub const RECORD_BYTES: usize = 20;
 
 /// The simulated producers compress nothing.

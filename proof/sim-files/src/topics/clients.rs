@@ -1,7 +1,7 @@
 //! The topics of a run, and what producers and consumers have in common.
 //!
 //! A client sends each request to a random member, where it runs as a task of that member. The client may
-//! lose patience and try again elsewhere, while the first request is still on its way.
+//! time out and try again elsewhere, while the first request is still on its way.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ const KEYS: u64 = 5;
 
 pub const GROUPS: [&str; 2] = ["readers", "auditors"];
 
-/// A topic of every run.
+/// Describes a topic that every run creates.
 struct Plan {
     name: &'static str,
     partitions: u32,
@@ -202,7 +202,8 @@ impl Client {
         Ok(bounds)
     }
 
-    /// Reads the committed offset of a consumer group. Also returns whether a transaction holds another.
+    /// Reads the committed offset of a consumer group. Also returns whether a transaction has a pending
+    /// offset for the partition.
     pub async fn committed(&self, partition: Partition, group: u64) -> Result<(Option<Commit>, bool), Error> {
         let name = GROUPS[group as usize];
         let wanted = Some(vec![partition.id]);
@@ -229,8 +230,8 @@ impl Client {
         history.operations.push(Operation { invoked, answered, step });
     }
 
-    /// Runs a request at a random member. Its outcome is unknown if the member crashes, or if the client's
-    /// patience ends first.
+    /// Runs a request at a random member. Its outcome is unknown if the member crashes, or if the client
+    /// times out first.
     pub async fn request<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send + 'static>(
         &self,
         act: impl FnOnce(Streams) -> F,

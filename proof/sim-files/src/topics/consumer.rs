@@ -131,7 +131,8 @@ impl Consumer {
         self.client.request(|streams| async move { only(streams.trim(offsets).await).map(drop) }).await
     }
 
-    /// Commits on behalf of no member of the group. The offset's metadata is the id of the commit.
+    /// Commits an offset without being a member of the consumer group. The offset's metadata is the id of the
+    /// commit.
     async fn commit(&self, partition: Partition, offset: u64) -> Result<(), Error> {
         let group = self.group;
         let id = self.client.stamp();

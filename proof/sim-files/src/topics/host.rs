@@ -37,7 +37,7 @@ impl Sim {
     /// Starts a member's logic for topics, on the volumes of its object store.
     pub fn start_streams(&self, id: u64, files: &ObjectStore) {
         let mut world = self.world();
-        // Besides its bytes, a batch counts for some hundred bytes in a tail.
+        // In the size of a tail, each batch counts with an overhead of a few hundred bytes.
         let options = Options {
             segment_bytes: one_of(&mut world.random, &[100, 600, 2_000]),
             tails_bytes: one_of(&mut world.random, &[1_500, 1 << 20]),
@@ -63,7 +63,8 @@ impl Sim {
         });
     }
 
-    /// Gives an order with a new request number. The task yields the reply, or `lost` after a timeout.
+    /// Queues an [`Order`] for the nodes, with a new request number. The task yields the reply, or the error
+    /// `lost` after a timeout.
     fn ask<O: FnOnce(u64) -> Order>(&self, order: O, lost: Error) -> Task<'static, Reply> {
         let (end, reply) = channel();
         let mut world = self.world();
@@ -102,8 +103,8 @@ impl Process {
         Ok(self.with_hidden_sweeps(shard, answer))
     }
 
-    /// Implements [`Plant::BatchAfterMarker`]: tries an append, and gives the tickets that the shard refuses
-    /// a number that it has not ended.
+    /// Implements [`Plant::BatchAfterMarker`]: tries an append. If the shard refuses a batch because its
+    /// transaction has ended, increments the transaction number in the batch's ticket.
     async fn reopen_ended(&self, shard: u32, command: &mut Command, time_ms: u64) -> Result<(), Error> {
         let trial = ShardRequest::Execute { command: command.clone(), time_ms };
         if let Command::Append(appends) = command
@@ -117,7 +118,8 @@ impl Process {
     }
 
     /// Under [`Plant::FencedBlobListed`], adds the sweeps that were never proposed to the epoch in an answer.
-    /// New blobs and the removal of garbage then go by an epoch that the shard's fence lags behind.
+    /// New blobs and the removal of garbage then use a later epoch than the one with which the shard fences
+    /// blobs.
     fn with_hidden_sweeps(&self, shard: u32, mut answer: Answer) -> Answer {
         if let Answer::Summary { epoch, .. } | Answer::Unlisted { epoch, .. } = &mut answer {
             *epoch += self.sim.world().topics.shards.get(&shard).map_or(0, |shard| shard.hidden_sweeps);
@@ -139,7 +141,8 @@ impl ShardHost for Process {
                         _ => Err(Error::Internal),
                     }
                 }
-                // Only a compaction reads without a minimum, and only its first pass begins after the start.
+                // This matches the first pass of a compaction: only a compaction reads without `has_minimum`,
+                // and only its first pass begins after the partition's start.
                 (Some(Plant::AbortedSupersedes), Query::Read { reads, max_bytes, has_minimum: false })
                     if reads.iter().all(|read| read.offset > 0) =>
                 {

@@ -18,7 +18,7 @@ use super::clients::{Client, GROUPS, Partition, RETRY_MS, only};
 use super::producer::record_batch;
 use crate::draw::one_of;
 
-/// The transactional id of the steady producer and its rival.
+/// The transactional id that the producers with the roles `Steady` and `Rival` share.
 const SHARED_ID: &str = "orders";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,8 @@ enum Role {
     Steady,
     /// Appears now and then, and fences the steady producer.
     Rival,
-    /// Takes a new transactional id whenever it has left a transaction, so only the coordinator can end that.
+    /// Takes a new transactional id whenever it has abandoned a transaction, so only the coordinator can end
+    /// that transaction.
     Forgetful,
 }
 
@@ -40,7 +41,8 @@ const MAX_BATCHES: u64 = 3;
 /// How often a request is sent before the producer gives up its transaction.
 const ATTEMPTS: usize = 3;
 
-/// The longest time for which a member holds up a stray batch that has its ticket.
+/// The longest delay of a stray batch, which its producer does not wait for. The member delays the batch
+/// after it has got the ticket from the coordinator.
 const STRAY_MS: u64 = 400;
 
 /// Runs the producers until the faults have ended. Their last transactions may stay open.
@@ -81,7 +83,7 @@ struct Open {
     id: u64,
     /// The partition of a batch that may still be on its way.
     stray: Option<Partition>,
-    /// The partition and the consumer group of its offset.
+    /// The partition and the consumer group for which the transaction commits an offset.
     offset: Option<(Partition, u64)>,
 }
 
@@ -115,7 +117,8 @@ impl Application {
             if !self.client.is_faulty() {
                 return Some(());
             }
-            // Only the same id keeps a stray batch from following the next transaction's batches.
+            // While a batch may be in flight, the producer keeps its id. Under a new id, that batch would not
+            // be fenced, and could be appended after the next transaction's batches.
             if role == Role::Forgetful && left.as_ref().is_none_or(|open| open.stray.is_none()) {
                 self.id = format!("job-{}", self.client.stamp());
                 left = None;
@@ -136,7 +139,8 @@ impl Application {
         }
     }
 
-    /// Gets a new epoch: as a process that has just started, or else perhaps as the successor of its own.
+    /// Gets a new epoch. If `has_producer`, half of the requests name the current producer id and epoch. The
+    /// others name none, like those of a process that has just started.
     async fn init(&mut self, has_producer: bool) -> Option<()> {
         self.renews_epoch = self.client.below(2) == 0;
         self.client.is_patient = !self.renews_epoch;
@@ -161,7 +165,8 @@ impl Application {
         }
     }
 
-    /// Notes that a transaction has all its markers, and looks at what it may have left.
+    /// Records that all markers of a transaction are written. Then reads the bounds of its stray batch's
+    /// partition and its group's offset, so that the history shows anything that is still open.
     async fn note_end(&self, open: Open) {
         let now = self.client.stamp();
         self.change(&open, |transaction| transaction.ended = Some(now));
@@ -303,7 +308,7 @@ impl Application {
             })
         };
         let result = match attempt().await {
-            // After an earlier attempt, a refusal would not say that the transaction is aborted.
+            // Only a refusal of the first attempt proves that the transaction has not committed.
             Err(error) if is_refusal(error) => {
                 client.sim.world().count("transactions refused");
                 return None;

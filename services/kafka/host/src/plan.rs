@@ -1,5 +1,6 @@
 //! Calculates the disk space that the log and the shards' state files can still take, and from that a
-//! member's [allowance](quorate_streams::ShardHost::allowance).
+//! member's [allowance](quorate_streams::ShardHost::allowance): the bytes that each shard may hold in its
+//! tails, and in its log since the last checkpoint.
 //!
 //! Neither kind of file shrinks, and a member that cannot extend one stops. So their sizes are bounded by the
 //! allowance, and blocks leave the space up to those bounds free. When a disk fills up, offloads fail, the
@@ -40,7 +41,7 @@ const DISK_FRACTION: u64 = 256;
 /// Like `DISK_FRACTION`, for the base allowance. The state files can then take a little more than half.
 const BASE_FRACTION: u64 = 128;
 
-/// Blocks leave this fraction of the disk free beyond what the allowance needs, within `MARGIN_BYTES`.
+/// Blocks leave this fraction of the disk, clamped to `MARGIN_BYTES`, free beyond what the allowance needs.
 /// Otherwise the next writes to a keyspace would lower the allowance on a disk that is full of blocks.
 const MARGIN_FRACTION: u64 = 64;
 const MARGIN_BYTES: RangeInclusive<u64> = 4 << 20..=1 << 30;
@@ -48,7 +49,7 @@ const MARGIN_BYTES: RangeInclusive<u64> = 4 << 20..=1 << 30;
 /// A group may always retain this much of its log, so that a short lag does not cost a snapshot.
 const MIN_RETAINED_BYTES: u64 = 256 << 10;
 
-/// A file system, without its reserve.
+/// The space of a file system, not counting the reserve that a member always keeps free.
 #[derive(Clone, Copy, Debug)]
 pub struct Disk {
     pub device: u64,
@@ -59,7 +60,7 @@ pub struct Disk {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StateFile {
-    /// The disk space of the file that holds tails, or is free for them.
+    /// The part of the file's disk space that holds tails, or that is free to hold them.
     pub reusable_bytes: u64,
     pub tail_bytes: u64,
 }
@@ -87,7 +88,7 @@ impl Measurement {
     pub fn allowance(&self) -> u64 {
         let base = self.base_allowance();
         let greatest = (self.workspace_bytes() / DISK_FRACTION).min(MAX_ALLOWANCE);
-        // Powers of two change rarely.
+        // Only powers of two are tried, so that the allowance changes rarely.
         let steps = (0..u64::BITS).rev().map(|exponent| 1 << exponent);
         let mut steps = steps.filter(|step| (base..=greatest).contains(step));
         let mut fractions = (0..u64::BITS).map(|shift| base >> shift).take_while(|it| *it >= MIN_ALLOWANCE);
@@ -108,14 +109,16 @@ impl Measurement {
         if is_shared { self.growth_on(self.blocks_device, allowance) + margin } else { 0 }
     }
 
-    /// Returns how many segments of the log a group may pin. If they hold twice the entries that all shards
-    /// keep, writing those again takes at most half of the log's writes.
+    /// Returns how many segments of the log a group may pin, that is, keep from being reused. If these
+    /// segments hold twice the entries that all shards keep, rewriting those entries takes at most half of
+    /// the log's writes.
     pub fn pinned_segments(&self, allowance: u64) -> u64 {
         (2 * self.kept_log_bytes(allowance)).div_ceil(self.segment_bytes).clamp(1, MAX_PINNED_SEGMENTS as u64)
     }
 
-    /// Returns how much of its log each of this many groups that are not shards may retain. Together they
-    /// must stay well within the pinned segments, or each rewrite of their entries would cause the next.
+    /// Returns how many bytes of its log a group that is not a shard may retain, if there are `groups` such
+    /// groups. Together they must stay well within the pinned segments, or each rewrite of their entries
+    /// would cause the next.
     pub fn retained_by_others(&self, allowance: u64, groups: usize) -> u64 {
         match self.pinned_segments(allowance) {
             pinned if pinned == MAX_PINNED_SEGMENTS as u64 => u64::MAX,
@@ -125,7 +128,8 @@ impl Measurement {
 
     /// Returns how much the log and the state files can still grow on a file system.
     pub fn growth_on(&self, device: u64, allowance: u64) -> u64 {
-        // The log has the pinned segments, those that take their entries again, and the next one.
+        // The log consists of the pinned segments, the segments into which their entries are rewritten, and
+        // the next segment.
         let rewritten = self.kept_log_bytes(allowance).div_ceil(self.segment_bytes).max(1);
         let log_bytes = (self.pinned_segments(allowance) + rewritten + 1) * self.segment_bytes;
         let of_state = |state: &StateFile| {

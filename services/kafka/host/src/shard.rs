@@ -29,7 +29,8 @@ use tokio::sync::Semaphore;
 use crate::fetches::Fetches;
 
 /// The maximum size of the batches that this member has proposed to one shard and that are not applied yet,
-/// unless they are in a single command. It bounds what other groups wait for in the log that all share.
+/// unless they are in a single command. It bounds how long these batches delay other groups in the shared
+/// log.
 const MAX_PROPOSED_BYTES: usize = 2 << 20;
 
 /// How stale a replica may be when it answers a query that need not be linearizable.

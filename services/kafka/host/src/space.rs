@@ -29,8 +29,9 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const LONG_INTERVAL: Duration = Duration::from_secs(1);
 const AMPLE_ALLOWANCE: u64 = 64 << 20;
 
-/// Space is kept free for the greatest allowance of this many intervals, because the other members go by an
-/// allowance until they learn of the next. An unchanged allowance is announced again after as many.
+/// A number of measurement intervals. Space is kept free for the greatest allowance of this many intervals,
+/// because the other members use an allowance until they learn of the next. An unchanged allowance is
+/// announced again after this many intervals.
 const REMEMBERED: usize = 10;
 
 pub struct SpaceCalls;
@@ -74,7 +75,8 @@ struct Planner {
     recent: VecDeque<u64>,
     announcements: BTreeMap<u64, Announcement>,
     round: usize,
-    /// What the groups that are not shards may retain of their logs, and the groups that have been told.
+    /// How many bytes of its log each group that is not a shard may retain, and (in the next field) the
+    /// groups that have been given this limit.
     others_bytes: u64,
     limited: BTreeSet<GroupId>,
 }
@@ -133,10 +135,11 @@ impl Planner {
         self.allowances.set(self.cluster.member(), allowance);
         for (entry, shard) in own_shards(&self.cluster) {
             let Some(shard) = shard else { continue };
-            // Appends wait for this member's checkpoints even if the least allowance is another member's.
+            // Appends wait once the unsaved log reaches the least allowance of all replicas. So checkpoints
+            // must be due before that, even if that allowance is another member's.
             let least = self.streams.allowance(&entry).filter(|bytes| *bytes > 0).unwrap_or(own);
             shard.replica().unsaved_log.set_due_bytes(least / 2);
-            // The repetition is for replicas that have started since.
+            // An unchanged limit is set again periodically, for replicas that have started in the meantime.
             if before != Some(allowance) || self.round.is_multiple_of(REMEMBERED) {
                 shard.replica().orderer().retain(retained_bytes(own) as usize);
             }
@@ -194,7 +197,7 @@ impl Planner {
         let allowances = Arc::clone(&self.allowances);
         async move {
             let answer = cluster.rpc.call::<SpaceCalls>(member, &(cluster.member(), allowance)).await;
-            // The answer only fills a gap: the member's own announcement may be newer.
+            // Use the answer only if the member's allowance is unknown: its own announcement may be newer.
             if let Ok(Ok(Some(bytes))) = answer {
                 allowances.0.lock().entry(member).or_insert(bytes);
             }

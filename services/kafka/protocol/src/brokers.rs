@@ -16,8 +16,9 @@ use crate::calls::Call;
 /// How long a request waits for this member's addresses to be recorded.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same for the cluster's first client, for which the catalog has yet to elect a leader. If the wait ends
-/// too early, the broker's id changes afterwards, and librdkafka then fails its administrative calls.
+/// Like `ANNOUNCEMENT_TIMEOUT`, for the cluster's first client, for which the catalog has yet to elect a
+/// leader. If the wait ends too early, the broker's id changes afterwards, and librdkafka then fails its
+/// administrative calls.
 const FIRST_ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The id of this member's broker until the catalog has given it a number.
@@ -40,7 +41,7 @@ pub(crate) struct Brokers {
     pub own: i32,
     /// The placement of each shard, by number.
     pub shards: Vec<Placement>,
-    /// This member reaches the majority of no shard, so other brokers probably know better.
+    /// This member reaches the majority of no shard, so other brokers probably have newer metadata.
     pub is_cut_off: bool,
 }
 

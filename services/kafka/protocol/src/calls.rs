@@ -41,7 +41,7 @@ pub(crate) struct Call<'a> {
 #[derive(Default)]
 pub(crate) struct Reply {
     pub pieces: Vec<Bytes>,
-    /// The share of the budget that the reply holds already.
+    /// The share of the member's memory budget that is already reserved for this reply.
     pub lease: Option<Lease>,
     /// The connection ends after this reply.
     pub is_last: bool,

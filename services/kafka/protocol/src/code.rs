@@ -1,7 +1,7 @@
 //! Kafka's error codes, and which of them stands for each error of the topics.
 //!
-//! Clients decide by the code whether to retry and what to refresh, and some end on a code that they do not
-//! expect from a call. So a failure that passes has another code in each family of calls.
+//! Clients decide by the code whether to retry and what to refresh, and some treat a code that they do not
+//! expect from a call as fatal. So a transient failure has a different code in each family of calls.
 
 use quorate_streams::Error;
 

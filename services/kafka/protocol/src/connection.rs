@@ -125,7 +125,8 @@ impl Connection<'_> {
         let client = &self.peer.client;
         let mut pace = Pace::new(client, Direction::FromClient);
         loop {
-            // Between requests a client may be idle. From a request's first byte on, it must keep up.
+            // Between requests a client may be idle. From a request's first byte on, it must not send too
+            // slowly.
             let mut length = [0; 4];
             if input.read(&mut length[..1]).await? == 0 {
                 return Ok(());

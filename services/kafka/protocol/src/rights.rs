@@ -54,7 +54,7 @@ impl Right {
     }
 }
 
-/// Who a connection has proved to be.
+/// The user as whom a connection has authenticated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Login {
     pub name: String,
@@ -85,7 +85,7 @@ impl Rights {
 
     /// Returns true if the connection should be closed, so that the client connects and logs in again: its
     /// password was not checked or has changed, or the member does not know the users. A refusal for lack of
-    /// rights would end the client instead.
+    /// rights would be fatal to the client instead.
     pub fn needs_new_login(&self) -> bool {
         self.auth.is_none() || self.has_given_password && !self.is_known()
     }

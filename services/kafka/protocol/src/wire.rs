@@ -53,7 +53,7 @@ macro_rules! structs {
                 }
             }
 
-            // With `inline`, a binary gets code only for the direction that it uses.
+            // With `inline`, a binary gets the code of `read` or of `write` only if it calls it.
             impl Field for $Name {
                 #[inline]
                 fn read(input: &mut Reader) -> Result<Self, Malformed> {
@@ -344,7 +344,8 @@ impl Field for String {
 }
 
 impl Field for Bytes {
-    /// Copies the bytes, because a coordinator keeps them for long, and they would keep their whole request.
+    /// Copies the bytes, because a coordinator keeps them for long, and a slice would keep the whole request
+    /// in memory.
     fn read(input: &mut Reader) -> Result<Self, Malformed> {
         let length = input.length::<i32>()?.unwrap_or(0);
         Ok(Bytes::copy_from_slice(&input.take(length)?))

@@ -22,7 +22,7 @@ pub const CONTROL: i16 = 1 << 5;
 /// The position of the checksum, which covers all that follows it.
 pub const CHECKSUM_AT: Range<usize> = 17..21;
 
-/// The size of the base offset and the length, which the length does not count.
+/// The size of a batch's first two fields, its base offset and its length. The length does not include them.
 const PREFIX_BYTES: usize = 12;
 
 /// The fields of a batch's header that decide where and whether it is appended.

@@ -148,8 +148,9 @@ impl Catalog {
     }
 
     /// Returns the topics whose deletion has begun but not ended, as
-    /// [`CloseTopics`](crate::Command::CloseTopics) takes them: each with the first id after that of the
-    /// listed topic before it. No topic has the ids in between, or will ever get them.
+    /// [`CloseTopics`](crate::Command::CloseTopics) takes them: as ranges of ids. Each range begins just
+    /// after the previous topic in the catalog, and ends with the deleted topic. No topic has the other ids
+    /// of the range, or will ever get them.
     pub fn deleted(&self) -> impl Iterator<Item = (TopicId, TopicId)> {
         let firsts =
             [TopicId(0)].into_iter().chain(self.topics.keys().map(|id| TopicId(id.0.saturating_add(1))));

@@ -15,7 +15,8 @@ use crate::group::{GroupRecord, Offset};
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::{Marker, Step, Ticket, Transaction};
 
-/// The first byte of a [`Proposal`]. It tells that from a [record of atomic commit](quorate_group::commits).
+/// The first byte of a [`Proposal`]. It distinguishes a proposal from a [record of atomic
+/// commit](quorate_group::commits).
 const PROPOSAL_TAG: u8 = 1;
 
 /// An entry of the log that holds a command.
@@ -57,7 +58,8 @@ pub struct Import {
     pub partition: PartitionId,
     pub first_offset: i64,
     pub end_offset: i64,
-    /// The partition starts at `first_offset`, and loses all earlier records. Otherwise it must end there.
+    /// If true, the partition starts at `first_offset`, and loses all earlier records. If false, the
+    /// partition must end at `first_offset` before the import.
     pub is_start: bool,
     /// Whole batches with their base offsets. Those before `first_offset` are ignored. There are none if the
     /// backup has lost them.
@@ -102,7 +104,7 @@ pub enum Command {
     DeleteGroup(String),
     /// Adds records to a topic that is being restored, unless it has them. The outcome is [`Outcome::Each`].
     Import(Import),
-    /// Sets those offsets of consumer groups that are not set.
+    /// Sets committed offsets of consumer groups from a backup. An offset that is already set is left alone.
     ImportOffsets(Vec<GroupOffset>),
     /// Aborts the transactions that the imports of a topic have left open.
     FinishImports(TopicId),
@@ -112,8 +114,8 @@ pub enum Command {
     HoldOffsets { ticket: Ticket, group: String, offsets: Vec<(PartitionId, Offset)> },
     /// Ends a transaction in this shard, unless it has ended.
     Mark(Marker),
-    /// It is refused unless all the old segments are listed, and for a blob that is fenced. The outcome is
-    /// [`Outcome::Each`].
+    /// Replaces segments by their compacted form. It is refused unless all the old segments are listed, and
+    /// for a blob that is fenced. The outcome is [`Outcome::Each`].
     Replace(Replacement),
     /// Records that a compaction is done, and whether it has kept tombstones that a later one should remove.
     Compacted { done: Due, has_tombstones: bool },

@@ -36,7 +36,7 @@ const KEY_OVERHEAD_BYTES: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
     pub topic: TopicId,
-    /// Records that were appended later are left alone.
+    /// Records that were appended after this time are not compacted.
     pub appended_until_ms: u64,
     /// The share of dirty bytes at which a partition is due.
     pub dirty_percent: u8,
@@ -57,7 +57,8 @@ pub struct Due {
     pub tombstones_offset: i64,
 }
 
-/// Says that a compaction at the time `since_ms` has kept tombstones or unused markers before `end_offset`.
+/// Says that a compaction at the time `since_ms` has kept tombstones before `end_offset`, or markers of
+/// transactions that have no batches left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstones {
     pub end_offset: i64,
@@ -89,7 +90,7 @@ pub trait Compression {
 /// [host](crate::ShardHost::clean) runs it.
 #[derive(Debug)]
 pub struct Cleaner {
-    /// Its `end_offset` is lowered if the keys fill their memory.
+    /// The compaction in progress. Its `end_offset` is lowered if `newest` reaches its memory limit.
     pub(crate) due: Due,
     /// A tombstone or a marker has been kept only because it is too young.
     pub(crate) has_tombstones: bool,
@@ -97,7 +98,8 @@ pub struct Cleaner {
     newest: BTreeMap<Box<[u8]>, Newest>,
     /// The memory that `newest` may still take.
     room_bytes: usize,
-    /// The producers with batches that were kept since their last markers.
+    /// The producers of which a batch has been kept since their last transaction marker. The next marker of
+    /// such a producer must be kept too.
     unmarked: BTreeSet<i64>,
 }
 
@@ -121,7 +123,8 @@ pub struct Job {
 }
 
 impl Job {
-    /// Stops once more is left than a segment may hold, which the caller must check.
+    /// Runs the pass. It stops early once the kept batches exceed `MAX_BATCH_BYTES`, the most that a segment
+    /// may hold. The caller must check for that case.
     ///
     /// # Errors
     /// Fails if a batch cannot be opened.
@@ -216,9 +219,9 @@ impl Cleaner {
         self.unmarked.remove(&marker.producer) || self.keeps_tombstone(marker.base_offset)
     }
 
-    /// Returns what is left of a batch. The rest of a compressed one is compressed with gzip, which every
-    /// client reads. If that makes the batch larger, it stays as it is, unless it has a record of a deleted
-    /// key: that record would count again once the tombstone is gone.
+    /// Returns what is left of a batch. If the batch was compressed, its remaining records are compressed
+    /// with gzip, which every client reads. If the result is larger, the original batch is kept, unless it
+    /// has a record of a deleted key: that record would bring the key back once the tombstone is gone.
     fn clean(
         &mut self,
         header: Header,

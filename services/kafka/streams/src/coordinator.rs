@@ -63,8 +63,8 @@ impl Coordinator {
             groups,
             in_flight: BTreeMap::new(),
             dropped: Vec::new(),
-            // All commands of earlier leaders are applied by now. The numbers differ from theirs all the
-            // same, so that a late notice of a dropped command is not taken for one of this leader.
+            // All commands of earlier leaders are applied by now. Still, this leader uses other request
+            // numbers, so that it does not mistake a late notice of a dropped command for one about its own.
             next_request: state.store().meta().applied_index << 20,
         }
     }

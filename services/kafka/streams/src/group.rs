@@ -87,7 +87,7 @@ pub struct Join {
 pub struct Sync {
     pub identity: Identity,
     pub generation: i32,
-    /// The protocol type and the protocol that the member takes for agreed, if it says so.
+    /// The protocol type and the protocol that the member believes the group uses, if the request names them.
     pub protocol_type: Option<String>,
     pub protocol: Option<String>,
     /// The assignment of each member, by id. Only the leader's list counts.
@@ -103,7 +103,7 @@ pub enum GroupCall {
         generation: i32,
     },
     Leave(Vec<Identity>),
-    /// A negative `generation` commits on behalf of no member, which only an empty group allows.
+    /// A negative `generation` means that the caller is not a member, which only an empty group allows.
     Commit {
         identity: Identity,
         generation: i32,

@@ -33,7 +33,7 @@ pub trait ShardHost: Send + Sync {
     /// waits for the output with that token.
     fn coordinate(&self, shard: u32, request: GroupRequest) -> Task<'_, Result<GroupAnswer, Error>>;
 
-    /// Returns the member that the local replica takes for the leader, if any.
+    /// Returns the member that the local replica believes to be the leader, if any.
     fn leader(&self, shard: u32) -> Result<Option<u64>, Error>;
 
     /// Returns a task that ends once one of these partitions has another end offset than the given one, or

@@ -51,7 +51,8 @@ pub const MAX_TRANSACTIONAL_ID_BYTES: usize = 1_024;
 /// How long a transactional id is kept after its last use.
 pub const TRANSACTIONAL_ID_EXPIRY_MS: u64 = 7 * DAY_MS;
 
-/// How long it is kept at least, in a shard that has more than three quarters of its maximum.
+/// The minimum time for which an unused transactional id is kept in a shard that has more than three quarters
+/// of `MAX_TRANSACTIONAL_IDS`.
 pub const EARLY_TRANSACTIONAL_ID_EXPIRY_MS: u64 = DAY_MS / 24;
 
 /// The range of timeouts that a transaction may have. The maximum is Kafka's default.

@@ -32,7 +32,8 @@ use quorate_protocol::layout;
 use crate::command::Append;
 use crate::topic::PartitionId;
 
-/// The first byte of a result. A keyspace's result begins with 0, and the coordinator's host converts that.
+/// The first byte of a shard's result. It distinguishes that result from a keyspace's, which begins with 0
+/// and which the coordinator's host converts to protobuf.
 const RESULT_TAG: u8 = 1;
 
 /// The part of a transaction in one shard.

@@ -60,7 +60,8 @@ pub enum Query {
     /// [`Answer::Expired`].
     Expired(Vec<Retention>),
     /// Asks for at most `count` prefixes of tails that should be offloaded, each of at most `segment_bytes`.
-    /// A tail is due when it has that size. While all tails together exceed `total_bytes`, the largest are.
+    /// A tail is due when it has that size. While all tails together exceed `total_bytes`, the largest tails
+    /// are due too.
     Tails {
         count: u32,
         segment_bytes: u64,
@@ -86,7 +87,8 @@ pub enum Query {
         topic: TopicId,
         from: Bytes,
     },
-    /// Asks for the number of the ongoing transaction, provided that it includes all of an enlistment.
+    /// Asks for the number of the ongoing transaction, provided that it includes all these shards and
+    /// partitions.
     Enlisted(Enlistment),
     /// Asks for the latest transaction of a transactional id.
     Transaction(String),
@@ -94,7 +96,8 @@ pub enum Query {
     Transactions {
         after: String,
     },
-    /// Asks for those of them that are ongoing or ending. The answer is [`Answer::Transactions`].
+    /// Asks for the transactions that the shard coordinates and that are ongoing or ending. The answer is
+    /// [`Answer::Transactions`].
     ActiveTransactions,
     /// Asks for the transactions that are open in the shard as a participant. The answer is
     /// [`Answer::Tickets`].
@@ -115,7 +118,8 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// Returns the offset at which a read ends that is, or is not, [committed](Read::is_committed).
+    /// Returns the offset at which a read ends: the stable offset for a [committed](Read::is_committed) read,
+    /// and otherwise the end offset.
     pub fn readable_offset(&self, is_committed: bool) -> i64 {
         if is_committed { self.stable_offset } else { self.end_offset }
     }

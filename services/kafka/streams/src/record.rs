@@ -151,7 +151,8 @@ fn build_with(attributes: i16, records: &[Record<'_>], sequence: Option<Sequence
 /// empty. Consumers continue after such a batch. Without it they would never reach the end of a partition
 /// that ends with a gap.
 pub fn build_gap(gap: Range<i64>) -> Option<Bytes> {
-    // A fetch returns the next batch, so it is enough to cover the end of a very long gap.
+    // A batch spans at most `i32::MAX` offsets. Covering the end of a longer gap is enough, because a fetch
+    // at an offset without a batch returns the next batch.
     let count = gap.end.checked_sub(gap.start).filter(|count| *count > 0)?.min(i32::MAX.into());
     let header =
         Header { base_offset: gap.end - count, last_offset_delta: count as i32 - 1, ..Header::EMPTY };

@@ -10,8 +10,8 @@
 //! 3. A [`Marker`] ends it in each participant. The member that has asked for the decision sends the markers.
 //!    If that member fails, the coordinator's leader does.
 //!
-//! The coordinator numbers the transactions, and a participant refuses a ticket whose number it has ended. So
-//! a delayed batch never opens a transaction that nobody will end.
+//! The coordinator numbers the transactions, and a participant refuses a ticket for a transaction that has
+//! already ended there. So a delayed batch never opens a transaction that nobody will end.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -47,8 +47,8 @@ pub enum Phase {
 pub struct Transaction {
     /// The only producer that may begin, continue or end a transaction.
     pub producer: Producer,
-    /// The incarnation before `producer`, if it may still ask for `producer`: the answer that told it so may
-    /// have been lost, or its transaction has timed out.
+    /// The incarnation before `producer`, if it may still ask for its successor's id and epoch. It may if the
+    /// answer that carried them can have been lost, or if its transaction has timed out.
     pub previous: Option<Producer>,
     pub timeout_ms: u32,
     /// Grows with each transaction. It also grows with the cluster's time, so a recovery never repeats it.
@@ -56,7 +56,7 @@ pub struct Transaction {
     pub phase: Phase,
     /// The producer that has begun the transaction.
     pub writer: Producer,
-    /// The numbers of the participants.
+    /// The numbers of the shards that participate.
     pub shards: BTreeSet<u8>,
     pub began_ms: u64,
     pub changed_ms: u64,
@@ -99,7 +99,7 @@ pub struct Marker {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Starts a new incarnation of the producer, and aborts an ongoing transaction. A producer that wants a
-    /// new epoch for itself says which it has.
+    /// new epoch for itself passes its id and epoch in `current`.
     Init { timeout_ms: u32, current: Option<Producer>, spare_id: Option<i64> },
     /// Adds participants, and begins a transaction unless one is ongoing.
     Enlist { producer: Producer, shards: BTreeSet<u8>, partitions: BTreeSet<PartitionId> },

@@ -136,8 +136,8 @@ impl Call<'_> {
     fn joined(&self, Joined { id, mut group, keeps_assignment }: Joined) -> join_group::Response {
         let skip_assignment = keeps_assignment && group.leader == id;
         if skip_assignment && self.version() < 9 {
-            // Older clients cannot be told to skip the assignment (KIP-814), so they must not know that they
-            // lead.
+            // Older clients cannot be told to skip the assignment (KIP-814). So the leader's id is altered,
+            // and the client does not learn that it leads the group.
             group.leader.push_str("-former");
             group.members.clear();
         }

@@ -41,7 +41,7 @@ impl<'a> Key<'a> {
 pub(super) struct Topics<'a> {
     call: &'a Call<'a>,
     pub catalog: Arc<Catalog>,
-    /// The catalog was read linearizably, so what it lacks does not exist.
+    /// The catalog was read linearizably, so a topic that it lacks does not exist.
     pub is_confirmed: bool,
 }
 

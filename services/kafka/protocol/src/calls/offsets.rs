@@ -178,7 +178,7 @@ impl Call<'_> {
         let answer_for = |topic: &RequestGroupTopic| {
             answer(topic, |index| match find(topic, index) {
                 Ok((_, id)) if requires_stable && pending.contains(&id) => Err(Code::UNSTABLE_OFFSET_COMMIT),
-                // The metadata is moved, so a request that repeats a partition cannot multiply it.
+                // The metadata is moved, not cloned, so repeating a partition cannot inflate the response.
                 Ok((_, id)) => Ok(offsets
                     .get_mut(&id)
                     .map(|it| Offset { metadata: std::mem::take(&mut it.metadata), ..*it })),

@@ -14,8 +14,8 @@ use crate::messages::{delete_records, list_offsets, offset_for_leader_epoch};
 use crate::records;
 use crate::rights::Right;
 
-/// The timestamps of `ListOffsets` that are not times. Lower ones ask about tiered storage, which is not
-/// there.
+/// The special timestamps of `ListOffsets`, which stand for positions instead of times. Still lower values
+/// ask about tiered storage, which is not supported.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
@@ -149,7 +149,7 @@ impl Call<'_> {
             trims.extend(topic.partitions.iter().map(|asked| {
                 let (shard, partition) = known.partition(found, asked.index)?;
                 match found?.settings.can_delete() {
-                    // Records are not deleted on the word of settings that may be stale.
+                    // The settings that allow the deletion may be stale, so the client must retry.
                     true if !known.is_confirmed => Err(Code::NOT_LEADER_OR_FOLLOWER),
                     true => Ok((shard, (partition, asked.offset))),
                     false => Err(Code::POLICY_VIOLATION),

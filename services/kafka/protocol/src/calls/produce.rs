@@ -63,8 +63,8 @@ pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
             reply.pieces.extend(call.reply::<Request>(&response).pieces);
             continue;
         }
-        // Such a producer reads no response. As in Kafka, it learns of a failure by the end of the
-        // connection.
+        // A producer with `acks=0` reads no response. As in Kafka, the connection is closed to tell it of a
+        // failure.
         let has_error = response.topics.iter().flat_map(|it| &it.partitions).any(|it| it.error != Code::NONE);
         call.service.count(Request::API, has_error);
         reply.is_last |= has_error;
@@ -127,7 +127,8 @@ impl Call<'_> {
         Ok((shard, Append { partition, batch, first_new_producer: topic.first_new_producer, ticket: None }))
     }
 
-    /// Gives the transactional batches of a request their ticket, or refuses them.
+    /// Gets the coordinator's permission (the ticket) for the transactional batches of a request and attaches
+    /// it to them, or refuses them.
     async fn add_tickets(&self, request: &Request, appends: &mut [Result<(u8, Append), Refusal>]) {
         let transactional = || appends.iter().flatten().filter_map(|it| Some((writer_of(&it.1)?, it)));
         let Some((producer, _)) = transactional().next() else { return };
@@ -160,7 +161,7 @@ impl Call<'_> {
         self.check_transactional_id(&enlistment.id)?;
         let ticket = self.service.streams.enlist(enlistment, self.version() >= ENLISTING_VERSION).await;
         ticket.map_err(|error| match Code::of_group(error) {
-            // Producers retry this code. They do not expect those of a coordinator here.
+            // Producers do not expect a coordinator's codes here, so they get one that they retry.
             Code::COORDINATOR_NOT_AVAILABLE
             | Code::NOT_COORDINATOR
             | Code::COORDINATOR_LOAD_IN_PROGRESS

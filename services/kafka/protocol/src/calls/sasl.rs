@@ -43,7 +43,8 @@ impl Call<'_> {
             Sasl::AwaitsRequest => self.connection.log_in(&request.auth_bytes).await,
             _ => Some(Err(Refusal::new(Code::ILLEGAL_SASL_STATE, "SaslHandshake must come first"))),
         };
-        // A failed login ends a client, whereas it connects again if the connection just ends.
+        // If the password cannot be checked now, close the connection without an answer. Clients then
+        // reconnect, whereas they treat a failed login as fatal.
         let Some(result) = result else { return Ok(Reply::last()) };
         let (error, message) = report(result);
         let reply = self.reply::<Request>(&Response { error, message, ..Response::default() });

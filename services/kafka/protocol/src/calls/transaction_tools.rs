@@ -45,7 +45,7 @@ impl Call<'_> {
                     Ok((shard, id)) => self.service.streams.producers(shard, id).await.map_err(Code::of_read),
                     Err(code) => Err(code),
                 };
-                // A shard that does not answer is waited for only once.
+                // After one shard has not answered, the remaining partitions fail without waiting.
                 let is_silent = found == Err(Code::NOT_LEADER_OR_FOLLOWER);
                 listed += if is_silent { MAX_LISTED + 1 } else { found.as_ref().map_or(0, Vec::len) };
                 let active_producers = found.iter().flatten().map(describe).collect();

@@ -1,4 +1,4 @@
-//! One consumer group on its coordinator: its members, their sessions, and the requests that they wait in.
+//! One consumer group on its coordinator: its members, their sessions, and their pending requests.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -40,7 +40,7 @@ pub(super) struct Session {
     pub has_joined: bool,
     /// The member comes from the stored record, and this coordinator has not heard from it yet.
     is_inherited: bool,
-    /// The token of the join or sync in which the member waits. The phase tells which of the two it is.
+    /// The token of the member's pending join or sync request. The phase tells which of the two it is.
     pub waiting: Option<u64>,
 }
 
@@ -64,12 +64,13 @@ impl Session {
         Session { member, seen_ms: now_ms, has_joined: false, is_inherited: false, waiting: None }
     }
 
-    /// Answers the request in which the member waits, if any.
+    /// Answers the member's pending request, if any.
     pub fn answer(&mut self, answer: Result<GroupAnswer, Error>, answers: &mut Answers) {
         answers.extend(self.waiting.take().map(|token| (token, answer)));
     }
 
-    /// Makes the member wait in a new request. An earlier one is from a connection that it has given up.
+    /// Makes `token` the member's pending request. If an earlier request is still pending, it came over a
+    /// connection that the member has given up.
     pub fn wait(&mut self, token: u64, now_ms: u64, answers: &mut Answers) {
         self.answer(Err(Error::RebalanceInProgress), answers);
         self.waiting = Some(token);
@@ -119,7 +120,7 @@ impl Group {
         self.sessions.get(id).map_or(0, |session| session.member.bytes() - session.member.assignment.len())
     }
 
-    /// Returns true if the stored record says all there is to say about the group.
+    /// Returns true if the group has no state besides its stored record, so it need not be kept in memory.
     pub fn is_idle(&self) -> bool {
         self.phase == Phase::Empty && self.promised.is_empty() && self.saving == 0
     }
@@ -166,8 +167,9 @@ impl Group {
     pub fn session(&mut self, identity: &Identity) -> Result<&mut Session, Error> {
         let is_known = self.sessions.get(&identity.id).is_some_and(|it| it.member.identity == *identity);
         if let Some(instance) = identity.instance.as_ref().filter(|_| !is_known) {
-            // An id that was given out during a rebalance is lost with its coordinator, so the stored member
-            // may be the caller's predecessor. A fenced consumer stops, whereas an unknown one joins again.
+            // A member id that was given out during a rebalance is lost when the coordinator changes. So a
+            // member from the stored record may be the caller's predecessor, and must not fence the caller: a
+            // fenced consumer stops, whereas an unknown one joins again.
             let holder = self.id_of(instance).and_then(|id| self.sessions.get(&id));
             let is_fenced = holder.is_some_and(|holder| !holder.is_inherited);
             return Err(if is_fenced { Error::FencedInstance } else { Error::UnknownMember });

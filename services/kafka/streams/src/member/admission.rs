@@ -19,7 +19,8 @@ use crate::query::{Answer, Query};
 const TIMEOUT_MS: u64 = 5_000;
 const RETRY_MS: u64 = 10;
 
-/// This allowance admits batches of the default size, so a member that is down never stops their producers.
+/// The least allowance that is assumed for a member that is down. It admits batches of the default size, so
+/// such a member never stops their producers.
 const MIN_ABSENT_ALLOWANCE: u64 = 2 << 20;
 
 /// Returns the size of a shard's tails above which they are offloaded, however short each of them is.
@@ -32,7 +33,7 @@ pub(super) fn max_command_bytes(allowance: u64) -> u64 {
     allowance - kept_bytes(allowance)
 }
 
-/// An amount that is part of a sum until it is dropped.
+/// A guard that adds an amount to a shared counter, and subtracts it again when it is dropped.
 pub struct Counted<'s> {
     sum: &'s AtomicUsize,
     amount: usize,
@@ -79,8 +80,8 @@ impl Streams {
     }
 
     /// Returns the id of a shard's group, once the shard has room for the records of a [transaction with
-    /// keys](crate::outbox). This comes first, because a shard cannot refuse a decided transaction.
-    /// The second value holds the room, and must be kept until the transaction has ended.
+    /// keys](crate::outbox). Call this before the transaction begins, because a shard cannot refuse a decided
+    /// transaction. The second value reserves the room, and must be kept until the transaction has ended.
     ///
     /// # Errors
     /// Fails if the shard has no majority, if its disks are full, or if its tails stay too large.
@@ -110,7 +111,8 @@ impl Streams {
                 if bytes as u64 > max_command_bytes(allowance) {
                     return Err(Error::Full);
                 }
-                // The sum is read before the tails, so that a batch that is applied in between is not missed.
+                // Read the admitted bytes before the size of the tails, so that a batch that is applied in
+                // between is not missed.
                 let admitted = Counted::new(sum, bytes);
                 let Answer::Summary { tail_bytes, .. } = summary().await? else {
                     return Err(Error::Internal);

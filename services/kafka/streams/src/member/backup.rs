@@ -23,9 +23,9 @@ use crate::topic::{PartitionId, SHARDS, Topic, TopicId, shard_of_group};
 /// The next records of a partition: one segment, or a part of the tail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exported {
-    /// What restores these records. It has no batches yet if they are in a segment.
+    /// The import that restores these records. It has no batches yet if they are in a segment.
     pub import: Import,
-    /// The blob of that segment, which [`Streams::export_segment`] reads.
+    /// If the records are in a segment, its blob, which [`Streams::export_segment`] reads.
     pub segment: Option<Blob>,
     /// The partition's end offset.
     pub end_offset: i64,

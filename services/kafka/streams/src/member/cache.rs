@@ -51,7 +51,7 @@ impl Streams {
         Ok(data)
     }
 
-    /// Like `read_segment`, but leaves the cache to consumers.
+    /// Like `read_segment`, but does not add the segment to the cache, which is meant for consumers.
     pub(super) async fn download_segment(&self, shard: u32, blob: Blob) -> Result<Bytes, Error> {
         let mut download = self.volumes.download(shard, &[blob], 0..blob.size);
         let mut pieces = Vec::new();

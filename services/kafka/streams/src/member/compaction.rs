@@ -34,8 +34,9 @@ const LISTING_BYTES: u32 = 64 << 20;
 /// The maximum number of segments that one command replaces.
 const MAX_REPLACED: usize = 256;
 
-/// Segments are joined only within the same of this many parts of the topic's `retention.ms`. A segment
-/// expires with its newest record, so one that is joined again and again would never expire.
+/// Time is divided into windows of the topic's `retention.ms` divided by this number, and only segments of
+/// the same window are joined. A segment expires with its newest record, so one that is joined again and
+/// again would never expire.
 const PARTS_OF_RETENTION: u64 = 4;
 
 impl Streams {
@@ -51,7 +52,7 @@ impl Streams {
                 continue;
             }
             for shard in self.led_shards() {
-                // A shard that does not answer is reported by its sweep.
+                // The error is ignored here, because the shard's sweep reports that it does not answer.
                 for due in shard.due_compactions().await.unwrap_or_default() {
                     if !paused.contains_key(&due.partition)
                         && let Err(Error::SegmentTooLarge | Error::MalformedBatch) =
@@ -74,7 +75,8 @@ fn rule(topic: &Topic, now_ms: u64) -> Option<Rule> {
     settings.is_compacted().then(|| Rule {
         topic: topic.id,
         appended_until_ms: match settings.min_compaction_lag_ms() {
-            // A segment that a wrong clock has dated in the future would hold up all later ones.
+            // Without a minimum lag, times are ignored. Otherwise a segment that a wrong clock has dated in
+            // the future would hold up all later ones.
             0 => u64::MAX,
             lag_ms => now_ms.saturating_sub(lag_ms),
         },
@@ -85,8 +87,8 @@ fn rule(topic: &Topic, now_ms: u64) -> Option<Rule> {
 
 impl Shard {
     async fn due_compactions(&self) -> Result<Vec<Due>, Error> {
-        // As for retention, a majority of the clocks has reached this time, and the settings are read after
-        // it.
+        // As in `sweep`, use a time that a majority of the clocks has reached, and read the settings only
+        // afterwards.
         let now_ms = self.streams.volumes.reached_ms().await?;
         let rules = self.streams.catalog().await?.topics().filter_map(|it| rule(it, now_ms)).collect();
         match self.streams.host.query_local(self.id, &Query::DueCompactions(rules))? {
@@ -97,7 +99,7 @@ impl Shard {
 
     async fn compact_or_log(&self, due: Due) -> Result<(), Error> {
         let host = self.streams.volumes.host();
-        // The partitions before this one may have taken long.
+        // Check the leadership and the settings again: compacting earlier partitions may have taken long.
         let catalog = self.streams.known_catalog().filter(|_| host.leads(self.id)).unwrap_or_default();
         let Some(topic) = catalog.by_id(due.partition.topic).filter(|it| it.settings.is_compacted()) else {
             return Ok(());
@@ -145,7 +147,8 @@ impl Shard {
         self.execute(Command::Compacted { done, has_tombstones }).await.map(drop)
     }
 
-    /// Writes a segment with what is left of others, unless that is one unchanged segment.
+    /// Replaces the joined segments by one with their remaining batches. Does nothing if there is only one
+    /// segment and no record was dropped from it.
     async fn replace(&self, joined: Joined, due: &Due) -> Result<(), Error> {
         let Joined { old, batches, has_dropped, .. } = joined;
         let Some(&Segment { end_offset, .. }) = old.last().filter(|_| has_dropped || old.len() > 1) else {

@@ -37,7 +37,8 @@ impl Owner for Shard {
         })
     }
 
-    /// A segment is written in moments. One that takes so long that it needs a reservation is written anew.
+    /// Always fails. Writing a segment is quick, so an upload that takes long enough to need a reservation is
+    /// given up, and the segment is written again.
     fn reserve(&mut self, _: BlobId) -> Task<'_, Result<(), VolumesError>> {
         Box::pin(async { Err(VolumesError::UploadExpired) })
     }

@@ -215,7 +215,8 @@ impl Shard {
         for (result, read) in results.iter_mut().zip(&reads) {
             result.iter_mut().for_each(|fetched| limit.truncate(fetched, read.max_bytes as usize));
         }
-        // The batches keep their whole segments in memory, so the next shard gets only what those have left.
+        // The batches keep their whole segments in memory, so the segments' full sizes count against the
+        // limit for the next shard.
         limit.bytes = limit.bytes.min(left);
         Ok(results)
     }
@@ -241,7 +242,7 @@ impl Shard {
                     let wanted = from.take_while(|(header, _)| header.base_offset < offsets.end);
                     batches.extend(wanted.map(|(_, batch)| batch));
                 }
-                // The consumer gets the records before an unreadable segment, and the error when it is there.
+                // Return the records before an unreadable segment. A fetch that begins in it fails.
                 Err(error) if batches.is_empty() => return Err(error),
                 Err(_) => break,
             }

@@ -14,7 +14,8 @@ impl Streams {
         if !self.has_shards() {
             return Ok(());
         }
-        // A blob's last epochs count from the round of repair that first finds it unlisted.
+        // Repair first: an unlisted blob is kept for some more epochs, which count from the round of repair
+        // that first finds it unlisted.
         self.volumes.repair_all().await;
         let sweep = |number| async move { self.shard(number)?.sweep().await };
         join_all(0..SHARDS, sweep).await.into_iter().collect()

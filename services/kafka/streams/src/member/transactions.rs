@@ -1,5 +1,5 @@
 //! Drives [transactions](crate::transaction): takes producers' requests to their coordinators, sends markers,
-//! and ends the transactions that their producers have left.
+//! and ends the transactions that their producers have abandoned.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -57,9 +57,9 @@ impl Streams {
         Err(Error::TransactionIsEnding)
     }
 
-    /// Returns the ticket for the writes of an enlistment. If the producer's ongoing transaction lacks some
-    /// of it, `may_add` decides whether that is added or refused. Adding begins a transaction if there is
-    /// none.
+    /// Returns the ticket that lets a producer write to the shards and partitions in `enlistment`. If the
+    /// producer's ongoing transaction lacks some of them, they are added if `may_add`, and otherwise the
+    /// request is refused. Adding begins a transaction if there is none.
     ///
     /// # Errors
     /// Fails if the coordinator refuses the producer or does not answer.
@@ -179,7 +179,8 @@ impl Coordinator<'_> {
 
     async fn end_if_left(&self, transaction: &Transaction, now_ms: u64) -> Result<(), Error> {
         match transaction.phase {
-            // A wrong clock may have dated the beginning in the future, and consumers would wait until then.
+            // `abs_diff` also expires a transaction whose beginning a wrong clock has dated in the future.
+            // Otherwise consumers would wait until that time.
             Phase::Ongoing if now_ms.abs_diff(transaction.began_ms) > transaction.timeout_ms.into() => {
                 self.complete(&self.step(Step::Expire(transaction.number)).await?).await
             }
@@ -192,9 +193,9 @@ impl Coordinator<'_> {
 }
 
 impl Shard {
-    /// Ends the open transactions whose coordinators will send no marker. There are such only after a
-    /// recovery has lost writes, or after a ticket was delayed for an hour. Each would stop its partitions'
-    /// consumers.
+    /// Ends the open transactions whose coordinators will send no marker. Such *orphans* exist only after a
+    /// recovery has lost writes, or after a write with a ticket was delayed for an hour. An orphan would
+    /// block the consumers that read only committed records of its partitions.
     pub(super) async fn end_orphans(&self) -> Result<(), Error> {
         let Answer::Tickets(open) = self.streams.host.query_local(self.id, &Query::OpenTransactions)? else {
             return Err(Error::Internal);

@@ -11,7 +11,8 @@ use crate::transaction::Aborted;
 pub struct AbortedIndex {
     /// Ordered by the offsets of the markers.
     all: VecDeque<Aborted>,
-    /// No transaction spans more offsets. It bounds how far a search must look past its range.
+    /// An upper bound of the number of offsets that one transaction spans. It limits how far a search must
+    /// look past its range.
     longest: i64,
 }
 

@@ -27,7 +27,7 @@ impl<S: Storage> ShardState<S> {
         self.execute(index, time_ms, true, command)
     }
 
-    /// Unless `is_recent`, the command has waited in a prepared transaction since `time_ms`.
+    /// Executes a command. `is_recent` is false if it has waited in a prepared transaction since `time_ms`.
     pub(super) fn execute(&mut self, index: u64, time_ms: u64, is_recent: bool, command: Command) -> Outcome {
         let mut all_writes = Writes::default();
         let writes = &mut all_writes;
@@ -105,7 +105,8 @@ impl<S: Storage> ShardState<S> {
         let start_offset = head.start_offset;
         let base_offset = match head.producers.check(&header, *first_new_producer)? {
             Some(earlier_offset) => earlier_offset,
-            // Consumers would take such a batch for a part of the transaction.
+            // The batch is not transactional, but its producer has an open transaction here. Consumers would
+            // mistake the batch for a part of that transaction.
             None if ticket.is_none() && head.open.contains_key(&header.producer) => {
                 return Err(Error::NotInTransaction);
             }

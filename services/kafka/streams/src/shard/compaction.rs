@@ -66,8 +66,8 @@ impl<S: Storage> ShardState<S> {
         old.iter().for_each(|blob| _ = self.blobs.remove(blob));
         self.blobs.insert(new.blob.id, new.blob.block_count());
         self.counters.changes += 1;
-        // A consumer that is told of an aborted transaction must find its marker, and this may have removed
-        // it.
+        // Forget the aborted transactions in the compacted range. The compaction may have removed their
+        // markers, and a consumer that is told of an aborted transaction must find its marker.
         self.remove_aborted(id, cleaned_offset, writes);
         Ok(())
     }

@@ -88,7 +88,8 @@ impl<S: Storage> ShardState<S> {
     /// Deletes the groups that have had no members and no commits for too long, or that have nothing to keep.
     ///
     /// `now_ms` is only a lower bound of the time, and is far too early if a clock that is behind was needed
-    /// for its majority. So it can end an idle period, but the period begins at the sweep's stamp, `time_ms`.
+    /// for its majority. So it is safe for deciding that a group has expired, but an idle period begins no
+    /// earlier than `time_ms`, the time at which the sweep was proposed.
     pub(super) fn expire_groups(&self, now_ms: u64, time_ms: u64, writes: &mut Writes) {
         for name in self.group_names() {
             let key = keys::group(&name);

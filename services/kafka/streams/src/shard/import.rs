@@ -4,8 +4,8 @@
 //! writes to its partitions. An import that has been applied before changes nothing, however late it comes.
 //!
 //! The producers of imported batches are not remembered. Their ids come from another cluster, and this one
-//! may give the same id to a new producer, whose first batches would then be dropped as duplicates.
-//! Their transactions are followed, so aborted ones stay aborted.
+//! may give the same id to a new producer, whose first batches would then be dropped as duplicates. The
+//! transactions of imported batches are tracked, so aborted ones stay aborted.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -65,7 +65,7 @@ impl<S: Storage> ShardState<S> {
             self.trim(id, reached, writes)?;
             self.partitions.entry(id).or_default().head.start_offset = first_offset;
         }
-        // The head includes the batches before they are pushed, so their producers are not recorded.
+        // Advance the end offset first, so that `push_batch` does not record the batches' producers.
         let head = &mut self.partitions.entry(id).or_default().head;
         head.end_offset = end_offset;
         // No consumer has read the hidden topic, so a rebuild has lost no offset that must be skipped.

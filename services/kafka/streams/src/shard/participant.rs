@@ -93,7 +93,8 @@ impl<S: Storage> ShardState<S> {
         offsets: Vec<(PartitionId, Offset)>,
         writes: &mut Writes,
     ) -> Result<(), Error> {
-        // The group coordinator's commands have no time. Only the marker of an orphan would need it.
+        // The group coordinator's commands carry no time, so 0 is passed. The time is used only for the
+        // marker that aborts an earlier transaction of this producer, if one is still open.
         self.open_transaction(ticket, 0, writes)?;
         let mut open = self.open.get(&ticket.producer.id).ok_or(Error::Internal)?.clone();
         open.offsets.extend(offsets.into_iter().map(|(id, offset)| ((group.into(), id), offset)));

@@ -23,7 +23,8 @@ const PAGE_SEGMENTS: usize = 64;
 const BATCH_OVERHEAD_BYTES: u64 = 300;
 
 /// The part of a partition that cannot be derived from its tail and its segments. It is not written with each
-/// append: a restore catches up by reading the batches from `end_offset` on.
+/// append: when the state is loaded from the store, the head is brought up to date from the batches from
+/// `end_offset` on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Head {
     pub start_offset: i64,
@@ -142,7 +143,7 @@ impl Partition {
     }
 
     /// Adds a batch that has its base offset to the tail, and returns its weight. `head` is updated unless it
-    /// includes the batch already, as it can during a restore.
+    /// includes the batch already, as it can while the state is loaded from the store.
     pub fn push_batch(&mut self, header: &Header, appended_ms: u64) -> u64 {
         let batch = TailBatch {
             base_offset: header.base_offset,

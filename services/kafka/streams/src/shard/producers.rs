@@ -52,7 +52,8 @@ impl Producers {
                 return Ok(None);
             }
             None => 0,
-            // A ticket proves that its epoch is the current one, even if a recovery has taken that back.
+            // A transactional batch is exempt: its ticket from the coordinator proves that its epoch is
+            // current, even if a recovery has set the producer's epoch back.
             Some(producer) if batch.producer_epoch < producer.epoch && !batch.is_transactional() => {
                 return Err(Error::ProducerFenced);
             }

@@ -19,12 +19,13 @@ use crate::topic::{PartitionId, TopicId};
 /// After a recovery, offsets continue at a multiple of this number. No replica lags by that many records.
 const OFFSET_STEP: i64 = 1_000_000_000_000;
 
-/// Stands for the first topic that was created after a rebuild, until a command has told the time.
+/// The value of `first_new_topic` after a rebuild, until a command with a recent time determines the real id.
 const UNKNOWN_TOPIC: TopicId = TopicId(u64::MAX);
 
 impl<S: Storage> ShardState<S> {
-    /// Notes the first command with a time after a rebuild. Topics that are created later have lost nothing.
-    /// A time that is not recent may precede the rebuild, and so says nothing about that.
+    /// At the first command with a time after a rebuild, records the rebuild and the least id of a topic
+    /// created since. Such topics have lost nothing. Unless `is_recent`, the time may precede the rebuild, so
+    /// that id stays unknown.
     pub(super) fn note_rebuilds(&mut self, index: u64, time_ms: u64, is_recent: bool) {
         let rebuilds = Rebuild::count_before(index);
         if time_ms > 0

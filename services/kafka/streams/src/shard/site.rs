@@ -48,7 +48,7 @@ impl<S: Storage> Resource for Data<S> {
     }
 
     fn commit(&mut self, _: TxnId, _: Timestamp, payload: &Bytes, first: bool) -> Bytes {
-        // The payload was decoded when its entry was.
+        // This cannot fail: the payload was checked when its log entry was decoded.
         let Part { time_ms, success, failure } = Reader::whole(payload.clone()).unwrap_or_default();
         let appends = if first { success } else { failure };
         let partitions = Vec::from_iter(appends.iter().map(|append| append.partition));

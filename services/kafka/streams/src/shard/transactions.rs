@@ -62,7 +62,8 @@ impl Transaction {
         self.previous = previous;
     }
 
-    /// If a transaction is active, this only decides it. The caller then sends the markers, and asks again.
+    /// Executes [`Step::Init`]. If a transaction is active, this only makes sure that it is decided, by
+    /// aborting an ongoing one. The caller then sends the markers, and repeats the step.
     fn init(
         &mut self,
         timeout_ms: u32,
@@ -115,7 +116,8 @@ impl Transaction {
             Phase::Ongoing => {}
             Phase::Ending { .. } => return Err(Error::TransactionIsEnding),
             _ if is_commit => return Err(Error::NotInTransaction),
-            // The producer aborts because it does not know whether its first write has arrived.
+            // No transaction is ongoing, so an empty one is aborted. A producer asks for that when it does
+            // not know whether its first write has arrived.
             _ => self.begin(time_ms),
         }
         self.phase = Phase::Ending { is_commit };
@@ -211,7 +213,7 @@ impl<S: Storage> ShardState<S> {
         };
     }
 
-    /// Returns the number of the ongoing transaction if that includes all of an enlistment.
+    /// Returns the number of the ongoing transaction if it includes all shards and partitions in `wanted`.
     pub(super) fn enlisted(&self, wanted: &Enlistment) -> Result<u64, Error> {
         let (it, partitions) = self.transaction(&wanted.id).ok_or(Error::UnknownProducer)?;
         it.check(wanted.producer)?;

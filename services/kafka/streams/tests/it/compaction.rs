@@ -1,4 +1,5 @@
-//! Compaction by key on the [test cluster](crate::cluster). Its memory has room for a part of the keys only.
+//! Compaction by key on the [test cluster](crate::cluster). The memory for a compaction holds only some of
+//! the keys.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -158,7 +159,7 @@ fn tombstones_and_young_records_stay_for_their_time_by_a_majority_of_the_clocks(
         Vec::from_iter(read(&mut runner, place).seen.iter().filter(|it| it.key != FILLER).map(|it| it.offset))
     };
     assert_eq!(offsets_with([365 * DAY_MS, 365 * DAY_MS, 0, 0]), [0, 1, 2, 3]);
-    // The tombstone's time begins with its first compaction, however old it is by then.
+    // The tombstone's retention begins with its first compaction, however old it is by then.
     assert_eq!(offsets_with([2 * DAY_MS; 4]), [1, 3]);
     assert_eq!(offsets_with([2 * DAY_MS + DAY_MS / 2; 4]), [1, 3]);
     assert_eq!(offsets_with([4 * DAY_MS; 4]), [3]);

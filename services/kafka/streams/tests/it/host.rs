@@ -147,7 +147,7 @@ impl ShardHost for Process {
         self.check_replica(&world, shard)?;
         match world.replica(self.id, shard).state.query(query) {
             Answer::DueCompactions(mut all) if world.plant == Some(Plant::DropsTombstonesFirst) => {
-                // The older records of their keys are not looked at.
+                // The compaction drops tombstones, but skips the older records of their keys.
                 all.iter_mut()
                     .for_each(|due| (due.start_offset, due.tombstones_offset) = (due.dirty_offset, i64::MAX));
                 Ok(Answer::DueCompactions(all))
@@ -161,7 +161,7 @@ impl ShardHost for Process {
     fn coordinate(&self, _: u32, _: GroupRequest) -> Task<'_, Result<GroupAnswer, Error>> {
         at_once(Err(Error::NotHere))
     }
-    /// A member that is down still takes itself for the leader.
+    /// A member that is down still believes that it leads.
     fn leader(&self, shard: u32) -> Result<Option<u64>, Error> {
         let world = self.cluster.world();
         self.check_replica(&world, shard)?;

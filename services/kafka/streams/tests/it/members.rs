@@ -14,7 +14,7 @@ use crate::common::{Batch, DAY_MS, mark_of};
 /// The number of times that a member goes down in one run.
 const OUTAGES: u64 = 5;
 
-/// The marks of the idempotent producer begin here, and those of the other producer at 0.
+/// The marks, which identify batches, begin here for the idempotent producer, and at 0 for the other one.
 const IDEMPOTENT: u64 = 1 << 32;
 
 /// A partition with the number of its shard.

@@ -27,7 +27,7 @@ const SHARD_IDS: [u32; 2] = [2, 3];
 const PROTOCOLS: [Protocol; 3] =
     [Protocol::Parallel, Protocol::TwoPhase, Protocol::ThreePhase(Termination::Quorum)];
 
-/// What a transaction's record has in addition to its number if the comparison has failed.
+/// A transaction's record holds the transaction's number, plus this value if the comparison has failed.
 const FAILED: u64 = 1 << 32;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -105,7 +105,7 @@ impl World {
         self.shards.keys().copied().chain([KEYS]).collect()
     }
 
-    /// Lets a group take a step. Both sorts of groups have a shard's outputs here.
+    /// Lets a group take a step. The key's group uses the same `Output` type as the shards.
     fn run(&mut self, group: u32, act: impl FnOnce(&mut World, &mut Context<Output>)) {
         let now = Now { monotonic_ms: 0, wall_us: self.now_us };
         let mut context = Context {
