@@ -27,8 +27,8 @@ fn is_wildcard(url: &Url) -> bool {
 }
 
 impl Config {
-    /// Returns the address that the clients of each Kafka listener are told. By default that is the
-    /// listener's own, with the host of the first advertised client URL in the place of a wildcard.
+    /// Returns the address that is advertised to the clients of each Kafka listener. By default it is the
+    /// listener's own address, with a wildcard host replaced by the host of the first advertised client URL.
     pub fn advertised_kafka_urls(&self) -> Vec<Url> {
         let client =
             self.advertise_client_urls.iter().find(|url| url.socket_path().is_none() && !is_wildcard(url));
