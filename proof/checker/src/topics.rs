@@ -14,8 +14,8 @@
 //! | CommitKept | a consumer group reads back its latest committed offset, including those of committed transactions |
 //! | NoAbortedRead | a committed read finds no record or offset of a transaction whose commit has not been requested, or was refused |
 //! | TransactionKept | a committed fetch skips no record of a transaction whose commit is acknowledged |
-//! | AllOrNothing | nor of a transaction of which a committed read has found any record or offset |
-//! | MarkerFinal | no batch of a transaction is appended after that has ended |
+//! | AllOrNothing | a committed fetch skips no record of a transaction of which a committed read has found any record or offset |
+//! | MarkerFinal | no batch of a transaction is appended after the transaction has ended |
 //! | NewestKept | compaction removes only aborted records, old tombstones, and records that a committed one supersedes |
 //! | DeletedStays | a fetch that lacks a tombstone also lacks the earlier records of its key |
 //!
@@ -59,8 +59,8 @@ pub enum Produced {
     Unknown,
 }
 
-/// A commit of an offset. `id` tells it from all other commits, including those of the same offset. A
-/// commit within a [`Transaction`] has the id of that.
+/// A commit of an offset. `id` distinguishes it from all other commits, including those of the same offset. A
+/// commit within a [`Transaction`] has the transaction's id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Commit {
     pub id: u64,
@@ -97,7 +97,7 @@ pub enum Step {
         offset: u64,
     },
     /// Unless `is_acknowledged`, the commit may take effect at any later time, or never. Within a
-    /// transaction, only the fate of that counts.
+    /// transaction, only the transaction's outcome counts.
     Commit {
         group: u64,
         commit: Commit,
@@ -124,7 +124,8 @@ pub enum Retention {
     All,
     /// At least this many of the newest records.
     Newest(u64),
-    /// The newest committed record of each key. A tombstone only if `has_tombstones`.
+    /// The newest committed record of each key. If that is a tombstone, it must be kept only if
+    /// `has_tombstones`.
     Compacted { has_tombstones: bool },
 }
 
@@ -257,7 +258,8 @@ impl Partition {
     }
 
     fn check_out_of_range(&self, operation: &Operation, offset: u64) -> Result<(), Violation> {
-        // The start never moves back, so any later start is an upper bound for the start during the request.
+        // The partition's start never moves back, so any later start is an upper bound for the start during
+        // the request.
         let later = self.operations.iter().filter(|other| other.invoked > operation.answered);
         let start = later.filter_map(Operation::bounds).map(|bounds| bounds.start).min();
         let end = self.end_before(operation);

@@ -1,7 +1,7 @@
 //! Decides from a whole history which transactions have committed.
 //!
-//! A producer that gets no answer to its commit does not know. Its transaction counts as committed as soon as
-//! a committed read finds any part of it, and all other parts must then be found, too.
+//! A producer that gets no answer to its commit does not know the outcome. Its transaction counts as
+//! committed as soon as a committed read finds any part of it, and all other parts must then be found, too.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -15,7 +15,7 @@ use crate::Violation;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Transaction {
     pub ending: Ending,
-    /// A time by which all participants had the marker.
+    /// A time by which all participating shards had the transaction's commit or abort marker.
     pub ended: Option<u64>,
 }
 
@@ -34,7 +34,7 @@ pub(super) enum Verdict {
     Unknown,
     /// The commit is not acknowledged, but a committed read has found a part of the transaction.
     Seen,
-    /// Also the verdict on a record outside of transactions.
+    /// The commit is acknowledged. A record outside of any transaction also gets this verdict.
     Acknowledged,
 }
 
@@ -84,8 +84,9 @@ impl<'a> Verdicts<'a> {
         }
     }
 
-    /// Returns a partition in which each offset of a transaction is committed while that transaction is.
-    /// As in Kafka, a plain commit overrides the offset that an open transaction holds.
+    /// Returns a copy of a partition's history in which each offset commit within a transaction lasts from
+    /// the transaction's commit request to its end. Those of aborted transactions are left out. As in Kafka,
+    /// a plain commit overrides the offset that an open transaction holds.
     pub(super) fn resolve_commits(&self, partition: &Partition) -> Partition {
         let resolve = |operation: &Operation| {
             let Step::Commit { group, commit, .. } = operation.step else { return Some(operation.clone()) };

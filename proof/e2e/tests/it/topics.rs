@@ -1,7 +1,7 @@
 //! Tests topics and consumer groups with real processes, through the Kafka port.
 //!
-//! Creating the shards is the dearest step, so each test makes several checks on one cluster. The tests run
-//! only under Raft, to save time: a kind of group does not depend on the consensus protocol.
+//! Creating the shards is the most expensive step, so each test makes several checks on one cluster. The
+//! tests run only under Raft, to save time: a kind of group does not depend on the consensus protocol.
 
 mod backups;
 mod busy_backups;

@@ -69,7 +69,7 @@ pub enum Notice {
 pub enum ShardNotice {
     /// The replica has restored this state, or has reached it by applying entries.
     State(MemoryStorage),
-    /// The replica takes this member for the leader.
+    /// The replica believes that this member is the leader.
     Leader(Option<u64>),
     /// This node is the first to apply a command. `state` is the shard's state after the command.
     Committed {

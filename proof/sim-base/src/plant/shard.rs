@@ -10,10 +10,10 @@ use super::Plant;
 /// The prefix of the keys that hold the batches of tails.
 const BATCHES: &[u8] = b"r";
 
-/// The value of such a key is a time of this size, and then the batch.
+/// The value of a batch's key begins with a timestamp of this size, which the batch follows.
 const TIME_BYTES: usize = 8;
 
-/// The place of the producer's id in that value.
+/// The position of the producer's id in the value of a batch's key.
 const PRODUCER: std::ops::Range<usize> = 51..59;
 
 /// Implements [`Plant::SequencesForgotten`] on a state that was just restored. The state is derived again,

@@ -138,7 +138,8 @@ impl Swarm {
     /// Adds topics to a run of the object store.
     pub(super) fn add_topics(&mut self) {
         self.files.has_topics = true;
-        // The header of a batch alone has 61 bytes, and creating the shards takes a second or two.
+        // Blocks must be larger, because the header of a batch alone has 61 bytes. The faults must last
+        // longer, because creating the shards takes a second or two.
         self.files.block_bytes *= 8;
         self.chaos_us = self.chaos_us.max(5_000_000);
     }
@@ -178,7 +179,8 @@ impl Swarm {
         self.keyspaces = 0;
         self.write_quorum = 0;
         self.files.buckets = self.files.buckets.max(1);
-        // After a day a partition forgets its producers, and may then store a repeated batch twice.
+        // Lifecycle rules make the clocks leap ahead by days. After a day a partition forgets its producers,
+        // and may then store a repeated batch twice.
         self.files.has_lifecycle &= !self.files.has_topics;
         self.load.watchers = 0;
         self.load.leases = false;

@@ -88,7 +88,7 @@ impl Outage {
         Outage { stopped: [a, b], left, lost: names(groups(&status).filter(has_both)) }
     }
 
-    /// Returns the groups for whose sake `quorate node can-stop` refuses this outage.
+    /// Returns the groups because of which `quorate node can-stop` refuses this outage.
     fn predicted(&self, cluster: &Cluster) -> BTreeSet<String> {
         let [a, b] = self.stopped.map(|at| format!("m{at}"));
         let asked = cluster.run(&[self.left], &["node", "can-stop", &a, &b, "-w", "json"]);

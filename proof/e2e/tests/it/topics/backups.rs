@@ -86,7 +86,7 @@ fn fill(cluster: &Cluster) {
 #[test]
 fn topics_are_restored_with_their_offsets() {
     let mut source = start(3);
-    // With one replica of each shard, the loss of one member takes some shards and leaves the cluster.
+    // With one replica of each shard, the loss of one member destroys some shards, but not the cluster.
     source.retry(&[0], &["replicas", "1", "--force"], TIMEOUT);
     let folder = source.home().join("backups");
     let folder = folder.to_str().expect("a path");

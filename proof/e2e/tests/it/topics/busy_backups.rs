@@ -16,7 +16,8 @@ use super::{blocks, client, start};
 /// A value of this size makes a segment of its own.
 const LARGE_BYTES: usize = 1_000_000;
 
-/// Forwards connections to a port. Once half a large value has come back, it waits for the read lock.
+/// A proxy that forwards connections to a port. Once half a large value has come back, it pauses for as long
+/// as the test holds `lock` for writing.
 #[derive(Default)]
 struct Gate {
     is_reached: AtomicBool,

@@ -88,7 +88,7 @@ pub struct Fetched {
 }
 
 pub struct Client {
-    /// The first port is in use.
+    /// The members' Kafka ports. Requests go to the first one.
     ports: Vec<u16>,
     connection: Option<Connection>,
     login: Option<(String, String)>,
@@ -130,7 +130,7 @@ impl Client {
         self.retry(version, request, |_| Code::NONE)
     }
 
-    /// Repeats a request until it gets an answer whose `code` is not one of a failure that passes.
+    /// Repeats a request until it gets an answer whose `code` is not in [`RETRIABLE`].
     pub fn retry<R: Request>(
         &mut self,
         version: i16,

@@ -137,7 +137,8 @@ fn check_records(cluster: &Cluster) {
     assert_eq!(shown(cluster, 0, "topic list")["topics"][0]["records"], 13);
 }
 
-/// The partitions of `t` end at 1 and 20. A commit past the end leaves what a recovery can leave.
+/// The partitions of `t` end at 1 and 20. The test commits offsets past these ends, to imitate the state
+/// after a recovery.
 fn check_rewind(cluster: &Cluster) {
     let mut kafka = client(cluster, &[0]);
     for (group, index, offset) in [("g", 0, 4), ("h", 0, 1), ("h", 1, 21)] {
@@ -203,7 +204,7 @@ fn topics_are_recovered_after_two_of_five_members_are_lost() {
     for at in 0..5 {
         wait_until!(silent(&cluster, at) == Some(BTreeSet::new()), TIMEOUT, "m{at} lags");
     }
-    // The shards of member 0 have their other replicas somewhere.
+    // Find a second member that shares some shards with member 0.
     let with_both = |other: usize| Some((other, with_replicas(&cluster, &[0, other], 2)));
     let (other, stopped) = (1..5).filter_map(with_both).find(|(_, it)| !it.is_empty()).expect("a pair");
     let left = if other == 1 { 2 } else { 1 };

@@ -1,4 +1,4 @@
-//! Tests what an operator sees and does on the second day: metrics and consumer groups.
+//! Tests what an operator sees and does in a running cluster: metrics and consumer groups.
 
 use std::collections::BTreeMap;
 

@@ -112,7 +112,7 @@ async fn raise(member: &Raw, random: &mut Random) -> Result<Option<(i64, i64)>, 
     Ok(answer.results[0].positions.first().map(|it| (old + 1, it.offset)).filter(|(_, offset)| *offset >= 0))
 }
 
-/// Returns the number of offsets that it was told.
+/// Runs one writer. Returns the number of its transactions whose answers included the record's offset.
 async fn write(members: Vec<Raw>, seed: u64, progress: Arc<Progress>) -> usize {
     let mut random = Random::new(seed);
     let mut told = 0;

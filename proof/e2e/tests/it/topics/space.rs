@@ -99,7 +99,8 @@ fn a_full_disk_stops_only_producers_until_records_expire() {
         wait_until!(produce(kafka, "open", 0) == Code::NONE, TIMEOUT, "the disks stay full");
     }
 
-    // Other files take the space that one member has kept free. It cannot refuse what the others commit.
+    // Other files take the space that one member has kept free. That member cannot refuse what the others
+    // commit.
     let kafka = &mut client(cluster, &[0]);
     let mut send = || {
         let request = production("open", 0, batch(&["small"], 0, None));

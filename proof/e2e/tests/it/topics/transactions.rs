@@ -56,7 +56,7 @@ impl Writer {
         kafka.retry(12, &request, |it| it.topics[0].partitions[0].error).topics[0].partitions[0].error
     }
 
-    /// Writes a value to both partitions of `t`, and holds an offset of the group `g`.
+    /// Writes a value to both partitions of `t`, and adds an offset of the group `g` to the transaction.
     fn write(&self, kafka: &mut Client, value: &str, committed_offset: i64) {
         use txn_offset_commit::{Request, RequestPartition, RequestTopic};
         for partition in 0..2 {

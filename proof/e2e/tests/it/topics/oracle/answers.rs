@@ -39,7 +39,8 @@ impl Answers {
         steps.any(|(_, answers)| answers.contains_key(&version))
     }
 
-    /// Returns the text of `answers.txt`. Versions share a line if the latest answer implies the others.
+    /// Returns the text of `answers.txt`. Versions share a line if their answers equal the latest of them,
+    /// except for the fields that they lack.
     pub fn format(&self, scenes: &[Scene], layouts: &Layouts) -> String {
         let mut text = String::from(HEADING);
         let mut last_scene = None;

@@ -45,7 +45,8 @@ const OPAQUE: [&str; 11] = [
     "Documentation",
 ];
 
-/// Plays all scenes in turn. The plays of one scene run at the same time, each with names of its own.
+/// Plays all scenes in turn. A scene is played several times, to cover all versions of its calls. These plays
+/// run at the same time, each with its own names for topics and groups.
 pub fn all(scenes: &[Scene], layouts: &Layouts, port: u16, is_recording: bool) -> Answers {
     let mut answers = Answers::default();
     let mut count = 0;
@@ -115,7 +116,7 @@ impl Play<'_> {
         Connection::open(self.port).expect("a connection")
     }
 
-    /// Repeats a request while it gets an error that passes, or lacks what the step waits for.
+    /// Repeats a request while it gets a transient error, or its answer lacks what the step waits for.
     fn ask(&mut self, connection: &mut Connection, step: &Step, at: usize, version: i16) -> Yaml {
         let begun = Instant::now();
         loop {
@@ -187,7 +188,7 @@ impl Play<'_> {
                     let name = key.as_str().expect("a name");
                     let is_left_out =
                         step.option("without").is_some_and(|it| it.split(',').any(|it| it == name));
-                    // Like the empty message, null says that there is none.
+                    // A null error message means the same as an empty one, so it is left out too.
                     let is_kept = !(is_left_out || name == "ErrorMessage" && value.is_null());
                     is_kept.then(|| (key.clone(), self.normalize(step, name, value)))
                 });
