@@ -103,8 +103,8 @@ static CONTENTS: LazyLock<Vec<String>> = LazyLock::new(|| {
     FILES.iter().map(content).collect()
 });
 
-/// Leaves out the JSDoc comments that have their lines to themselves. They are a fifth of the scripts, and
-/// only the type checker needs them. All other lines keep their numbers.
+/// Removes the JSDoc comments that share no line with code. They are a fifth of the scripts, and only the
+/// type checker needs them. All other lines keep their numbers.
 fn without_docs(script: &str) -> String {
     let mut kept = String::new();
     let mut rest = script;
