@@ -117,7 +117,8 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Returns true for a group that the cluster itself uses. The name of any topic may begin with a dot.
+    /// Returns true for a group that the cluster itself uses. A topic never is one, even if its name begins
+    /// with a dot.
     fn is_internal(self) -> bool {
         self.name.starts_with('.') && !matches!(self.kind, Kind::Topic(_))
     }
@@ -127,7 +128,7 @@ impl<'a> Group<'a> {
         let extension = match self.kind {
             Kind::Keyspace(_) => "db",
             Kind::Bucket(_) => "records",
-            // The name of a topic can be too long for a file.
+            // The file is named by the topic's id, because a topic's name can be too long for a file name.
             Kind::Topic(topic) => return run.join(format!("topic-{}.records", hex(&topic.id))),
         };
         run.join(format!("{}-{}.{extension}", self.noun(), self.name))

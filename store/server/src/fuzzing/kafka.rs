@@ -48,7 +48,8 @@ fn recode(data: &[u8]) -> Option<Vec<u8>> {
     (call.recode)(reader)
 }
 
-/// The input itself need not come back, because unknown fields are dropped and text is made valid.
+/// Checks that a request which was decoded and encoded again does not change in a second round trip. It may
+/// differ from the input, because unknown fields are dropped and invalid UTF-8 is replaced.
 pub fn run(data: &[u8]) {
     if let Some(encoded) = recode(data) {
         assert_eq!(recode(&encoded), Some(encoded));

@@ -69,7 +69,8 @@ pub fn force(config: &Config, services: &Services, opened: Opened) -> Result<(),
         let Some((name, entry)) = directory.iter().find(|(_, entry)| entry.id == group.id) else { continue };
         let kind = GroupKind::of(name);
         let change = |state: &mut State<Store>| {
-            // A shard tells by its index that it may have lost writes, and then does not reuse their offsets.
+            // The jump in its applied index tells a shard that it may have lost writes, so that it does not
+            // reuse their offsets.
             if kind == GroupKind::Shard {
                 skip_indexes(state, identity.member);
             }

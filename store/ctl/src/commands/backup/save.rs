@@ -51,7 +51,7 @@ struct Run<'a> {
     /// The shards that the run has given up, because they have no majority.
     lost_shards: Mutex<BTreeSet<u32>>,
     topics: Vec<pb::SavedTopic>,
-    /// Read before the first topic is saved.
+    /// The committed offsets of all topics. They are read before the first topic is saved.
     offsets: OnceLock<topic::Offsets>,
 }
 
@@ -115,8 +115,8 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
     Err(ClientError::Input(format!("run {name} is incomplete; all is saved but {}", incomplete.join(", "))))
 }
 
-/// Lists the topics. If the catalog cannot be read, there are none, and a failed entry stands for all of
-/// them.
+/// Lists the topics. If the catalog cannot be read, the list is empty, and one failed entry for the manifest
+/// stands for all topics.
 fn plan_topics(session: &Session) -> Result<(pb::TopicsPlanResponse, Option<pb::BackupEntry>)> {
     match session.call(&pb::TopicsPlanRequest {}) {
         Ok(plan) => Ok((plan, None)),
@@ -195,8 +195,8 @@ impl Run<'_> {
         let count = groups.len();
         let mut progress = Progress { run: self, groups, entries: BTreeMap::new() };
         schedule::save_all(&mut progress, count, OUTAGE_GRACE)?;
-        // The topics that are left have waited for a shard in vain. What the other shards have of them is
-        // saved.
+        // A topic that is still unsaved needs a shard that has not come back. Give up such shards, and save
+        // the parts of these topics that are in the other shards.
         let is_left = |at: &usize| {
             matches!(progress.groups[*at].kind, Kind::Topic(_)) && !progress.entries.contains_key(at)
         };

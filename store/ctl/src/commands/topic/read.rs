@@ -86,7 +86,7 @@ impl Read {
         }
         while self.follow && self.limit != Some(0) && !positions.is_empty() {
             self.print_next(context, &mut positions).await?;
-            // The first partition is served first, so each gets its turn.
+            // The member serves the first partition of a request first, so rotate to give each its turn.
             positions.rotate_left(1);
         }
         Ok(())

@@ -48,7 +48,8 @@ impl Call<'_> {
         pb::ConsumerGroupDeleteRequest { name }: pb::ConsumerGroupDeleteRequest,
     ) -> Result<pb::ConsumerGroupDeleteResponse, Status> {
         self.check_group(&name)?;
-        // A call to a coordinator would create the shards. Reading the catalog updates the directory.
+        // Check that the shards exist, because a call to a coordinator would create them. Reading the catalog
+        // first brings this member's copy of the directory up to date.
         self.streams.catalog().await.map_err(status_of)?;
         if !self.streams.has_shards() {
             return Err(status_of(Error::NoSuchGroup));
@@ -57,7 +58,8 @@ impl Call<'_> {
         Ok(pb::ConsumerGroupDeleteResponse {})
     }
 
-    /// Commits on behalf of no member, so the coordinator refuses this while consumers could undo it.
+    /// Sets a consumer group's offsets by a commit from outside the group. The coordinator refuses such a
+    /// commit while the group has members, which could overwrite the offsets.
     pub async fn reset_group(
         &self,
         pb::ConsumerGroupResetRequest { name, topic, to }: pb::ConsumerGroupResetRequest,

@@ -116,8 +116,8 @@ impl Call<'_> {
     }
 
     /// A member that was joining a shard may still have a replica on its disk, without running that replica.
-    /// So while the directory lists such a member, the reset must be forced. So must the loss of the catalog,
-    /// which takes shards with it that still have replicas.
+    /// So while the directory lists such a member, the reset must be forced. It must also be forced if the
+    /// catalog is lost, because all shards are then given up, even those that still have replicas.
     pub async fn reset_lost(
         &self,
         request: pb::ShardsResetRequest,
@@ -138,7 +138,7 @@ impl Call<'_> {
                  on its disk; --force resets them all the same",
             ));
         }
-        // The offsets come first, because any request may replace a shard as soon as its entry is gone.
+        // Clear the offsets first: any request may replace a shard once its directory entry is gone.
         if !plan.topics.is_empty() {
             self.clear_offsets(&plan.shards).await.map_err(|error| {
                 Status::failed_precondition(format!(

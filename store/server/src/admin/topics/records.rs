@@ -93,7 +93,7 @@ fn open(fetched: Vec<(Read, Fetched)>) -> Result<pb::TopicReadResponse, Status> 
                         "quorate: the batch at {place} cannot be opened: {why}"
                     )));
                 }
-                // The caller gets the records before a malformed batch, and the error when it is there.
+                // Return the records before a malformed batch. A read that begins at that batch fails.
                 _ => return Ok(response),
             }
         }

@@ -104,7 +104,7 @@ impl Call<'_> {
         Ok(plan)
     }
 
-    /// Returns the work of each shard once all have room for it, and what holds that room.
+    /// Returns the work of each shard once all have room for it, and the guards that reserve that room.
     async fn works(&self, plan: &Plan<'_>) -> Result<(Vec<(SiteId, Work)>, Vec<Counted<'_>>), Status> {
         let works = Vec::from_iter(plan.shards.values().map(|(part, keys)| part.work(keys.iter().copied())));
         let sizes = plan.shards.keys().zip(&works).map(|(number, work)| (*number, work.payload.len()));

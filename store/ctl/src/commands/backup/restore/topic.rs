@@ -26,7 +26,8 @@ impl Task<'_> {
             }
             self.session.warn(format_args!("{} was not saved whole: {failure}", self.group));
         }
-        // The entry has the topic's id and settings, and the checksum of its file.
+        // The entry's hash identifies the saved content, because the entry has the topic's id and settings,
+        // and the checksum of its file.
         let origin = Bytes::copy_from_slice(&Sha256::digest(self.entry.encode_to_vec()));
         let step = |step: Step, offsets| {
             self.session.call(&pb::TopicRestoreRequest {

@@ -1,5 +1,6 @@
-//! Saves topics. The offsets of the consumers of all topics are read before any records. In that order no
-//! saved offset is past the saved end of its partition, or past input whose output the run lacks.
+//! Saves topics. The offsets of the consumers of all topics are read before any records. So no saved offset
+//! is past the saved end of its partition. And if an application reads one topic and writes to another, the
+//! run has its output for all input before its saved offset.
 //!
 //! The topic's file has a page for each range of records, in order within each partition. The batches are in
 //! the pool. A segment is known there by its blob, so only the first run that needs it reads it. The newest
@@ -143,8 +144,8 @@ impl Attempt<'_> {
     }
 
     /// Saves a partition at least up to the end that it has now. A compaction may have dropped records from a
-    /// segment for the sake of newer ones, so a compacted partition is saved up to the end that it had when
-    /// its last segment was read.
+    /// segment because newer ones supersede them, so a compacted partition is saved up to the end that it had
+    /// when its last segment was read.
     fn partition(&self, partition: u32, shard: u32) -> Result<()> {
         let mut request = pb::RangeSaveRequest { topic_id: self.topic.id.clone(), partition, offset: 0 };
         let compacts =
