@@ -14,7 +14,7 @@
 //! | CommitKept | a consumer group reads back its latest committed offset, including those of committed transactions |
 //! | NoAbortedRead | a committed read finds no record or offset of a transaction whose commit has not been requested, or was refused |
 //! | TransactionKept | a committed fetch skips no record of a transaction whose commit is acknowledged |
-//! | AllOrNothing | a committed fetch skips no record of a transaction of which a committed read has found any record or offset |
+//! | AllOrNothing | like TransactionKept, once a committed read has found a transaction's record or offset |
 //! | MarkerFinal | no batch of a transaction is appended after the transaction has ended |
 //! | NewestKept | compaction removes only aborted records, old tombstones, and records that a committed one supersedes |
 //! | DeletedStays | a fetch that lacks a tombstone also lacks the earlier records of its key |
