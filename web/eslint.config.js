@@ -4,7 +4,7 @@ import globals from "globals";
 export default [
   js.configs.recommended,
   {
-    files: ["**/*.js", "**/*.mjs"],
+    files: ["**/*.js", "**/*.mjs", "**/*.cjs"],
     rules: {
       "eqeqeq": "error",
       "no-var": "error",
@@ -24,4 +24,5 @@ export default [
   },
   { files: ["lab/**/*.js", "console/**/*.js"], languageOptions: { globals: globals.browser } },
   { files: ["tests/**/*.mjs", "eslint.config.js"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
+  { files: ["**/*.cjs"], languageOptions: { globals: globals.node } },
 ];
