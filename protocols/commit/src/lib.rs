@@ -36,6 +36,7 @@
 //! | `proposals`, `volatile` | records that wait to be applied; the driver's volatile state |
 //! | `driver`, `step`, `site` | the driver; its dispatch of events; state and driver as one value |
 //! | `host` | queries for a host whose resource is also used outside transactions |
+//! | `retirement` | how a site leaves for good |
 //! | `locks`, `queue` | locks on keys and ranges; wait-die |
 //! | `coordinator`, `parallel`, `participant`, `termination`, `reads` | the roles of a site |
 //!
@@ -73,6 +74,7 @@ mod proposals;
 mod queue;
 mod reads;
 mod record;
+mod retirement;
 mod rules;
 mod site;
 mod state;
@@ -87,6 +89,7 @@ pub use ids::{Age, Ballot, ReadId, Seniority, SiteId, Timestamp, TxnId};
 pub use locks::Locks;
 pub use message::{Body, Message, Vote};
 pub use record::{Decision, Protocol, Reason, Record, Termination};
+pub use retirement::{FINAL_FLOOR, Retirement, answer_for_retired};
 pub use rules::{Paper, Rules};
 pub use site::Site;
 pub use state::State;

@@ -156,6 +156,14 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
+    /// Asks the coordinators about the commits that this site remembers only for their sake. Once a
+    /// coordinator answers with a decision, the site forgets the commit.
+    pub(crate) fn ask_for_release(&self, effects: &mut Effects) {
+        for (txn, _) in self.state.finished.iter().filter(|(_, finished)| finished.held) {
+            send(effects, txn.coordinator, *txn, Body::Enquiry);
+        }
+    }
+
     pub(crate) fn on_peer_enquiry(&mut self, from: SiteId, txn: TxnId, effects: &mut Effects) {
         if let Some(finished) = self.state.finished.get(&txn) {
             send(effects, from, txn, Body::Decision(finished.decision));
@@ -183,7 +191,10 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             self.learn_decision(from, txn, decision, effects);
         }
         if self.state.prepared.contains_key(&txn) {
-            let known = from == txn.coordinator;
+            // If this site also coordinates, only its own records count. A participant that has forgotten a
+            // commit answers a late message with Abort. And this site's message to itself proves no record.
+            let decision = self.state.verdict(txn).unwrap_or(decision);
+            let known = from == txn.coordinator && !self.state.ready.contains_key(&txn);
             self.propose(Record::Resolve { txn, decision, known }, effects);
         } else if from == txn.coordinator {
             self.on_repeated_decision(txn, decision, effects);
@@ -200,6 +211,10 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
                 if held && txn.coordinator != self.config.own {
                     self.propose(Record::Forget { txn }, effects);
                 }
+            }
+            // The coordinator presumes an abort because it has forgotten the commit. It needs no reminder.
+            (Decision::Abort, Some(finished)) if finished.held => {
+                self.propose(Record::Forget { txn }, effects)
             }
             (Decision::Commit { .. }, None) if self.state.is_stale::<R>(txn) => {
                 send(effects, txn.coordinator, txn, Body::Ack { result: Bytes::new() });

@@ -7,6 +7,7 @@ use crate::contract::{Config, Effect, Effects, Event, InDoubt};
 use crate::driver::Driver;
 use crate::ids::{SiteId, Timestamp, TxnId};
 use crate::record::{Decision, Record};
+use crate::retirement::Retirement;
 use crate::rules::{Paper, Rules};
 use crate::state::State;
 use crate::work::{Resource, Work};
@@ -104,6 +105,10 @@ impl<S: Resource, R: Rules> Site<S, R> {
     /// See [`State::is_blank`].
     pub fn is_blank(&self) -> bool {
         self.state.is_blank()
+    }
+
+    pub fn retirement(&self) -> Retirement {
+        self.state.retirement()
     }
 
     /// See [`Driver::is_active`].

@@ -3,11 +3,12 @@
 
 use core::marker::PhantomData;
 
-use crate::contract::{Config, Effect, Effects, Event, send};
+use crate::contract::{Config, Effect, Effects, Event};
 use crate::ids::{SiteId, Timestamp};
 use crate::message::{Body, Message};
 use crate::proposals::Proposal;
 use crate::record::{Record, Subject};
+use crate::retirement::FINAL_FLOOR;
 use crate::rules::Rules;
 use crate::state::{Change, State};
 use crate::volatile::{Reads, Volatile};
@@ -40,6 +41,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             Event::Floor(epoch) if self.driving && epoch > self.state.floor => {
                 self.propose(Record::Floor { epoch }, effects);
             }
+            Event::Floor(FINAL_FLOOR) if self.driving => self.ask_for_release(effects),
             Event::Floor(_) => {}
         }
         self.finish(effects);
@@ -153,7 +155,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         };
         for (to, decision) in proposal.askers.iter().zip(core::iter::repeat(known)) {
             if let Some(decision) = decision {
-                send(effects, *to, txn, Body::Decision(decision));
+                self.share_decision(*to, txn, decision, effects);
             }
         }
     }

@@ -85,7 +85,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
     /// transaction.
     pub(crate) fn on_query(&mut self, from: SiteId, txn: TxnId, ballot: Ballot, effects: &mut Effects) {
         if let Some(finished) = self.state.finished.get(&txn) {
-            return send(effects, from, txn, Body::Decision(finished.decision));
+            return self.share_decision(from, txn, finished.decision, effects);
         }
         let Some(prepared) = self.state.prepared.get(&txn) else {
             if !self.state.is_stale::<R>(txn) {
@@ -161,7 +161,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         effects: &mut Effects,
     ) {
         if let Some(finished) = self.state.finished.get(&txn) {
-            return send(effects, from, txn, Body::Decision(finished.decision));
+            return self.share_decision(from, txn, finished.decision, effects);
         }
         let Some(prepared) = self.state.prepared.get(&txn) else {
             // A pre-commit implies that this site voted Yes, so it must have forgotten the transaction since.
@@ -257,7 +257,16 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         doubt.at = self.ticks + self.config.doubt_ticks;
         let coordinator = Some(txn.coordinator).filter(|site| !peers.contains(site));
         for to in peers.iter().copied().chain(coordinator) {
-            send(effects, to, txn, Body::Decision(goal));
+            self.share_decision(to, txn, goal, effects);
+        }
+    }
+
+    /// Sends a decision that this site knows as a participant. If the site also coordinates the transaction,
+    /// it tells no other site of a commit until it has recorded that as the coordinator. The receiver takes
+    /// the message as proof of that record, and may then forget the transaction.
+    pub(crate) fn share_decision(&self, to: SiteId, txn: TxnId, decision: Decision, effects: &mut Effects) {
+        if decision == Decision::Abort || to == self.config.own || !self.state.ready.contains_key(&txn) {
+            send(effects, to, txn, Body::Decision(decision));
         }
     }
 

@@ -6,5 +6,6 @@ mod common;
 mod counts;
 mod directed;
 mod locks;
+mod retirement;
 mod scripts;
 mod storms;

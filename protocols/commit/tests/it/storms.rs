@@ -17,7 +17,7 @@
 //!   ever.
 
 use crate::common::storm::{Tally, Weather, storm};
-use quorate_commit::{Paper, Protocol, Termination};
+use quorate_commit::{Paper, Protocol, Retirement, Termination};
 
 /// The number of storms of each kind.
 const SEEDS: u64 = 100;
@@ -78,5 +78,20 @@ fn all_terminations_of_three_phases_with_site_failures_only() {
     for termination in [Termination::Classical, Termination::Skeen] {
         let all = Weather::all(1, Protocol::ThreePhase(termination));
         storms(Weather { partitions: false, losses: false, prompt: true, ..all });
+    }
+}
+
+#[test]
+fn a_site_can_be_removed_once_it_has_retired_and_no_earlier() {
+    let seeds = 0..given("COMMIT_SEEDS").unwrap_or(SEEDS / 2);
+    for protocol in [Protocol::TwoPhase, Protocol::Parallel, Protocol::ThreePhase(Termination::Quorum)] {
+        let run =
+            |seed, stage| storm::<Paper>(seed, Weather { removal: Some(stage), ..Weather::all(3, protocol) });
+        let clean =
+            |seed| run(seed, Retirement::Complete).unwrap_or_else(|what| panic!("seed {seed}: {what}"));
+        let removed: usize = seeds.clone().map(|seed| clean(seed).removed_sites).sum();
+        assert_eq!(removed as u64, seeds.end, "{protocol:?}: not every site has retired");
+        let disagrees = |seed| run(seed, Retirement::Draining).is_err_and(|what| what.contains("AC1"));
+        assert!((0..1_000).any(disagrees), "{protocol:?}");
     }
 }

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_commit::{Age, Event, Outcome, Protocol, ReadId, Rules, SiteId, Termination, Timestamp, TxnId};
+use quorate_commit::{
+    Age, Event, FINAL_FLOOR, Outcome, Protocol, ReadId, Retirement, Rules, SiteId, Termination, Timestamp,
+    TxnId,
+};
 use quorate_protocol::Random;
 use quorate_protocol::codec::Writer;
 
@@ -25,6 +28,8 @@ pub struct Weather {
     /// If true, the test's observer (`Ghost`) checks neither the core's own invariants nor durability; see
     /// `Ghost::blind`.
     pub blind: bool,
+    /// If set, one site begins to retire during the storm, and is removed as soon as it reaches this stage.
+    pub removal: Option<Retirement>,
     pub steps: usize,
 }
 
@@ -32,7 +37,18 @@ impl Weather {
     pub fn all(replicas: usize, protocol: Protocol) -> Self {
         let (partitions, failures, losses) = (true, true, true);
         let (prompt, blind) = (false, false);
-        Weather { sites: 4, replicas, protocol, partitions, failures, losses, prompt, blind, steps: 1_500 }
+        Weather {
+            sites: 4,
+            replicas,
+            protocol,
+            partitions,
+            failures,
+            losses,
+            prompt,
+            blind,
+            removal: None,
+            steps: 1_500,
+        }
     }
 }
 
@@ -42,6 +58,7 @@ pub struct Tally {
     pub committed: usize,
     pub aborted: usize,
     pub reads: usize,
+    pub removed_sites: usize,
 }
 
 struct Storm<R> {
@@ -65,6 +82,9 @@ pub fn storm<R: Rules>(seed: u64, weather: Weather) -> Result<Tally, String> {
     storm.world.ghost.blind = weather.blind;
     for step in 0..weather.steps {
         storm.step().map_err(|what| format!("step {step}: {what}"))?;
+        if step >= weather.steps / 3 {
+            storm.retire()?;
+        }
         storm.world.lines.clear();
     }
     storm.calm().map_err(|what| format!("in the calm: {what}"))
@@ -94,6 +114,15 @@ impl<R: Rules> Storm<R> {
             98 => self.odd(),
             _ => Ok(()),
         }
+    }
+
+    fn retire(&mut self) -> Result<(), String> {
+        let id = SiteId(1);
+        let Some((stage, at)) = self.weather.removal.zip(self.world.driver(id)) else { return Ok(()) };
+        if self.world.site(id).is_some_and(|site| site.retirement() >= stage) {
+            self.world.removed = Some(id);
+        }
+        self.world.step(id, at, Event::Floor(FINAL_FLOOR))
     }
 
     fn any_site(&mut self) -> SiteId {
@@ -309,6 +338,10 @@ impl<R: Rules> Storm<R> {
             let doubts: Vec<String> = doubts.collect();
             return Err(format!("AC5: something is still not decided\n{}", doubts.join("\n")));
         }
+        for _ in 0..3 {
+            self.retire()?;
+            self.world.stabilize()?;
+        }
         self.judge()
     }
 
@@ -322,7 +355,7 @@ impl<R: Rules> Storm<R> {
             left.insert(*id, self.world.site(*id).expect("all are up").resource().clone());
         }
         self.world.ghost.serializable(&left)?;
-        let mut tally = Tally::default();
+        let mut tally = Tally { removed_sites: self.world.removed.iter().count(), ..Tally::default() };
         for (id, read, at) in &self.reads {
             let Some(Ok(answer)) = self.world.answers.get(read) else { continue };
             let store = &left[id];

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_commit::{
     Age, Config, Effect, Event, Message, Outcome, Protocol, ReadId, Record, Rules, Site, SiteId, Timestamp,
-    TxnId, Work,
+    TxnId, Work, answer_for_retired,
 };
 use quorate_protocol::codec::{Reader, Writer};
 
@@ -44,6 +44,8 @@ pub struct World<R> {
     pub net: Vec<Packet>,
     /// Links that lose all messages.
     pub cut: BTreeSet<(SiteId, SiteId)>,
+    /// A site that sends and receives nothing any more. Messages to it are answered in its place.
+    pub removed: Option<SiteId>,
     pub now: u64,
     /// The offset of each site's clock.
     pub skew: BTreeMap<SiteId, i64>,
@@ -64,6 +66,7 @@ impl<R: Rules> World<R> {
             places: BTreeMap::new(),
             net: Vec::new(),
             cut: BTreeSet::new(),
+            removed: None,
             now: 100,
             skew: BTreeMap::new(),
             ghost: Ghost::default(),
@@ -115,7 +118,8 @@ impl<R: Rules> World<R> {
             Effect::Send { to, message } => {
                 self.ghost.sends(id, &message, &place.log)?;
                 *self.sent.entry(message.body.kind()).or_default() += 1;
-                if self.cut.contains(&(id, to)) || !self.places.contains_key(&to) {
+                if self.removed == Some(id) || self.cut.contains(&(id, to)) || !self.places.contains_key(&to)
+                {
                     return Ok(());
                 }
                 self.net.push(Packet { from: id, to, message });
@@ -232,6 +236,11 @@ impl<R: Rules> World<R> {
 
     pub fn hand_over(&mut self, packet: Packet) -> Result<(), String> {
         if self.cut.contains(&(packet.from, packet.to)) {
+            return Ok(());
+        }
+        if self.removed == Some(packet.to) {
+            let answer = answer_for_retired(packet.to, packet.from, &packet.message);
+            self.net.extend(answer.map(|message| Packet { from: packet.to, to: packet.from, message }));
             return Ok(());
         }
         match self.driver(packet.to) {
