@@ -62,11 +62,17 @@ pub enum Request {
     },
     /// Asks for a page of the member's blocks, starting at this block and limited to its volume and owner.
     Blocks(BlockId),
-    /// Asks for a page of the member's blocks, starting at this block. The page has only blocks with the same
-    /// volume and owner as this one.
+    /// Tells the member that a download still needs these blobs, so that the next sweep spares them.
     Retain {
         owner: u32,
         blobs: Vec<BlobId>,
+    },
+    /// Like `Store`, but the member takes the bytes from its own replica of the block's owner: see
+    /// [`Owner::derive`](crate::Owner::derive). Fails with `NotHere` if it cannot.
+    Derive {
+        block: BlockId,
+        block_bytes: u32,
+        source: Bytes,
     },
 }
 
@@ -154,6 +160,7 @@ layout!(enum Request "request: unknown kind" {
     17 => CancelRemoval { attempt },
     18 => Blocks(from),
     19 => Retain { owner, blobs },
+    20 => Derive { block, block_bytes, source },
 });
 layout!(enum Response "response: unknown kind" {
     1 => Done,

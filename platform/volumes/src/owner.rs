@@ -1,6 +1,9 @@
 //! The interface that the volumes need from an owner: a group that stores its blobs in volumes.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
+
+use bytes::Bytes;
 
 use crate::blob::BlobId;
 use crate::error::Error;
@@ -12,7 +15,7 @@ use crate::host::Task;
 /// [fenced](BlobId::is_fenced) (its upload began too many epochs ago) and is not listed, the group refuses to
 /// commit or reserve it. The group raises its epoch once per [`sweep_ms`](crate::Options::sweep_ms).
 ///
-/// Every `Task` that a method returns is linearizable and ends in bounded time. It fails with
+/// Every `Task` ends in bounded time, and all but that of `derive` are linearizable. A task fails with
 /// [`Error::NoSuchOwner`] only if the group has been deleted.
 pub trait Owner: Send + Sync {
     /// Returns the group's id in the directory. The id must not change once the group has answered a request
@@ -46,4 +49,11 @@ pub trait Owner: Send + Sync {
     /// Filters `blobs`, keeping in order the blobs that are neither committed nor reserved. Also returns the
     /// group's epoch, which is read at the same moment.
     fn unlisted(&mut self, blobs: Vec<BlobId>) -> Task<'_, Result<(Vec<BlobId>, u32), Error>>;
+
+    /// Returns the bytes of a whole blob from this member's replica of the group, or `None` unless the
+    /// replica has exactly those bytes. `source` is what the uploader gave to
+    /// [`Writer::derive_from`](crate::Writer::derive_from).
+    fn derive(&mut self, _source: Bytes) -> Task<'_, Option<Bytes>> {
+        Box::pin(async { None })
+    }
 }

@@ -121,6 +121,9 @@ impl Sim {
                 world.refused_at = world.stamp();
             }
         }
+        if let Request::Derive { .. } = request {
+            self.world().count(if reply.is_ok() { "blocks derived" } else { "blocks not derived" });
+        }
         if let (Request::PrepareRemoval { .. }, Ok(_)) = (&request, &reply) {
             self.with(|world| world.member(id).agreed_at = world.stamp());
         }

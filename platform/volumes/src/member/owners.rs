@@ -35,6 +35,12 @@ impl Volumes {
         owners_in(&directory).map(handle).collect()
     }
 
+    pub(super) fn owner(&self, id: u32) -> Option<Box<dyn Owner>> {
+        let directory = self.host.directory();
+        let (kind, name, _) = owners_in(&directory).find(|(.., owner)| *owner == id)?;
+        self.host.owner(kind, name, id)
+    }
+
     pub(super) fn is_owner(&self, id: u32) -> bool {
         owners_in(&self.host.directory()).any(|(.., owner)| owner == id)
     }

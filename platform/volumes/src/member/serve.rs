@@ -23,6 +23,10 @@ impl Volumes {
         Ok(match request {
             Request::Clock => Response::Clock { wall_ms: self.wall_ms() },
             Request::Store { block, data } => self.store(block, data).await.map(|()| Response::Done)?,
+            Request::Derive { block, block_bytes, source } => {
+                let data = self.derive(block, block_bytes, source).await.ok_or(Error::NotHere)?;
+                self.store(block, data).await.map(|()| Response::Done)?
+            }
             Request::Read { block, offset, length } => {
                 Response::Data(self.read(block, offset, length).await?)
             }
@@ -74,6 +78,12 @@ impl Volumes {
         self.volume(volume).is_some_and(|volume| volume.replicas.contains(&self.host.member()))
             && self.state(|state| state.handing_over != Some(volume))
             && !self.is_being_removed()
+    }
+
+    async fn derive(&self, block: BlockId, block_bytes: u32, source: Bytes) -> Option<Bytes> {
+        let blob = self.owner(block.bucket)?.derive(source).await?;
+        let data = blob.chunks(block_bytes.max(1) as usize).nth(block.index as usize)?;
+        Some(blob.slice_ref(data))
     }
 
     async fn store(&self, block: BlockId, data: Bytes) -> Result<(), Error> {

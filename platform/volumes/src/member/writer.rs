@@ -7,6 +7,7 @@
 //! [slow](super::heartbeat). A replica that was left out gets a hint after the blob is committed to its
 //! owner, and then fetches the blocks that it lacks.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::future::poll_fn;
@@ -58,6 +59,9 @@ pub struct Writer<O> {
     /// The time at which the upload read the owner's epoch, or last reserved its blob. After a third of
     /// `sweep_ms`, the writer reserves the blob (again), so that the upload does not expire.
     fenced_since_ms: u64,
+    /// See [`derive_from`](Self::derive_from).
+    source: Bytes,
+    holders: Vec<u64>,
 }
 
 /// A block in flight.
@@ -96,6 +100,8 @@ impl Volumes {
             left_out: BTreeSet::new(),
             lacking: BTreeSet::new(),
             fenced_since_ms: 0,
+            source: Bytes::new(),
+            holders: Vec::new(),
         }
     }
 
@@ -116,6 +122,14 @@ fn majority(volume: &DirectoryEntry) -> usize {
 }
 
 impl<O: Owner> Writer<O> {
+    /// Says that the members `holders` probably have the blob's bytes in their replicas of the owner. They
+    /// are sent only `source`, from which they [derive](Owner::derive) the blocks. A member that cannot is
+    /// sent the block after all. Needs cluster level 6.
+    pub fn derive_from(&mut self, source: Bytes, holders: Vec<u64>) {
+        self.source = source;
+        self.holders = holders;
+    }
+
     /// Appends data. The caller must call this at intervals of at most a third of
     /// [`sweep_ms`](crate::Options::sweep_ms), or the upload may expire.
     ///
@@ -221,14 +235,29 @@ impl<O: Owner> Writer<O> {
             replicas = up().collect();
         }
         self.lacking.extend(volume.replicas.iter().filter(|member| !replicas.contains(member)));
-        let store =
-            |&member| (member, volumes.host.call(member, Request::Store { block, data: data.clone() }));
+        let store = |&member| (member, self.store_at(member, block, data.clone()));
         Ok(Sent {
             calls: replicas.into_iter().map(store).collect(),
             block,
             data,
             majority: majority(&volume),
             generation: volume.generation,
+        })
+    }
+
+    fn store_at(&self, member: u64, block: BlockId, data: Bytes) -> Call {
+        let Volumes { host, options } = self.volumes.clone();
+        let store = Request::Store { block, data };
+        if member == host.member() || !self.holders.contains(&member) {
+            return host.call(member, store);
+        }
+        let source = self.source.clone();
+        let derived = host.call(member, Request::Derive { block, block_bytes: options.block_bytes, source });
+        Box::pin(async move {
+            match derived.await {
+                Err(Error::NotHere) => host.call(member, store).await,
+                result => result,
+            }
         })
     }
 

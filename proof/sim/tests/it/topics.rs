@@ -31,6 +31,8 @@ fn no_property_is_violated() {
         "batches repeated",
         "batches out of sequence",
         "offloads",
+        "blocks derived",
+        "blocks not derived",
         "trims of segments",
         "offsets committed",
         "offsets out of range",

@@ -12,6 +12,7 @@
 //! | `transactions` | takes transactions through their steps, and ends those that their producers have left |
 //! | `backup` | reads topics for a backup, and restores them |
 //! | `offload` | moves tails into segments |
+//! | `derivation` | builds a segment from a follower's own tail |
 //! | `compaction` | compacts partitions by key |
 //! | `upkeep` | runs retention and sweeps, and finishes deletions |
 //! | `sweep` | sweeps all shards for an operator |
@@ -33,6 +34,7 @@ mod admission;
 mod backup;
 mod cache;
 mod compaction;
+mod derivation;
 mod groups;
 mod losses;
 mod offload;

@@ -64,6 +64,11 @@ pub enum Request {
         bucket: u32,
         blobs: Vec<BlobId>,
     },
+    Derive {
+        block: BlockId,
+        block_bytes: u32,
+        source: Bytes,
+    },
 }
 
 impl Request {
@@ -110,6 +115,7 @@ layout!(enum Request "request: unknown kind" {
     17 => CancelRemoval { attempt },
     18 => Blocks(from),
     19 => Retain { bucket, blobs },
+    20 => Derive { block, block_bytes, source },
 });
 layout!(enum Response "response: unknown kind" {
     1 => Done,
@@ -169,6 +175,7 @@ conversions!(Request {
     CancelRemoval { attempt: attempt },
     Blocks(from),
     Retain { owner: bucket, blobs: blobs },
+    Derive { block: block, block_bytes: block_bytes, source: source },
 });
 conversions!(Response {
     Done,

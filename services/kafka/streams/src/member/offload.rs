@@ -9,6 +9,7 @@ use bytes::Bytes;
 use quorate_volumes::{Blob, Hints, Severity};
 
 use super::admission::kept_bytes;
+use super::derivation::{concat, source_of};
 use super::routing::Shard;
 use super::{Streams, join_all};
 use crate::command::{Command, Offload};
@@ -81,9 +82,12 @@ impl Shard {
     }
 
     async fn write_segment(&self, tail: Tail) -> Result<(Offload, Hints), Error> {
-        let Tail { partition, base_offset, end_offset, batches } = tail;
-        let data = Bytes::from(batches.concat());
-        let (blob, hints) = self.write_blob(&data).await?;
+        let Tail { partition, base_offset, end_offset, ref batches } = tail;
+        let data = concat(batches);
+        let mut writer = self.streams.volumes.writer(self.clone(), data.len() as u64);
+        writer.derive_from(source_of(&tail), self.entry().iter().flat_map(|it| it.serving()).collect());
+        writer.write(&data).await?;
+        let (_, blob, hints) = writer.finish().await?;
         self.streams.cache(self.id, blob.id, &data);
         Ok((Offload { partition, base_offset, end_offset, blob }, hints))
     }

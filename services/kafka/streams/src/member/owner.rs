@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use quorate_volumes::{BlobId, Error as VolumesError, Owner, Task};
 
 use super::Streams;
@@ -65,6 +66,10 @@ impl Owner for Shard {
         Box::pin(async move {
             ask!(self, Query::Blobs { volumes, after }, Answer::Blobs(blobs) => blobs).map_err(unavailable)
         })
+    }
+
+    fn derive(&mut self, source: Bytes) -> Task<'_, Option<Bytes>> {
+        Box::pin(self.derive_segment(source))
     }
 
     fn unlisted(&mut self, blobs: Vec<BlobId>) -> Task<'_, Result<(Vec<BlobId>, u32), VolumesError>> {

@@ -192,6 +192,7 @@ fn heartbeats_removals_and_the_scrub() {
         Request::PrepareRemoval { attempt: 1 },
         Request::CancelRemoval { attempt: 1 },
         Request::Blocks(BlockId::first_of(1)),
+        Request::Derive { block: blob(1, 2).id.block(1, 4), block_bytes: 5, source: "source".into() },
         Request::Retain { bucket: 1, blobs: vec![blob(1, 2).id] },
     ];
     check("requests", requests);
@@ -256,7 +257,7 @@ fn recorded(name: &str) -> impl Iterator<Item = Bytes> {
 #[test]
 fn the_messages_of_the_volumes_have_the_same_bytes() {
     let requests = tags_of_volumes::<quorate_volumes::Request, Request>(recorded("requests"));
-    assert_eq!(requests, (3..=11).chain(15..=19).collect());
+    assert_eq!(requests, (3..=11).chain(15..=20).collect());
     let responses = tags_of_volumes::<quorate_volumes::Response, Response>(recorded("responses"));
     assert_eq!(responses, [1, 4, 5, 6, 7, 8, 11].into());
     let errors = tags_of_volumes::<quorate_volumes::Error, Error>((0..=255).map(|tag| vec![tag].into()));
