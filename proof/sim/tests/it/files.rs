@@ -188,3 +188,19 @@ fn a_failed_run_is_shrunk_and_traced() {
     assert_eq!(again.failure.as_ref(), Some(&shrunk.failure));
     assert!(entries.iter().any(|entry| entry.to_string().contains("group 3: ")), "a bucket has replicas");
 }
+
+/// In this run, an upload goes to a bucket that has just been deleted. Only the replica on the member that
+/// hangs is left to ask, and the upload must not wait for it.
+#[test]
+fn a_deleted_bucket_is_not_sought_at_a_member_that_hangs() {
+    let mut options = Options { nodes: Some(3), ..options(41) };
+    options.plan.allow("hang").expect("a list of faults");
+    let settings = "faults.hang=8,files.buckets=1,files.has_one_victim=1,files.lag_ms=1500,files.sync_ms=1,\
+        files.timeout_ms=2000,load.clients=6,retain_entries=1000,timing.network_max_us=3000";
+    options.plan.set(settings).expect("settings");
+    let report = run(&options, None);
+    assert_eq!(report.failure, None);
+    assert!(
+        ["buckets deleted", "uploads beside a hang"].iter().all(|it| report.stats.files.contains_key(it))
+    );
+}

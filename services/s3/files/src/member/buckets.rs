@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_kv::{DirectoryChange, DirectoryEntry, GroupKind};
 use quorate_volumes::Hints;
+use quorate_volumes::tasks::within;
 
 use super::store::ObjectStore;
 use crate::command::{Changed, Command, Condition, Operation, Outcome};
@@ -24,6 +25,9 @@ use crate::query::{Answer, Entry, List, Page, Query};
 /// tried all of them.
 const TIMEOUT_MS: u64 = 5_000;
 const RETRY_MS: u64 = 20;
+
+/// How long a request waits for a current directory before it tries a member that seems to hang.
+const CONFIRM_MS: u64 = 500;
 
 /// A handle to a bucket for the duration of a request. Once the bucket has answered, the handle stays bound
 /// to that bucket, even if another bucket later takes the name.
@@ -303,13 +307,23 @@ impl Bucket {
         deadline: u64,
     ) -> Result<Response, Error> {
         let (store, own) = (&self.store, self.store.host().member());
-        let mut replicas: Vec<u64> = self.entry().ok_or(Error::NoSuchBucket)?.serving().collect();
+        let entry = self.entry().ok_or(Error::NoSuchBucket)?;
+        let mut replicas: Vec<u64> = entry.serving().collect();
         // Try this member first, and members that are suspected to be down last. Each member tries the rest
         // in a different order.
         replicas.sort_by_cached_key(|member| {
             (*member != own && store.volumes.is_suspected(*member), member ^ own)
         });
         for member in replicas {
+            // The other replicas may have refused because the bucket has moved or is deleted. Find that out
+            // before waiting for a member that seems to hang.
+            if member != own
+                && store.volumes.is_suspected(member)
+                && within(store.host().confirm_directory(), store.host().sleep(CONFIRM_MS)).await.is_some()
+                && self.entry().as_ref() != Some(&entry)
+            {
+                break;
+            }
             let result = match member == own {
                 true => store.serve(request(self.id)).await,
                 false if is_read && store.volumes.is_up(member) => {
