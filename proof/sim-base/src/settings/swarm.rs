@@ -35,6 +35,8 @@ pub struct Swarm {
     /// The number of random steps that the operator takes in a run that tests operator commands; 0 in all
     /// other runs.
     pub operations: usize,
+    /// The number of buckets in a run that tests operator commands. With any, the run also has a shard.
+    pub buckets: usize,
     /// The length of the fault phase, which is the first phase of a run.
     pub chaos_us: u64,
     /// The length of a tick of an accurate clock.
@@ -221,6 +223,7 @@ impl Swarm {
             groups: 1,
             keyspaces: 0,
             operations: 0,
+            buckets: 0,
             chaos_us,
             tick_us,
             skew: random.percent(40) || lease_drift.is_some() && random.percent(60),
@@ -245,9 +248,7 @@ impl Swarm {
             files: Store::default(),
         };
         swarm.write_quorum = if random.percent(40) { random.between(1, 5) as u32 } else { 0 };
-        if random.percent(20) {
-            swarm.limits = QueueLimits::tight(random);
-        }
+        swarm.limits = if random.percent(20) { QueueLimits::tight(random) } else { swarm.limits };
         swarm
     }
 
@@ -265,8 +266,8 @@ impl Swarm {
     /// Returns the maximum number of events in a run. It is far above what a correct run needs, and is meant
     /// to catch messages that cause ever more messages.
     pub fn max_events(&self) -> u64 {
-        // Topics add thirteen groups, each with its own elections, sweeps and rounds of repair.
-        let factor = if self.files.has_topics { 8 } else { 1 };
+        // Topics and buckets add groups, each with its own elections, sweeps and rounds of repair.
+        let factor = if self.files.has_topics || self.buckets > 0 { 8 } else { 1 };
         factor * (500_000 + 40 * self.nodes as u64 * (self.chaos_us / self.tick_us))
     }
 

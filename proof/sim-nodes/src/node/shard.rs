@@ -101,6 +101,10 @@ impl Service for ShardService {
 }
 
 impl ShardService {
+    pub fn query_local(&self, query: &Query) -> streams::Answer {
+        self.running.state.query(query)
+    }
+
     /// Begins to serve a request. Its number must be unique in the whole run.
     pub fn serve(&mut self, number: u64, request: ShardRequest, cx: &mut Cx<'_>) {
         match request {

@@ -14,6 +14,7 @@
 
 mod commands;
 mod writer;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -145,8 +146,12 @@ impl<C: Consensus> OperationsWorld<C> {
         let assessed = &self.assessed_as_serving() & &self.said_to_serve;
         self.expect("StatusTrue", &assessed - &served, "are assessed as serving, but do not");
         self.expect("StaysAvailable", &self.must_serve - &served, "no longer serve");
-        if let Some((group, key)) = self.writer.first_missing(&self.cluster, &served) {
-            self.cluster.base.env.checks.fail("NothingLost", format!("group {group} has lost {key:?}"));
+        if let Some((group, round)) = self.writer.first_missing(&self.cluster, &served) {
+            self.cluster
+                .base
+                .env
+                .checks
+                .fail("NothingLost", format!("group {group} has lost the write of round {round}"));
         }
         self.is_over = self.steps >= self.cluster.base.env.swarm.operations + 2;
         if self.is_over {
@@ -164,8 +169,8 @@ impl<C: Consensus> OperationsWorld<C> {
         }
         let survey = self.survey();
         let mut detail = format!("the groups {groups:?} {what}");
-        for (_, entry) in survey.directory.iter().filter(|(_, entry)| groups.contains(&entry.id)) {
-            detail += &format!("\n{entry:?}");
+        for (name, entry) in survey.directory.iter().filter(|(_, entry)| groups.contains(&entry.id)) {
+            detail += &format!("\n{name}: {entry:?}");
         }
         for &group in &groups {
             for (node, replica) in self.cluster.replicas(0, group) {

@@ -11,7 +11,7 @@ use quorate_kv::{
     Command, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, MemberChange, NodeSettings,
     Placement, Rebuild, Recovery,
 };
-use quorate_protocol::{Consensus, NodeId};
+use quorate_protocol::{Consensus, Levels, NodeId};
 
 use super::OperationsWorld;
 use crate::base::SimNode;
@@ -32,7 +32,7 @@ const MAX_MEMBERS: usize = 6;
 const STOPPED_US: u64 = u64::MAX / 4;
 
 impl<C: Consensus> OperationsWorld<C> {
-    /// Creates the keyspaces that are missing, and publishes the client URLs of new members.
+    /// Creates the groups that are missing, and publishes the client URLs of new members.
     pub(super) fn complete_cluster(&mut self) {
         let Some(meta) = self.cluster.most_advanced(0).map(|host| host.first().meta().clone()) else {
             return;
@@ -48,6 +48,14 @@ impl<C: Consensus> OperationsWorld<C> {
             let settings = GroupSettings { replicas: wanted, ..GroupSettings::default() };
             let replicas = placement::choose(&meta.members, &directory, settings.wanted_replicas());
             return self.change(DirectoryChange::Create { name, settings, write_quorum, replicas });
+        }
+        let buckets = self.cluster.base.env.swarm.buckets;
+        for (kind, count) in [(GroupKind::Bucket, buckets), (GroupKind::Shard, 1)] {
+            if buckets > 0 && meta.level == Levels::OWN.max && directory.of_kind(kind).next().is_none() {
+                let replicas = placement::choose_all(&meta.members, &directory, kind, count);
+                let groups = (0..count).map(|number| number.to_string()).zip(replicas).collect();
+                return self.change(DirectoryChange::CreateAll { kind, write_quorum: 0, groups });
+            }
         }
     }
 
@@ -98,8 +106,9 @@ impl<C: Consensus> OperationsWorld<C> {
             13..16 => self.move_keyspace(survey, voters),
             16 | 17 => {
                 let replicas = one_of(&mut self.random, &[3, 3, 4, 5]);
-                let follows =
-                    |_, name: &str| survey.directory.get(name).is_some_and(|it| it.settings.replicas == 0);
+                let follows = |kind: GroupKind, name: &str| {
+                    survey.directory.get(&kind.name(name)).is_some_and(|it| it.settings.replicas == 0)
+                };
                 if self.passes(survey.against_shrinking(replicas as usize, follows)) {
                     self.change(DirectoryChange::DefaultReplicas(replicas));
                 }

@@ -1,53 +1,45 @@
-//! Writes a new key to every group at regular intervals (*rounds*), and remembers which writes were
-//! acknowledged.
+//! Writes to every group at regular intervals (*rounds*), and remembers which writes were acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use quorate_group::{FIRST_GROUP, GroupId};
-use quorate_kv::{Command, KeyRange, Put, Range};
 use quorate_protocol::Consensus;
 
-use crate::node::replica::Replica;
+use super::writes::{has, propose};
 use crate::world::cluster::Cluster;
 
 #[derive(Default)]
 pub struct Writer {
     rounds: u64,
-    /// For each group, the keys whose write some replica has applied. These writes count as acknowledged.
-    acknowledged: BTreeMap<GroupId, Vec<Bytes>>,
+    /// For each group, the rounds whose write some replica has applied. These writes count as acknowledged.
+    acknowledged: BTreeMap<GroupId, Vec<u64>>,
     /// The groups that have acknowledged a write since this set was last cleared.
     pub served: BTreeSet<GroupId>,
 }
 
-fn has<C: Consensus>(replica: &Replica<C>, key: &Bytes) -> bool {
-    let range = Range { range: KeyRange { key: key.clone(), ..KeyRange::default() }, ..Range::default() };
-    replica.service.store().range(&range).is_ok_and(|found| found.count > 0)
-}
-
-fn any_has<C: Consensus>(cluster: &Cluster<C>, group: GroupId, key: &Bytes) -> bool {
-    cluster.replicas(0, group).any(|(_, replica)| has(replica, key))
+fn any_has<C: Consensus>(cluster: &Cluster<C>, group: GroupId, round: u64) -> bool {
+    cluster.replicas(0, group).any(|(_, replica)| has(replica, round))
 }
 
 impl Writer {
     /// Records which writes of the previous round have been applied, and proposes this round's writes.
     pub fn round<C: Consensus>(&mut self, cluster: &mut Cluster<C>) {
-        let [last, key] = [self.rounds, self.rounds + 1].map(|round| Bytes::from(round.to_string()));
+        let last = self.rounds;
         self.rounds += 1;
         let listed = cluster.base.env.directory.iter().map(|(_, entry)| entry.id);
         for group in Vec::from_iter(listed.chain([FIRST_GROUP])) {
-            if any_has(cluster, group, &last) {
-                self.acknowledged.entry(group).or_default().push(last.clone());
+            if any_has(cluster, group, last) {
+                self.acknowledged.entry(group).or_default().push(last);
                 self.served.insert(group);
             }
-            cluster.propose(0, group, &Command::Put(Put { key: key.clone(), ..Put::default() }));
+            propose(cluster, group, self.rounds);
         }
     }
 
     /// Forgets the writes to `group` that are on none of its running replicas. Rebuilding the group from
     /// these survivors cannot bring such writes back.
     pub fn keep_surviving<C: Consensus>(&mut self, cluster: &Cluster<C>, group: GroupId) {
-        self.acknowledged.entry(group).or_default().retain(|key| any_has(cluster, group, key));
+        self.acknowledged.entry(group).or_default().retain(|round| any_has(cluster, group, *round));
     }
 
     /// Returns an acknowledged write that one of these groups lacks. In each group, only the replica with the
@@ -57,11 +49,11 @@ impl Writer {
         &self,
         cluster: &Cluster<C>,
         groups: &BTreeSet<GroupId>,
-    ) -> Option<(GroupId, Bytes)> {
+    ) -> Option<(GroupId, u64)> {
         groups.iter().find_map(|group| {
             let (_, newest) = cluster.replicas(0, *group).max_by_key(|(_, it)| it.meta().applied_index)?;
-            let key = self.acknowledged.get(group)?.iter().find(|key| !has(newest, key))?;
-            Some((*group, key.clone()))
+            let round = self.acknowledged.get(group)?.iter().find(|round| !has(newest, **round))?;
+            Some((*group, *round))
         })
     }
 }
