@@ -36,6 +36,14 @@ def counter(server: Server, file: str, name: str) -> int:
     return int(pathlib.Path(f"/proc/{server.pid}/{file}").read_text().split(f"\n{name}:")[1].split()[0])
 
 
+def device_written_bytes(folder: pathlib.Path) -> int:
+    """A process's own counter will not do: it counts a whole folio, up to megabytes, for each small write to it."""
+    device = folder.stat().st_dev
+    counters = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+    require(counters.exists(), f"{folder} is not on a single block device: set TMPDIR")
+    return 512 * int(counters.read_text().split()[6])
+
+
 def medians(options: Options, what: str, measure: Callable[[], tuple[float, ...]], warmups: int = 0) -> list[float]:
     rounds = []
     for _ in range(warmups + options.rounds):
@@ -71,8 +79,8 @@ def produce(cluster: Cluster, *settings: str, partitions: int = PARTITIONS, is_s
     traffic = PeerTraffic(cluster) if isinstance(cluster, Quorate) else None
 
     def totals() -> list[int]:
-        written = [counter(server, "io", "write_bytes") for server in servers]
-        return [producer.acknowledged * RECORD_BYTES, traffic.received_bytes() if traffic else 0, *written]
+        written = device_written_bytes(cluster.work) // len(servers)
+        return [producer.acknowledged * RECORD_BYTES, traffic.received_bytes() if traffic else 0, written]
 
     def one_round() -> tuple[float, float]:
         before = producer.run_for(0)
@@ -84,14 +92,14 @@ def produce(cluster: Cluster, *settings: str, partitions: int = PARTITIONS, is_s
     with full_load(cluster, topic, *settings) as producer, traffic.sampling() if traffic else contextlib.nullcontext():
         first = totals()
         per_second, cpu_us = medians(cluster.options, "records per second, µs for each", one_round)
-        produced, sent, *written = (now - was for now, was in zip(totals(), first))
+        produced, sent, written = (now - was for now, was in zip(totals(), first))
     peak_mb = max(counter(server, "status", "VmHWM") for server in servers) / 1024
-    return Production(per_second, cpu_us, peak_mb, max(written) / produced, sent / produced)
+    return Production(per_second, cpu_us, peak_mb, written / produced, sent / produced)
 
 
 def costs(own: Production, max_written: float) -> Iterator[Figure]:
     yield Figure("peak memory of the largest member, MB", own.peak_mb, at_most=512)
-    yield Figure("bytes that the busiest member writes for each byte produced", own.written, at_most=max_written)
+    yield Figure("bytes that a member writes for each byte produced", own.written, at_most=max_written)
     yield Figure("bytes that members send each other for each byte produced", own.sent, at_most=2.2)
 
 
@@ -245,20 +253,25 @@ def idle(options: Options) -> Iterator[Figure]:
 
     with Quorate(options).running() as cluster:
         servers = list(cluster.servers.values())
+
+        def idle_percent() -> float:
+            progress(f"idling for {1.5 * seconds:.0f} s")
+            time.sleep(seconds / 2)
+            before = list(map(cpu_seconds, servers))
+            time.sleep(seconds)
+            return 100 * max(cpu_seconds(server) - was for server, was in zip(servers, before)) / seconds
+
         cluster.create("first")
+        yield Figure("processor time of the busiest member with one idle topic, % of a core", idle_percent())
         memory_before = list(map(resident_mb, servers))
         cluster.create_topics(["wide"], count, {})
         # A partition exists in its shard only from its first record on.
         fill(cluster, "wide", count, 10, "partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner")
         require(cluster.partitions("wide", "end_offset") == [1] * count, "a partition has not exactly one record")
-        progress(f"idling for {1.5 * seconds:.0f} s")
-        time.sleep(seconds / 2)
-        cpu_before = list(map(cpu_seconds, servers))
-        time.sleep(seconds)
-        cpu = max(cpu_seconds(server) - was for server, was in zip(servers, cpu_before))
+        percent = idle_percent()
         grown = max(resident_mb(server) - was for server, was in zip(servers, memory_before))
         yield Figure(f"memory that {count:,} idle partitions add to a member, MB", grown, at_most=30)
-        yield Figure("processor time of the busiest member then, % of a core", 100 * cpu / seconds, at_most=1)
+        yield Figure("processor time of the busiest member then, % of a core", percent, at_most=1)
 
 
 def outbox(options: Options) -> Iterator[Figure]:
@@ -282,7 +295,7 @@ def outbox(options: Options) -> Iterator[Figure]:
         links = [http.client.HTTPConnection("127.0.0.1", cluster.client_port(at), 60) for at in cluster.servers]
         keys = [f"order/{number:08}" for number in range(count + count // 10)]
         progress(f"{count:,} puts and transactions over HTTP, in turn")
-        for key, link in zip(keys[:count], itertools.cycle(links)):
+        for key, link, what in zip(keys[:count], itertools.cycle(links), itertools.cycle(["txn", "outcome"])):
             encoded = base64.b64encode(key.encode()).decode()
             pair = {"key": encoded, "value": encoded}
             parts = [
@@ -290,7 +303,7 @@ def outbox(options: Options) -> Iterator[Figure]:
                 {"keyspace": "topic/events", "success_records": [pair]},
             ]
             timed("put", post, link, "/v3/kv/put", {"key": "a2V5", "value": encoded})
-            timed("txn", post, link, "/v3/transaction/commit", {"parts": parts})
+            timed(what, post, link, "/v3/transaction/commit", {"parts": parts, "outcome_only": what == "outcome"})
         progress(f"{count // 10:,} of each as commands")
         for key, at in zip(keys[count:], itertools.cycle(cluster.servers)):
             text = f"\nput {key} {key}\n@topic/events\nwrite {key} --record-key {key}\n\n\n"
@@ -301,4 +314,5 @@ def outbox(options: Options) -> Iterator[Figure]:
         require(sorted(run(cluster.kcat("-C", "-e", "-t", "events")).split()) == keys, "a record is lost or repeated")
     p50 = {what: statistics.median(times) for what, times in taken.items()}
     yield Figure("p50 of a transaction over HTTP, ms, beside a put", p50["txn"], p50["put"], at_most=2)
+    yield Figure("the same with `outcome_only`", p50["outcome"], p50["put"], at_most=2)
     yield Figure("p50 of `quorate txn`, ms, beside `quorate put`", p50["txn command"], p50["put command"], at_most=2)

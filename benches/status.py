@@ -28,17 +28,20 @@ ROOT = "root:secret"
 # Each keyspace has three replicas. Those of the default keyspace are never quiescent.
 REPLICAS = 3
 
+# The position of the port for S3 among a member's ports.
+S3 = 3
+
 
 class Cluster:
-    """Five members, each with a port for clients, one for peers and one for metrics."""
+    """Five members, each with a port for clients, one for peers, one for metrics and one for S3."""
 
     def __init__(self, work: pathlib.Path) -> None:
         self.work = work
-        self.base = free_ports(3 * MEMBERS)
+        self.base = free_ports(4 * MEMBERS)
         self.members: list[subprocess.Popen[bytes]] = []
 
     def url(self, member: int, port: int, scheme: str = "https") -> str:
-        return f"{scheme}://127.0.0.1:{self.base + 3 * member + port}"
+        return f"{scheme}://127.0.0.1:{self.base + 4 * member + port}"
 
     def start(self) -> None:
         listed = ",".join(f"m{at}={self.url(at, 1)}" for at in range(MEMBERS))
@@ -49,7 +52,7 @@ class Cluster:
                 f"--listen-client-urls={client}", f"--advertise-client-urls={client}",
                 f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}",
                 f"--listen-metrics-urls={self.url(at, 2, 'http')}", "--auto-tls", "--peer-auto-tls",
-                "--log-level=error",
+                "--log-level=error", f"--listen-s3-urls={self.url(at, S3)}",
             ]))
 
     def kill(self) -> None:
@@ -58,10 +61,12 @@ class Cluster:
         for member in self.members:
             member.wait()
 
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def command(self, *words: str) -> list[str]:
         endpoints = ",".join(self.url(at, 0) for at in range(MEMBERS))
-        command = [str(QUORATE), *words, "--endpoints", endpoints, "--insecure-skip-tls-verify"]
-        return subprocess.run(command, check=False, capture_output=True, text=True)
+        return [str(QUORATE), *words, "--endpoints", endpoints, "--insecure-skip-tls-verify"]
+
+    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(self.command(*words), check=False, capture_output=True, text=True)
 
     def ok(self, *words: str) -> str:
         done = self.run(*words)
