@@ -163,6 +163,10 @@ impl<C: Consensus> Orderer<C> {
                 self.retention.set_max_bytes(bytes.min(self.limits.retain_bytes));
                 self.on_event(Event::Compact(self.checkpointed), out);
             }
+            Input::Shed => {
+                self.retention.shed();
+                self.on_event(Event::Compact(self.checkpointed), out);
+            }
             Input::Core(Event::Receive { .. }) if self.is_suspended => {}
             Input::Core(event) => self.on_event(event, out),
             Input::Reads(ids) => self.read(ids, out),

@@ -16,8 +16,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_commit::{
-    Age, Body, Config, Effect, Effects, Event, Message, Outcome, Protocol, Reason, Record, Refusal, Resource,
-    SiteId, State, TxnId, Vote, Work,
+    Age, Body, Config, Effect, Effects, Event, FINAL_FLOOR, Message, Outcome, Protocol, Reason, Record,
+    Refusal, Resource, Retirement, SiteId, State, TxnId, Work,
 };
 use quorate_protocol::{NodeId, layout};
 
@@ -41,23 +41,6 @@ pub fn epoch(wall_us: u64) -> u64 {
 
 pub fn group_of(site: SiteId) -> GroupId {
     GroupId::try_from(site.0).unwrap_or(0)
-}
-
-/// Returns the answer to a coordinator's message on behalf of a participant whose group has been removed from
-/// the directory. Without this answer, the other participants would keep their locks for ever.
-///
-/// A vote of No is safe even if the group has voted Yes before: it counts only while the coordinator has
-/// recorded neither a decision nor a pre-commit, and until then no participant has committed. A parallel
-/// commit may have been acknowledged by then, but a part of it is lost with the group in any case.
-pub fn answer_for_removed(from: SiteId, Message { txn, body }: &Message) -> Option<Message> {
-    let body = match body {
-        _ if from != txn.coordinator => return None,
-        Body::Prepare { .. } => Body::Vote(Vote::No(Reason::Fenced)),
-        Body::Query { ballot } if ballot.round == 0 => Body::Vote(Vote::No(Reason::Fenced)),
-        Body::Decision(_) => Body::Ack { result: Bytes::new() },
-        _ => return None,
-    };
-    Some(Message { txn: *txn, body })
 }
 
 /// A message between members, addressed to a group.
@@ -95,6 +78,9 @@ pub enum TxnResult {
     },
     /// Nothing was done.
     Aborted(Reason),
+    /// The coordinator is being deleted, and has ignored the request. It may have carried out an earlier copy
+    /// of the request, though. Needs level 6.
+    Retired,
 }
 
 /// A message for the host to deliver. It may be lost.
@@ -169,7 +155,15 @@ impl Transactions {
     ) {
         let effects = match message {
             TxnMessage::Message(from, message) => {
+                if let Body::Prepare { .. } = message.body {
+                    self.forget_older(site, message.txn, context);
+                }
                 self.commits.step(site, Event::Receive { from, message }, context)
+            }
+            TxnMessage::Begin(Begin { txn, client, .. })
+                if site.retirement() != Retirement::NotBegun && !self.clients.contains_key(&txn) =>
+            {
+                return context.outputs.push(Outgoing::Outcome(client, txn, TxnResult::Retired).into());
             }
             TxnMessage::Begin(Begin { txn, age, protocol, works, client, is_outcome_enough }) => {
                 self.clients.entry(txn).or_insert(Client {
@@ -177,9 +171,8 @@ impl Transactions {
                     is_outcome_enough,
                     committed: None,
                 });
-                let floor = epoch(context.now.wall_us).saturating_sub(KEPT_EPOCHS);
-                let events = [Event::Floor(floor), Event::Begin { txn, age, protocol, works }];
-                events.into_iter().flat_map(|event| self.commits.step(site, event, context)).collect()
+                self.forget_older(site, txn, context);
+                self.commits.step(site, Event::Begin { txn, age, protocol, works }, context)
             }
             // The host handles outcomes itself, because only the host can reach the waiting client.
             TxnMessage::Outcome(..) => return,
@@ -187,10 +180,16 @@ impl Transactions {
         self.carry_out(effects, context);
     }
 
-    /// Lets a participant forget the decisions that are much older than `txn`. A coordinator does that by
-    /// itself. Age counts from the epoch of `txn` or from this member's clock, whichever is earlier, because
-    /// a site refuses every transaction of an epoch that it has forgotten.
-    pub fn forget_older(
+    /// Begins the group's [retirement](Retirement) from transactions, if this replica leads.
+    /// The proposal can be lost, so the host repeats the call.
+    pub fn retire(&mut self, site: &State<impl Resource>, context: &mut Context<impl From<Outgoing>>) {
+        let effects = self.commits.step(site, Event::Floor(FINAL_FLOOR), context);
+        self.carry_out(effects, context);
+    }
+
+    /// Forgets the decisions that are much older than `txn`. A site refuses the transactions of all epochs
+    /// that it has forgotten. So it goes by the earlier of two clocks: its own, and the one that dated `txn`.
+    fn forget_older(
         &mut self,
         site: &State<impl Resource>,
         txn: TxnId,
@@ -241,7 +240,7 @@ impl Transactions {
 
 layout!(enum TxnMessage "transaction: unknown message" { 1 => Message(from, message), 2 => Begin(begin), 3 => Outcome(txn, result) });
 layout!(struct Begin { txn, age, protocol, works, client, is_outcome_enough });
-layout!(enum TxnResult "transaction: unknown outcome" { 1 => Committed { first, results }, 2 => Aborted(reason) });
+layout!(enum TxnResult "transaction: unknown outcome" { 1 => Committed { first, results }, 2 => Aborted(reason), 3 => Retired });
 
 #[cfg(test)]
 mod tests {
@@ -266,5 +265,10 @@ mod tests {
         ];
         let form = Form::of(variant);
         encodings::check("tests/encodings/transactions-level-3.txt", &form, samples);
+        encodings::check(
+            "tests/encodings/transactions-level-6.txt",
+            &form,
+            [TxnMessage::Outcome(txn, TxnResult::Retired)],
+        );
     }
 }

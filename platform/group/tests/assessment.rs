@@ -377,6 +377,7 @@ fn the_encoding_of_a_report_is_that_of_level_6() {
     report.blocks.missing = 3;
     report.blocks.left_out = vec![4];
     report.data_disk = DiskSpace { used_bytes: 5, free_bytes: 6 };
+    report.undecided = [7].into();
     let bytes = Writer::whole(&*report);
     let recorded = include_str!("encodings/report-level-6.txt").replace('\n', "");
     assert_eq!(String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))), recorded);
@@ -401,4 +402,24 @@ fn a_group_is_lost_only_if_the_members_that_were_joining_it_report_no_replica() 
     assert!(!is_lost(&cluster), "member 2 may have received it");
     cluster.directory().remove_member(2);
     assert!(is_lost(&cluster));
+}
+
+#[test]
+fn a_keyspace_without_a_majority_is_deleted_only_if_no_transaction_can_be_waiting_for_it() {
+    let mut cluster = Cluster::of(5);
+    let id = cluster.create(GroupKind::Keyspace, "k", &[5]);
+    let other = cluster.create(GroupKind::Shard, "0", &[4]);
+    cluster.create(GroupKind::Bucket, "b", &[5]);
+    let against = |cluster: &Cluster| Vec::from_iter(cluster.0.against_deletion("k").iter().map(|it| it.id));
+    assert_eq!(against(&cluster), [id], "it can still begin a transaction");
+    cluster.stop(5);
+    assert_eq!(against(&cluster), []);
+    cluster.stop(4);
+    assert_eq!(against(&cluster), [other], "the shard cannot report its transactions");
+    cluster.directory().remove_member(4);
+    assert_eq!(against(&cluster), []);
+    cluster.report(1).undecided.insert(id);
+    assert_eq!(against(&cluster), [id]);
+    cluster.directory().remove_member(5);
+    assert_eq!(against(&cluster), [], "a lost keyspace never decides");
 }

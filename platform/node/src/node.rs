@@ -21,6 +21,7 @@ pub mod peers;
 pub mod process;
 pub mod readiness;
 pub mod removal;
+mod rewrite_budget;
 pub mod rpc;
 pub mod scrubbing;
 pub mod shutdown;

@@ -71,6 +71,8 @@ pub enum PeerRequest {
     Room,
     /// Asks how far the member's log of the first group reaches. Needs cluster level 6.
     Progress,
+    /// Tells a keyspace to refuse new transactions across groups, before its deletion. Needs cluster level 6.
+    Retire,
     /// A question to a group other than the first. It cannot be nested.
     InGroup {
         group: u32,
@@ -157,6 +159,12 @@ pub enum PeerResponse {
         last: u64,
         has_leader: bool,
     },
+    /// The answer to [`PeerRequest::Retire`], once the keyspace refuses new transactions. Until then the
+    /// answer is `NotLeader`.
+    Retiring {
+        /// True if the keyspace has finished all its earlier transactions.
+        is_complete: bool,
+    },
     /// The request is refused.
     Refused {
         /// The reason, as a message for the operator.
@@ -206,6 +214,7 @@ layout!(enum PeerRequest "question: unknown kind" {
     12 => Levels,
     13 => Room,
     14 => Progress,
+    15 => Retire,
 });
 
 fn take_inner(input: &mut Reader) -> Result<Box<PeerRequest>, Malformed> {
@@ -228,6 +237,7 @@ layout!(enum PeerResponse "answer: unknown kind" {
     13 => Levels(levels),
     14 => Room { lacks_descriptors, lacks_threads },
     15 => Progress { cluster, member, chosen, round, last, has_leader },
+    16 => Retiring { is_complete },
 });
 layout!(struct StateHash { applied, revision, compact_revision, hash });
 layout!(struct Roster { cluster, protocol, leader, members, removed });

@@ -436,12 +436,16 @@ fn an_encoding_never_changes() {
     encodings::check(
         "tests/encodings/questions-level-6.txt",
         &asks,
-        [PeerRequest::Room, PeerRequest::Progress],
+        [PeerRequest::Room, PeerRequest::Progress, PeerRequest::Retire],
     );
     let room = PeerResponse::Room { lacks_descriptors: true, lacks_threads: false };
     let progress =
         PeerResponse::Progress { cluster: 1, member: 2, chosen: 3, round: 4, last: 5, has_leader: true };
-    encodings::check("tests/encodings/answers-level-6.txt", &answers, [room, progress]);
+    encodings::check(
+        "tests/encodings/answers-level-6.txt",
+        &answers,
+        [room, progress, PeerResponse::Retiring { is_complete: true }],
+    );
     let frames = Form {
         kind: variant,
         encode: |packet: &Packet| packet.encode().expect("a small packet").concat().into(),

@@ -415,7 +415,7 @@ pub fn shows(endpoint: &str, line: &str) {
 }
 
 /// Reads `/metrics`.
-fn metrics(endpoint: &str) -> std::io::Result<String> {
+pub fn metrics(endpoint: &str) -> std::io::Result<String> {
     let authority = endpoint.replace("http://", "");
     let mut socket = TcpStream::connect(&authority)?;
     // A member that is not ready yet accepts connections but does not answer.

@@ -136,6 +136,28 @@ impl Survey {
         groups
     }
 
+    /// Returns the groups that stand against deleting a keyspace which has not retired from transactions. The
+    /// keyspace itself does, if it has the quorum to begin a transaction, or if one of its transactions is
+    /// undecided. So does every keyspace or shard that might have such a transaction, but lacks the quorum to
+    /// tell. Groups without any replica do not count, because they will never decide anything.
+    pub fn against_deletion(&self, keyspace: &str) -> Vec<Health> {
+        let Some(entry) = self.directory.keyspace(keyspace).filter(|it| !self.has_no_replica(it)) else {
+            return Vec::new();
+        };
+        let mut groups = self.assessed(|kind, name| {
+            matches!(kind, GroupKind::Keyspace | GroupKind::Shard)
+                && self.directory.get(&kind.name(name)).is_some_and(|it| !self.has_no_replica(it))
+        });
+        groups.retain(|group| match group.id == entry.id {
+            true => {
+                group.state < State::NoQuorum
+                    || self.answers.values().flatten().any(|report| report.undecided.contains(&entry.id))
+            }
+            false => group.state >= State::NoQuorum,
+        });
+        groups
+    }
+
     /// Returns the current health of the selected groups and volumes. The first group is left out.
     fn assessed(&self, is_selected: impl Fn(GroupKind, &str) -> bool) -> Vec<Health> {
         let mut groups = self.assess(&[]);

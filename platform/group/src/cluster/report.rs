@@ -3,7 +3,7 @@
 //! A report is built from the status that each replica has last published. The replicas are not asked, so
 //! building a report does not wake a quiescent group.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use quorate_protocol::{Caps, Index, LogId, Membership, NodeId, PeerStatus, Role, Status, layout};
@@ -22,6 +22,8 @@ pub struct MemberReport {
     pub data_disk: DiskSpace,
     /// The file system that holds the blocks. It may be the same as `data_disk`.
     pub files_disk: DiskSpace,
+    /// The groups that take part in a transaction which is undecided in one of the member's replicas.
+    pub undecided: BTreeSet<GroupId>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -113,7 +115,7 @@ pub struct DiskSpace {
     pub free_bytes: u64,
 }
 
-layout!(struct MemberReport { replicas, blocks, data_disk, files_disk });
+layout!(struct MemberReport { replicas, blocks, data_disk, files_disk, undecided });
 layout!(struct ReplicaReport { membership, last, chosen, lagging; flags is_leader, is_repairing });
 layout!(struct BlocksReport { missing, left_out; flags is_counted, is_usable, is_full });
 layout!(struct DiskSpace { used_bytes, free_bytes });

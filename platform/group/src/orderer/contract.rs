@@ -81,6 +81,9 @@ pub enum Input<M> {
     /// Retains at most this many bytes of applied entries from now on, and never more than
     /// [`Limits::retain_bytes`].
     Retain(usize),
+    /// Gives up the older three quarters of the retained entries, because the log is short of room. Later
+    /// entries are retained as before.
+    Shed,
 }
 
 impl<M> From<Event<M>> for Input<M> {

@@ -7,6 +7,9 @@ use alloc::collections::VecDeque;
 
 use quorate_protocol::{Entry, Index};
 
+/// Shedding leaves this much, so that a quiet group does not need snapshots because of a busy one.
+const MIN_SHED_BYTES: usize = 64 << 10;
+
 #[derive(Debug)]
 pub(crate) struct Retention {
     max_entries: usize,
@@ -26,16 +29,20 @@ impl Retention {
     pub fn applied(&mut self, entry: &Entry) {
         self.kept.push_back((entry.id.index, entry.data.len()));
         self.bytes += entry.data.len();
-        self.trim();
+        self.trim(self.max_bytes);
     }
 
     pub fn set_max_bytes(&mut self, max_bytes: usize) {
         self.max_bytes = max_bytes;
-        self.trim();
+        self.trim(self.max_bytes);
     }
 
-    fn trim(&mut self) {
-        while self.kept.len() > self.max_entries || self.bytes > self.max_bytes {
+    pub fn shed(&mut self) {
+        self.trim(MIN_SHED_BYTES.max(self.bytes / 4));
+    }
+
+    fn trim(&mut self, max_bytes: usize) {
+        while self.kept.len() > self.max_entries || self.bytes > max_bytes {
             let Some((index, bytes)) = self.kept.pop_front() else { return };
             self.bytes -= bytes;
             self.floor = index;

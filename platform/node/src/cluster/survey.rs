@@ -151,9 +151,11 @@ impl Cluster {
         }
         let _ = timeout(SPACE_TIMEOUT, self.measure_disks()).await;
         let [data_disk, files_disk] = *self.surveys.disks.lock();
-        let replicas = self.first.all_others().into_iter().chain([Arc::clone(&self.first)]);
-        let replicas = replicas.filter_map(|replica| Some((replica.id, replica.report()?))).collect();
-        Some(MemberReport { replicas, blocks: self.blocks_report(), data_disk, files_disk })
+        let all = Vec::from_iter(self.first.all_others().into_iter().chain([Arc::clone(&self.first)]));
+        let replicas = all.iter().filter_map(|replica| Some((replica.id, replica.report()?))).collect();
+        let machines = all.iter().filter_map(|replica| replica.machine());
+        let undecided = machines.flat_map(|machine| machine.undecided_groups()).collect();
+        Some(MemberReport { replicas, blocks: self.blocks_report(), data_disk, files_disk, undecided })
     }
 
     async fn measure_disks(self: &Arc<Self>) {

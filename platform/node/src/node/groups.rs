@@ -23,8 +23,9 @@ pub trait GroupHandle: Send + Sync {
     fn durable(&self, seq: Seq, more_to_write: bool);
 
     /// Asks the group to send all entries that its log still holds to the log thread, in a
-    /// [`LogInput::Rewrite`](super::log_input::LogInput::Rewrite).
-    fn rewrite_log(&self);
+    /// [`LogInput::Rewrite`](super::log_input::LogInput::Rewrite). With `sheds_entries`, the group first
+    /// gives up entries that it retains only for followers that fall behind.
+    fn rewrite_log(&self, sheds_entries: bool);
 
     /// Limits the size of the applied entries that the group retains for followers that fall behind.
     fn limit_retention(&self, bytes: usize);

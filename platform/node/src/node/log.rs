@@ -29,6 +29,7 @@ use super::log_input::LogInput;
 use super::mailbox::Receiver;
 use super::peers::link::cork;
 use super::peers::registry::GroupMessage;
+use super::rewrite_budget::RewriteBudget;
 use super::scrubbing::Scrubber;
 
 /// After this long without a write the log is sealed: a further frame is written, which proves that the last
@@ -37,6 +38,9 @@ const IDLE: Duration = Duration::from_millis(10);
 
 /// No further writes are added to a commit (a batch with one fdatasync) once it exceeds this many bytes.
 const MAX_COMMIT_BYTES: usize = 16 << 20;
+
+/// A rewrite of this size is first checked for whether it is still needed. The check visits all groups.
+const LARGE_REWRITE_BYTES: u64 = 64 << 10;
 
 #[derive(Default)]
 struct Pending {
@@ -59,6 +63,7 @@ pub struct LogWriter {
     prepare: crossbeam_channel::Sender<()>,
     /// The limit on the segments that a group may keep from being reused, as of the log's last commit.
     pinned_segments: usize,
+    rewrites: RewriteBudget,
 }
 
 impl LogWriter {
@@ -70,6 +75,7 @@ impl LogWriter {
     ) -> Self {
         let pinned_segments = node.disk_limits.pinned_segments();
         LogWriter {
+            rewrites: RewriteBudget::new(node.config.wal_segment_bytes),
             node,
             wal,
             inputs,
@@ -161,6 +167,7 @@ impl LogWriter {
         if self.written.is_empty() {
             return Ok(());
         }
+        self.rewrites.on_write(self.wal.buffered_bytes() as u64);
         self.wal.write()?;
         let began = Instant::now();
         self.wal.sync()?;
@@ -207,7 +214,7 @@ impl LogWriter {
             let pending = self.pending.entry(id).or_default();
             if let Some(group) = self.node.groups.get(id).filter(|_| !pending.rewriting) {
                 pending.rewriting = true;
-                group.rewrite_log();
+                group.rewrite_log(self.rewrites.is_spent());
             }
         }
     }
@@ -217,6 +224,12 @@ impl LogWriter {
         let Some(entries) = entries else { return Ok(()) };
         // First commit the buffered writes and report them as durable.
         self.commit()?;
+        let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
+        // The group may have purged its old entries since it was asked.
+        if bytes >= LARGE_REWRITE_BYTES && !self.wal.groups_pinning(self.pinned_segments).contains(&group) {
+            return Ok(());
+        }
+        self.rewrites.on_rewrite(bytes);
         match self.wal.rewrite(group, entries) {
             // The rewrite was refused, so the log is unchanged. The group is asked for its entries again when
             // the log needs its next segment.

@@ -12,7 +12,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use quorate_group::machine::{Input, Output, UnknownEntry, decode};
-use quorate_group::{Kind, Machine, Now, Replicated};
+use quorate_group::{GroupId, Kind, Machine, Now, Replicated};
 use quorate_kv::State;
 use quorate_protocol::{Entry, NodeId};
 use quorate_storage::{Image, StorageError, Store};
@@ -75,6 +75,12 @@ pub trait KindHost: Sized + Send + Sync + 'static {
 
     /// Carries out the outputs, which includes [completing](Proposer::complete) the proposals.
     fn carry_out(&self, outputs: Vec<OutputOf<Self>>);
+
+    /// Returns the groups that take part in the transactions that are undecided in this replica. It is called
+    /// only while the kind [is active](Kind::is_active).
+    fn undecided_groups(&self) -> Vec<GroupId> {
+        Vec::new()
+    }
 
     /// Answers another member's request. This may take as long as a write, and the connection's thread waits
     /// meanwhile.
@@ -156,6 +162,13 @@ impl<H: KindHost> AnyMachine for Running<H> {
 
     fn answer(&self, request: PeerRequest) -> PeerResponse {
         self.host.answer(request)
+    }
+
+    fn undecided_groups(&self) -> Vec<GroupId> {
+        match self.host.replica().machine_needs_ticks.load(Ordering::Relaxed) {
+            true => self.host.undecided_groups(),
+            false => Vec::new(),
+        }
     }
 
     fn checkpoints(&self) -> Schedule {

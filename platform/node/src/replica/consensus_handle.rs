@@ -89,9 +89,6 @@ impl<C: Core> AnyOrderer for ConsensusHandle<C> {
     fn checkpointed(&self, index: Index) {
         self.submit(Event::Compact(index).into());
     }
-    fn retain(&self, bytes: usize) {
-        self.defer(ConsensusInput::Orderer(Input::Retain(bytes)));
-    }
     fn set_target(&self, target: Target, at: Index) {
         self.submit(ConsensusInput::Orderer(Input::Target { target, at }));
     }
@@ -128,7 +125,11 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
         }
     }
 
-    fn rewrite_log(&self) {
+    fn rewrite_log(&self, sheds_entries: bool) {
+        if sheds_entries {
+            self.replica.unsaved_log.urge();
+            self.core.defer(ConsensusInput::Orderer(Input::Shed));
+        }
         self.core.defer(ConsensusInput::RewriteLog);
     }
 

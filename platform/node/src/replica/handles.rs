@@ -1,7 +1,7 @@
 //! Type-erased interfaces to a replica's orderer (for any protocol) and its machine (for any kind).
 
 use bytes::Bytes;
-use quorate_group::Target;
+use quorate_group::{GroupId, Target};
 use quorate_kv::State;
 use quorate_protocol::{DropReason, Entry, Index, LogId, Membership, NodeId, ReadId, Role};
 use quorate_storage::{Image, Store};
@@ -17,9 +17,6 @@ pub trait AnyOrderer: Send + Sync {
     fn read(&self, id: ReadId);
 
     fn checkpointed(&self, index: Index);
-
-    /// Limits the size of the applied entries that are retained for followers that fall behind.
-    fn retain(&self, bytes: usize);
 
     fn set_target(&self, target: Target, at: Index);
 
@@ -73,6 +70,9 @@ pub trait AnyMachine: Send + Sync {
 
     /// See [`KindHost::answer`](super::apply::KindHost::answer).
     fn answer(&self, request: PeerRequest) -> PeerResponse;
+
+    /// See [`KindHost::undecided_groups`](super::apply::KindHost::undecided_groups).
+    fn undecided_groups(&self) -> Vec<GroupId>;
 
     fn fail_requests(&self);
 

@@ -1,7 +1,9 @@
 //! Counts the bytes of a group's log that no checkpoint covers, for a service that has to bound them. They
 //! can be far more than the unsaved changes of the state, because later entries may undo earlier ones.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+const MIN_URGENT_BYTES: u64 = 256 << 10;
 
 #[derive(Debug)]
 pub struct UnsavedLog {
@@ -10,11 +12,17 @@ pub struct UnsavedLog {
     /// The part of `applied_bytes` that a checkpoint covers.
     saved_bytes: AtomicU64,
     due_bytes: AtomicU64,
+    is_urgent: AtomicBool,
 }
 
 impl Default for UnsavedLog {
     fn default() -> Self {
-        UnsavedLog { applied_bytes: 0.into(), saved_bytes: 0.into(), due_bytes: u64::MAX.into() }
+        UnsavedLog {
+            applied_bytes: 0.into(),
+            saved_bytes: 0.into(),
+            due_bytes: u64::MAX.into(),
+            is_urgent: false.into(),
+        }
     }
 }
 
@@ -28,8 +36,13 @@ impl UnsavedLog {
         self.due_bytes.store(bytes, Ordering::Relaxed);
     }
 
+    /// Makes the next checkpoint due now, because the log is short of room, unless it would free little.
+    pub(super) fn urge(&self) {
+        self.is_urgent.store(self.bytes() >= MIN_URGENT_BYTES, Ordering::Relaxed);
+    }
+
     pub(super) fn is_due(&self) -> bool {
-        self.bytes() >= self.due_bytes.load(Ordering::Relaxed)
+        self.is_urgent.load(Ordering::Relaxed) || self.bytes() >= self.due_bytes.load(Ordering::Relaxed)
     }
 
     pub(super) fn add(&self, bytes: usize) {
@@ -42,6 +55,7 @@ impl UnsavedLog {
 
     /// Records a checkpoint that began when `applied_bytes` returned this value.
     pub(super) fn set_saved(&self, applied_bytes: u64) {
+        self.is_urgent.store(false, Ordering::Relaxed);
         self.saved_bytes.store(applied_bytes, Ordering::Relaxed);
     }
 }

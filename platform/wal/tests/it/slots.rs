@@ -262,8 +262,8 @@ fn a_long_log_is_recovered_quickly() {
     let disk = MemoryDisk::new();
     let options = Options { segment_bytes: 1 << 20, spares: 1 };
     let (mut wal, _) = Wal::open(disk.clone(), options, &identity()).unwrap();
-    // Put the slots out of order, half of them twice, and purge far behind the end. A recovery that needs
-    // quadratic time would take minutes.
+    // Write the slots in a wrong order, half of them twice, and purge only much older slots. A recovery that
+    // needs quadratic time would take minutes.
     for step in 0..400u64 {
         let first = step * 400;
         wal.append(PUT, &[put(1, (first + 201)..=(first + 400), 4), put(1, (first + 1)..=(first + 400), 4)])

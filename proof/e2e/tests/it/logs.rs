@@ -87,6 +87,12 @@ fn the_log_and_the_tables_call_members_by_their_names() {
         assert_eq!(column, ["MEMBER", "m0"], "{table}");
         assert!(cluster.retry(&[0], &[command, "-w", "simple"], TIMEOUT).contains(&ids[0]));
     }
+    for command in [&["keyspace"][..], &["files", "bucket"]] {
+        cluster.retry(&[0], &[command, &["create", "new"]].concat(), TIMEOUT);
+        let table = || cluster.retry(&[0], &[command, &["list"]].concat(), TIMEOUT);
+        assert!(table().contains("m2") && !table().contains(&ids[2]), "{}", table());
+    }
+    cluster.retry(&[0, 1, 2], &["move-leader", "m1"], TIMEOUT);
     cluster.retry(&[0], &["member", "remove", "m2"], TIMEOUT);
     cluster.ends_as_removed(2);
     cluster.await_write(&[0]);

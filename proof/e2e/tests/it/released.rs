@@ -82,6 +82,21 @@ fn an_older_member_and_a_held_level_are_named_as_such() {
     }
 }
 
+#[test]
+fn the_first_step_of_an_upgrade_saves_older_members_with_the_new_program() {
+    let page = include_str!("../../../../docs/operate/upgrading.md");
+    let step = page.lines().find(|line| line.starts_with("1. ")).expect("a first step");
+    assert!(step.contains("with the program of the new release"), "{step}");
+    for release in releases() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let cluster = Cluster::start(Setup::new(program_of(&release, directory.path()), 1));
+        let file = directory.path().join("saved");
+        let file = file.to_str().expect("a path");
+        ok(&["snapshot", "save", file, "--endpoints", &cluster.endpoint(0)]);
+        ok(&["snapshot", "status", file]);
+    }
+}
+
 /// Unpacks the data directories of three members.
 pub fn unpack(release: &Path, protocol: &str, into: &Path) {
     let archive = release.join(format!("{protocol}.tar.zst"));

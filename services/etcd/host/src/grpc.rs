@@ -13,6 +13,7 @@ pub mod cluster;
 pub mod connection;
 pub mod consistency;
 pub mod credentials;
+mod deletion;
 mod election;
 pub mod guards;
 mod health;

@@ -51,6 +51,8 @@ pub enum Input {
     /// expire in a quiescent keyspace, which gets no ticks.
     ExpireLeases(usize),
     Txn(TxnMessage),
+    /// Refuse all further transactions across keyspaces, because the keyspace is about to be deleted.
+    Retire,
 }
 
 #[derive(Debug)]
@@ -190,6 +192,7 @@ impl<S: Storage> Kind for Executor<S> {
         match input {
             Input::ExpireLeases(max) => self.expire_leases(state, max, context),
             Input::Txn(message) => self.transactions.receive(&state.site, message, context),
+            Input::Retire => self.transactions.retire(&state.site, context),
         }
     }
 

@@ -18,8 +18,9 @@ use alloc::vec::Vec;
 use core::ops::Deref;
 
 use bytes::Bytes;
-use quorate_commit::{Paper, Span, Work};
-use quorate_group::Replicated;
+use quorate_commit::{Paper, Retirement, Span, Work};
+use quorate_group::transactions::group_of;
+use quorate_group::{GroupId, Replicated};
 use quorate_kv::{Applied, State, Storage};
 use quorate_protocol::codec::{Malformed, Reader, Writer};
 
@@ -78,6 +79,15 @@ impl<S: Storage> Keyspace<S> {
                 || touches(&before.reads, &work.writes)
         };
         self.site.conflicts(work) || ahead.iter().any(conflicts)
+    }
+
+    pub fn retirement(&self) -> Retirement {
+        self.site.retirement()
+    }
+
+    /// Returns the groups of the transactions that are undecided in this keyspace.
+    pub fn undecided_groups(&self) -> Vec<GroupId> {
+        self.site.undecided_sites().map(group_of).collect()
     }
 
     /// Returns the number of commands that wait for locks.

@@ -11,7 +11,7 @@
 //! | tails | the allowance, and `MAX_TAILS_BYTES` |
 //! | state file | `STATE_FACTOR` times that, plus the index and the offsets |
 //! | log since the last checkpoint | the allowance |
-//! | log before it, for followers that lag | a quarter of the allowance |
+//! | log before it, for followers that lag | a quarter of the allowance, and `MAX_RETAINED_BYTES` |
 //!
 //! A larger fixed reserve would not do: the bounds for full speed add up to gigabytes. So the allowance
 //! follows the size of the disk, and falls as the disk fills up, which leaves most of it to blocks.
@@ -49,6 +49,11 @@ const MARGIN_BYTES: RangeInclusive<u64> = 4 << 20..=1 << 30;
 /// A group may always retain this much of its log, so that a short lag does not cost a snapshot.
 const MIN_RETAINED_BYTES: u64 = 256 << 10;
 
+/// The limits on the log that a shard retains, and on the log between two of its checkpoints. Both are in
+/// memory, too. Those of twelve busy shards fit into the log's pinned segments, so they are not rewritten.
+const MAX_RETAINED_BYTES: u64 = 4 << 20;
+const MAX_CHECKPOINT_BYTES: u64 = 12 << 20;
+
 /// The space of a file system, not counting the reserve that a member always keeps free.
 #[derive(Clone, Copy, Debug)]
 pub struct Disk {
@@ -79,7 +84,12 @@ pub struct Measurement {
 }
 
 pub fn retained_bytes(allowance: u64) -> u64 {
-    allowance / 4
+    MAX_RETAINED_BYTES.min(allowance / 4)
+}
+
+/// Returns how much a shard writes to the log before a checkpoint is due.
+pub fn checkpoint_bytes(allowance: u64) -> u64 {
+    MAX_CHECKPOINT_BYTES.min(allowance / 2)
 }
 
 impl Measurement {

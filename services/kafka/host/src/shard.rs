@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use quorate_commit::InDoubt;
+use quorate_commit::{InDoubt, SiteId, answer_for_retired};
 use quorate_group::transactions::{Outgoing, TxnMessage};
+use quorate_node::groups::GroupId;
 use quorate_node::replica::apply::{KindHost, SharedMachine};
 use quorate_node::replica::checkpoint::Schedule;
 use quorate_node::replica::conditions::{Waited, wait_for};
@@ -128,6 +129,16 @@ impl ShardReplica {
         self.machine.lock().kind.in_doubt(&state)
     }
 
+    fn send_txn(&self, to: GroupId, message: &TxnMessage) {
+        if let Some(cluster) = self.cluster.upgrade()
+            && !cluster.send_commit(to, Writer::whole(message))
+            && let TxnMessage::Message(from, message) = message
+            && let Some(answer) = answer_for_retired(SiteId(to.into()), *from, message)
+        {
+            self.machine.submit(Input::Txn(SiteId(to.into()), answer));
+        }
+    }
+
     /// Fails the requests that wait for the group coordinator.
     pub fn stop(&self) {
         self.group_requests.close();
@@ -143,9 +154,10 @@ impl KindHost for ShardReplica {
     type Outcome = Outcome;
 
     /// The batches of a busy partition are offloaded within moments. The less often a checkpoint is written,
-    /// the more of them never reach the state's file.
+    /// the more of them never reach the state's file. Those of slow partitions reach it in any case, so they
+    /// are not kept in memory for long.
     const CHECKPOINTS: Schedule =
-        Schedule { max_pending_bytes: 48 << 20, max_age: Duration::from_secs(2), follows_compactions: false };
+        Schedule { max_pending_bytes: 5 << 20, max_age: Duration::from_secs(2), follows_compactions: false };
 
     fn replica(&self) -> &Arc<Replica> {
         &self.replica
@@ -182,17 +194,17 @@ impl KindHost for ShardReplica {
                 }
                 Output::Appended(partitions) => self.fetches.wake(&partitions),
                 Output::Group { token, answer } => answers.push((token, answer)),
-                Output::Txn(Outgoing::Message(to, message)) => {
-                    if let Some(cluster) = self.cluster.upgrade() {
-                        cluster.send_commit(to, Writer::whole(&message));
-                    }
-                }
+                Output::Txn(Outgoing::Message(to, message)) => self.send_txn(to, &message),
                 // A shard coordinates no transaction with keys, so it has no clients.
                 Output::Txn(Outgoing::Outcome(..)) => {}
             }
         }
         self.proposer.complete(outcomes);
         self.group_requests.complete(answers);
+    }
+
+    fn undecided_groups(&self) -> Vec<GroupId> {
+        self.state.read().undecided_groups()
     }
 
     fn answer(&self, request: PeerRequest) -> PeerResponse {

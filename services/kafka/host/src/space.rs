@@ -20,7 +20,7 @@ use quorate_node::rpc::Interface;
 use quorate_streams::{Answer, CATALOG, Error, Query, Streams};
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::plan::{Disk, Measurement, StateFile, retained_bytes};
+use crate::plan::{Disk, Measurement, StateFile, checkpoint_bytes, retained_bytes};
 use crate::shard::ShardReplica;
 
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -138,10 +138,12 @@ impl Planner {
             // Appends wait once the unsaved log reaches the least allowance of all replicas. So checkpoints
             // must be due before that, even if that allowance is another member's.
             let least = self.streams.allowance(&entry).filter(|bytes| *bytes > 0).unwrap_or(own);
-            shard.replica().unsaved_log.set_due_bytes(least / 2);
+            shard.replica().unsaved_log.set_due_bytes(checkpoint_bytes(least));
             // An unchanged limit is set again periodically, for replicas that have started in the meantime.
-            if before != Some(allowance) || self.round.is_multiple_of(REMEMBERED) {
-                shard.replica().orderer().retain(retained_bytes(own) as usize);
+            if (before != Some(allowance) || self.round.is_multiple_of(REMEMBERED))
+                && let Some(group) = self.cluster.node.groups.get(entry.id)
+            {
+                group.limit_retention(retained_bytes(own) as usize);
             }
         }
         allowance

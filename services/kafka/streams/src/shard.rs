@@ -23,7 +23,7 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use bytes::Bytes;
-use quorate_commit::{Body, Config, InDoubt, Message, Record, SiteId};
+use quorate_commit::{Config, InDoubt, Message, Record, SiteId};
 use quorate_group::commits::decode_record;
 use quorate_group::transactions::{Outgoing, Transactions, TxnMessage};
 use quorate_group::{Context, GroupId, Kind};
@@ -142,9 +142,6 @@ impl<S: Storage> Kind for ShardKind<S> {
                 context.outputs.push(Output::Group { token, answer: Err(Error::NotHere) })
             }
             (Input::Txn(from, message), _) => {
-                if let Body::Prepare { .. } = message.body {
-                    self.transactions.forget_older(&state.site, message.txn, context);
-                }
                 self.transactions.receive(&state.site, TxnMessage::Message(from, message), context);
             }
         }

@@ -63,7 +63,11 @@ enum Action {
         force: Force,
     },
     /// Permanently delete a keyspace and all its data
-    Delete { name: String },
+    Delete {
+        name: String,
+        #[command(flatten)]
+        force: Force,
+    },
     /// List the transactions across keyspaces that are still waiting to be committed or aborted
     InDoubt,
 }
@@ -136,9 +140,9 @@ impl Keyspaces {
                 context.until_moved(wait_until_moved(context, &names, moving)).await
             }
             Action::InDoubt => in_doubt(context).await,
-            Action::Delete { name } => {
+            Action::Delete { name, force } => {
                 let text = format!("Keyspace {name} deleted\n");
-                client.write(&pb::KeyspaceDeleteRequest { name }).await?;
+                force.client(context).write(&pb::KeyspaceDeleteRequest { name }).await?;
                 context.output.show(&json!({}), text)
             }
         }

@@ -38,11 +38,7 @@ pub fn run(data: &[u8]) {
         let Ok(admitted) = records::admit(batch.clone(), &settings, NOW_MS) else { continue };
         let header = Header::parse(&admitted).expect("a shard accepts what is admitted");
         assert_eq!(records::seal(BytesMut::from(&admitted[..])), admitted);
-        // All records of an admitted batch must be readable. For a compressed batch, this is asserted only
-        // with a compacted topic.
-        if settings.is_compacted() || batch[CODEC_AT] & 0b111 == 0 {
-            assert_eq!(readable, Some(header.records));
-        }
+        assert_eq!(readable, Some(header.records), "all records of an admitted batch are readable");
     }
 }
 

@@ -37,7 +37,7 @@ use std::time::Duration;
 
 use quorate_group::cluster::{DELETED, Stored};
 use quorate_group::{applied_id, membership};
-use quorate_kv::{Member, Meta, State, Storage};
+use quorate_kv::{GroupKind, Member, Meta, State, Storage};
 use quorate_protocol::{LogId, Membership, NodeId, Recovered};
 use quorate_snapshot::Revisions;
 use quorate_storage::{StorageError, Store};
@@ -49,6 +49,7 @@ use super::error::{StartError, io};
 use super::{leftovers, moved, private};
 use quorate_config::Config;
 use quorate_node::NodeContext;
+use quorate_node::disk_limits::MAX_PINNED_SEGMENTS;
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::identity::{Identity, InitialCluster, InitialMember};
 use quorate_node::peers::registry::PeerAddresses;
@@ -57,6 +58,10 @@ use quorate_node::replica::{Replica, StateFiles};
 
 /// How long to wait before exiting, so that the last log message gets written.
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The size of the storage engine's cache for a shard. Most of a shard's values are read only once, when
+/// they move into a segment, so a larger cache would not help.
+const SHARD_CACHE_BYTES: usize = 1 << 20;
 
 pub struct Opened {
     pub identity: Identity,
@@ -97,7 +102,7 @@ impl OpenedGroup {
 /// # Errors
 /// Fails if the log and the states do not belong together, or cannot be read.
 pub fn open(config: &Config, protocol: &'static str, bootstrap: Bootstrap) -> Result<Opened, StartError> {
-    let data_dir = DataDir { config, protocol };
+    let data_dir = DataDir { config, protocol, kinds: BTreeMap::new() };
     if let Bootstrap::Join(..) = bootstrap
         && config.replace_lost_disk
     {
@@ -139,7 +144,7 @@ pub fn restore(
     snapshot: &Snapshot,
 ) -> Result<(), StartError> {
     make_directory(config)?;
-    drop(DataDir { config, protocol }.create(initial, Some(snapshot))?);
+    drop(DataDir { config, protocol, kinds: BTreeMap::new() }.create(initial, Some(snapshot))?);
     Ok(())
 }
 
@@ -152,10 +157,11 @@ pub fn restore(
 pub fn create_state(
     config: &Config,
     id: GroupId,
+    kind: GroupKind,
     founding: Option<&Membership>,
 ) -> Result<OpenedGroup, StartError> {
-    let data_dir = DataDir { config, protocol: "" };
-    let files = files(config, id);
+    let data_dir = DataDir { config, protocol: "", kinds: [(id, kind)].into() };
+    let files = data_dir.files(id);
     remove_state(&files)?;
     let mut store = Store::open(&files.directory, &files.options)?;
     if let Some(membership) = founding {
@@ -199,6 +205,8 @@ fn make_directory(config: &Config) -> Result<(), StartError> {
 struct DataDir<'a> {
     config: &'a Config,
     protocol: &'static str,
+    /// The kinds of the groups, as far as the first group's checkpoint knows them.
+    kinds: BTreeMap<GroupId, GroupKind>,
 }
 
 /// A group's state as a restart finds it, or why it cannot be used.
@@ -258,7 +266,7 @@ impl DataDir<'_> {
         Ok(Opened { identity, wal, groups, promises: BTreeMap::new(), roster: None })
     }
 
-    fn restart(self, identity: Identity) -> Result<Opened, StartError> {
+    fn restart(mut self, identity: Identity) -> Result<Opened, StartError> {
         let mut states: BTreeMap<GroupId, LoadedState> = BTreeMap::new();
         for id in leftovers::groups(self.config)? {
             let state = match self.load(id) {
@@ -266,6 +274,8 @@ impl DataDir<'_> {
                 Err(error) if error.is_damage() => Err(error.to_string()),
                 Err(error) => return Err(error.into()),
             };
+            let listed = state.iter().flat_map(|state| &state.meta().directory).flat_map(|it| it.iter());
+            self.kinds.extend(listed.map(|(name, entry)| (entry.id, GroupKind::of(name))));
             states.insert(id, state);
         }
         // Tell the log which entries each state has applied. Damage to those entries does not matter, because
@@ -284,7 +294,7 @@ impl DataDir<'_> {
         // A group that was deleted has left a mark in the log, and perhaps files.
         let is_forgotten = |id: &GroupId| recovered.get(id).is_some_and(|found| found.base == DELETED);
         for (id, _) in states.extract_if(.., |id, _| is_forgotten(id)) {
-            remove_state(&files(self.config, id))?;
+            remove_state(&self.files(id))?;
         }
         recovered.retain(|_, found| found.base != DELETED);
         // A replica that has moved to other members has left only its promises (votes) in the log.
@@ -347,7 +357,7 @@ impl DataDir<'_> {
         why: &str,
         peers: PeerAddresses,
     ) -> Result<OpenedGroup, StartError> {
-        let files = files(self.config, id);
+        let files = self.files(id);
         // If an earlier start was interrupted in this function, it has already set the damaged state
         // aside and left an empty one. Do not set the empty state aside, because it would overwrite
         // the damaged one.
@@ -374,9 +384,17 @@ impl DataDir<'_> {
         self.join(identity, &roster)
     }
 
+    fn files(&self, id: GroupId) -> StateFiles {
+        let mut files = files(self.config, id);
+        if self.kinds.get(&id) == Some(&GroupKind::Shard) {
+            files.options.cache_bytes = SHARD_CACHE_BYTES;
+        }
+        files
+    }
+
     /// Loads a group's state. A missing state counts as empty.
     fn load(&self, id: GroupId) -> Result<State<Store>, StorageError> {
-        let files = files(self.config, id);
+        let files = self.files(id);
         let mut store = Store::open(&files.directory, &files.options)?;
         if id == FIRST_GROUP {
             moved::enter(&self.config.moved_members, &mut store)?;
@@ -402,8 +420,12 @@ impl DataDir<'_> {
             node: identity.member,
             protocol: self.protocol.to_owned(),
         };
-        let options =
-            quorate_wal::Options { segment_bytes: self.config.wal_segment_bytes, ..Default::default() };
+        // An idle group releases all its pinned segments at once. Each that is not kept as a spare would have
+        // to be created and zero-filled again.
+        let options = quorate_wal::Options {
+            segment_bytes: self.config.wal_segment_bytes,
+            spares: MAX_PINNED_SEGMENTS,
+        };
         let is_only_copy = is_alone && !self.config.force_new_cluster;
         let (wal, groups) = Wal::open_copy(disk, options, &owner, applied, is_only_copy)?;
         for damage in wal.damage() {
@@ -434,7 +456,7 @@ impl DataDir<'_> {
             );
         }
         let recovered = Recovered { applied, membership, ..recovered };
-        OpenedGroup { id, state, files: files(self.config, id), unconfirmed_peers, recovered }
+        OpenedGroup { id, state, files: self.files(id), unconfirmed_peers, recovered }
     }
 }
 

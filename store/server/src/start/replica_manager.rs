@@ -242,8 +242,10 @@ impl ReplicaManager {
         let found = self.found.remove(&id).filter(|_| origin == Origin::Stored);
         let opened = match (found, origin) {
             (Some(opened), _) => opened,
-            (None, Origin::Founding(members)) => data_dir::create_state(&node.config, id, Some(&members))?,
-            (None, _) => data_dir::create_state(&node.config, id, None)?,
+            (None, Origin::Founding(members)) => {
+                data_dir::create_state(&node.config, id, GroupKind::of(name), Some(&members))?
+            }
+            (None, _) => data_dir::create_state(&node.config, id, GroupKind::of(name), None)?,
         };
         node.groups.set_name(id, name);
         let (replica, store, recovered) = opened.into_replica(node, Some(first));

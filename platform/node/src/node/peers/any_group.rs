@@ -23,7 +23,7 @@ struct AnyGroup(tempfile::TempDir);
 
 impl GroupHandle for AnyGroup {
     fn durable(&self, _: Seq, _: bool) {}
-    fn rewrite_log(&self) {}
+    fn rewrite_log(&self, _: bool) {}
     fn limit_retention(&self, _: usize) {}
     fn receive(&self, _: NodeId, _: Bytes) -> io::Result<()> {
         Ok(())

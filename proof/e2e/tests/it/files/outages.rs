@@ -193,6 +193,7 @@ fn a_drain_without_a_place_for_the_replicas_needs_force() {
     cluster.ok(0, &["node", "drain", "m2", "--force"]);
     let findings = || said(&cluster.run(&[0], &["status"]));
     wait_until!(findings().contains("Too few current replicas: keyspace t."), TIMEOUT, "{}", findings());
+    cluster.shows(0, "quorate_cluster_groups{kind=\"keyspace\",state=\"under-replicated\"} 1");
     cluster.ok(0, &["node", "undrain", "m2"]);
     await_health(&cluster, 1);
 }

@@ -157,7 +157,8 @@ fn everything_is_as_it_was(source: &Cluster, target: &Cluster) {
     assert_eq!(new.metadata(&odd_name()).topics[0].partitions.len(), 1);
     assert_eq!([0, 1].map(|index| new.committed("billing", ORDERS, index)), [7, -1]);
     assert_eq!(new.committed("shipping", ORDERS, 1), 2);
-    // This producer has the same id as the one whose batch was restored. Its batch is not a duplicate.
+    // This producer gets the id that a restored batch has. Even so, its first batch must not count as a
+    // duplicate of the restored one.
     assert_eq!(new.producer(ORDERS, 2).send(&mut new, &["second"]), 1);
     // Only the restored setting allows a batch of this size.
     assert_eq!(new.produce(ORDERS, 1, batch(&["x".repeat(1_100_000)], 0, None)), Ok(2));

@@ -2,10 +2,10 @@
 //!
 //! | file in `oracle` | has | written by |
 //! |---|---|---|
-//! | `conversation.txt` | the requests | hand |
+//! | `conversation.txt` | the requests | editing it |
 //! | `layouts.txt` | Kafka's definitions of the messages | `record.py` |
 //! | `answers.txt` | Kafka's answers | `record.py` |
-//! | `differences.txt` | where a member may answer otherwise, and why | hand |
+//! | `differences.txt` | where a member may answer otherwise, and why | editing it |
 //!
 //! Messages are encoded and decoded by Kafka's definitions, not by the product's codec, so the test checks
 //! that codec too. To add a call, add its requests to the conversation and run `record.py`.

@@ -23,13 +23,14 @@ fn produce(kafka: &mut Client, topic: &str, partition: i32) -> Code {
     kafka.call(12, &request).topics[0].partitions[0].error
 }
 
+/// Returns true if no majority can take segments. The third disk then gets none, so it may never fill up.
 fn is_full(cluster: &Cluster) -> bool {
     let shown = cluster.retry(&[0], &["files", "status", "-w", "json"], TIMEOUT);
     let status: Value = serde_json::from_str(&shown).expect("JSON");
-    status["members"].as_array().expect("a list").iter().all(|member| member["full"] == true)
+    status["members"].as_array().expect("a list").iter().filter(|member| member["full"] == true).count() >= 2
 }
 
-/// Produces through all members and without pauses, until every producer is refused and all disks are full.
+/// Produces through all members and without pauses, until every producer is refused and the disks are full.
 fn fill(cluster: &Cluster, topic: &str, partitions: i32) {
     let begun = Instant::now();
     let run = |number: i32| {

@@ -21,6 +21,7 @@ pub enum Guard {
     Drain,
     Move,
     Shrinking,
+    Deletion,
 }
 
 pub fn is_forced<T>(request: &Request<T>) -> bool {
@@ -99,6 +100,13 @@ impl Guard {
             ),
             Guard::Move => format!(
                 "the replicas on {absent} are not current, so {names} would have no majority: start these members first"
+            ),
+            Guard::Deletion if groups.iter().all(|group| group.tolerance.is_some()) => {
+                "the keyspace has not answered in time: repeat the deletion".to_owned()
+            }
+            Guard::Deletion => format!(
+                "the keyspace has no leader, and may have transactions in doubt that the deletion would abort: \
+                 start {absent} first, for the replicas of {names}"
             ),
             Guard::Shrinking => format!(
                 "the replicas on {absent} are not current, and might be all that stay of {names}: wait until \

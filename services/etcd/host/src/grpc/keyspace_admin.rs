@@ -260,13 +260,9 @@ impl pb::keyspaces_server::Keyspaces for Service {
         &self,
         request: Request<pb::KeyspaceDeleteRequest>,
     ) -> Result<Response<pb::KeyspaceDeleteResponse>, Status> {
+        let is_forced = is_forced(&request);
         let (caller, pb::KeyspaceDeleteRequest { name }) = self.admit(request)?;
-        caller.check_cluster()?;
-        caller
-            .propose(&Command::Keyspace(DirectoryChange::Delete { name }))
-            .await?
-            .outcome
-            .map_err(ApiError::from)?;
+        caller.delete_keyspace(name, is_forced).await?;
         Ok(Response::new(pb::KeyspaceDeleteResponse {}))
     }
 

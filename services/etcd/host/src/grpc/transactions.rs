@@ -169,6 +169,9 @@ impl Caller<'_> {
                 Some(TxnResult::Aborted(_)) if self.as_node().replica.is_stopping() => {
                     return Err(ApiError::Stopped.into());
                 }
+                Some(TxnResult::Retired | TxnResult::Aborted(Reason::Stale)) => {
+                    return Err(aborted(Reason::Stale));
+                }
                 Some(TxnResult::Aborted(reason)) if Instant::now() + interval >= deadline => {
                     return Err(aborted(reason));
                 }
@@ -215,6 +218,7 @@ impl Caller<'_> {
 fn aborted(reason: Reason) -> Status {
     let why = match reason {
         Reason::Conflict => "it conflicts with others",
+        Reason::Stale => "a keyspace is being deleted, or the members' clocks differ by a minute",
         _ => "a keyspace or a shard did not vote in time",
     };
     Status::aborted(format!("quorate: the transaction was not carried out: {why}"))

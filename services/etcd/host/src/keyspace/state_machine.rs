@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 use quorate_keyspace::request::peek_origin;
 use quorate_keyspace::{Executed, Executor, Output};
 use quorate_kv::{Applied, Command, Outcome};
+use quorate_node::groups::GroupId;
 use quorate_node::replica::proposals::{Origin, Proposer};
 use quorate_protocol::codec::Reader;
 use quorate_storage::Store;
@@ -118,6 +119,10 @@ impl KindHost for KeyspaceReplica {
         outgoing.into_iter().for_each(|message| self.send_txn(message));
     }
 
+    fn undecided_groups(&self) -> Vec<GroupId> {
+        self.state.read().undecided_groups()
+    }
+
     fn answer(&self, request: PeerRequest) -> PeerResponse {
         match request {
             PeerRequest::LeaseRenew { id } => self.renew_here(id),
@@ -133,6 +138,7 @@ impl KindHost for KeyspaceReplica {
                 in_use_bytes: self.capacity.get().in_use,
                 is_full: self.capacity.get().is_full(),
             },
+            PeerRequest::Retire => self.retire_here(),
             PeerRequest::HashKv { applied, revision } => self.hash_here(applied, revision),
             request => self.cluster.answer(&request),
         }

@@ -10,14 +10,12 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_api::convert::response;
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_commit::{Age, Body, Message, Protocol, SiteId, TxnId, Work};
-use quorate_keyspace::transactions::{
-    Begin, Outgoing, TxnMessage, TxnResult, answer_for_removed, epoch, group_of,
-};
+use quorate_commit::{Age, Body, Message, Protocol, Retirement, SiteId, TxnId, Work, answer_for_retired};
+use quorate_keyspace::transactions::{Begin, Outgoing, TxnMessage, TxnResult, epoch, group_of};
 use quorate_keyspace::{Input, decode_result};
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::Writer;
-use quorate_wire::PeerRequest;
+use quorate_wire::{PeerRequest, PeerResponse};
 use tokio::time::{Instant, timeout_at};
 
 use super::KeyspaceReplica;
@@ -27,9 +25,22 @@ use quorate_node::replica::ticks::wall_us;
 /// The delay before an unanswered request is repeated.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The cluster level from which keyspaces [retire](Retirement) from transactions before they are deleted.
+pub const RETIREMENT_LEVEL: u32 = 6;
+
 impl KeyspaceReplica {
+    /// Answers [`PeerRequest::Retire`].
+    pub fn retire_here(&self) -> PeerResponse {
+        self.machine.submit(Input::Retire);
+        match self.state.read().retirement() {
+            Retirement::NotBegun => PeerResponse::NotLeader,
+            stage => PeerResponse::Retiring { is_complete: stage == Retirement::Complete },
+        }
+    }
+
     /// Sends a transaction to the keyspace that coordinates it, and awaits the outcome. Returns `None` if the
-    /// outcome is still unknown at the deadline. `self` must be the replica of the default keyspace.
+    /// outcome cannot be learned by the deadline, and `Retired` only if nothing was done. `self` must be the
+    /// replica of the default keyspace.
     pub async fn transact(
         &self,
         coordinator: SiteId,
@@ -46,13 +57,15 @@ impl KeyspaceReplica {
         let begin =
             Begin { txn, age, protocol, works, client: NodeId(self.replica.member()), is_outcome_enough };
         let mut outcome = std::pin::pin!(waiter.wait());
+        let mut is_repeated = false;
         loop {
             self.send_txn(Outgoing::Message(group_of(coordinator), TxnMessage::Begin(begin.clone())));
             let repeat_at = Instant::now() + REPEAT_INTERVAL;
             match timeout_at(repeat_at.min(deadline), &mut outcome).await {
+                Ok(Some(TxnResult::Retired)) if is_repeated => return None,
                 Ok(result) => return result,
                 Err(_) if repeat_at >= deadline => return None,
-                Err(_) => {}
+                Err(_) => is_repeated = true,
             }
         }
     }
@@ -77,12 +90,25 @@ impl KeyspaceReplica {
                 } else if let Some(group) = self.cluster.host::<KeyspaceReplica>(to) {
                     group.receive_txn(message, true);
                 } else if !self.cluster.send_commit(to, encode(message.clone()))
-                    && let TxnMessage::Message(from, message) = message
-                    && let Some(answer) = answer_for_removed(from, &message)
+                    && self.node.level.get() >= RETIREMENT_LEVEL
                 {
-                    self.receive_txn(TxnMessage::Message(SiteId(to.into()), answer), false);
+                    self.answer_for(SiteId(to.into()), message);
                 }
             }
+        }
+    }
+
+    /// Answers this replica's message in the place of a group that has been deleted.
+    fn answer_for(&self, deleted: SiteId, message: TxnMessage) {
+        let answer = match message {
+            TxnMessage::Message(from, message) => {
+                answer_for_retired(deleted, from, &message).map(|it| TxnMessage::Message(deleted, it))
+            }
+            TxnMessage::Begin(begin) => Some(TxnMessage::Outcome(begin.txn, TxnResult::Retired)),
+            TxnMessage::Outcome(..) => None,
+        };
+        if let Some(answer) = answer {
+            self.receive_txn(answer, false);
         }
     }
 

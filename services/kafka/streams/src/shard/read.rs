@@ -195,7 +195,7 @@ impl<S: Storage> ShardState<S> {
 /// What a [`Query::Read`] may still return.
 struct Budget {
     bytes: u64,
-    /// Nothing has been returned yet, and the first batch may exceed the limits.
+    /// True if the next batch is returned even if it exceeds the limits. Only the first batch can be.
     has_minimum: bool,
 }
 

@@ -5,7 +5,8 @@ use core::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
 use quorate_commit::{Evaluation, Paper, Resource, Timestamp, TxnId};
-use quorate_group::Replicated;
+use quorate_group::transactions::group_of;
+use quorate_group::{GroupId, Replicated};
 use quorate_kv::{State, Storage};
 use quorate_protocol::codec::{Malformed, Reader, Writer};
 
@@ -33,6 +34,11 @@ pub(super) struct Data<S> {
 }
 
 impl<S: Storage> ShardSite<S> {
+    /// Returns the groups of the transactions with keys that are undecided in this shard.
+    pub fn undecided_groups(&self) -> Vec<GroupId> {
+        self.site.undecided_sites().map(group_of).collect()
+    }
+
     /// Runs `apply` for the record in the entry with this index. Returns the partitions that have grown.
     pub(super) fn apply_record(&mut self, index: u64, apply: impl FnOnce(&mut Site<S>)) -> Vec<PartitionId> {
         self.site.resource_mut().index = index;

@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use quorate_commit::{
     Age, Config, Evaluation, Protocol, Resource, SiteId, Span, State, Termination, Timestamp, TxnId, Work,
+    answer_for_retired,
 };
 use quorate_group::commits::decode_record;
-use quorate_group::transactions::{
-    Begin, Outgoing, Transactions, TxnMessage, TxnResult, answer_for_removed, epoch,
-};
+use quorate_group::transactions::{Begin, Outgoing, Transactions, TxnMessage, TxnResult, epoch};
 use quorate_group::{Context, Kind, Now, Replicated};
 use quorate_kv::MemoryStorage;
 use quorate_protocol::codec::{Malformed, Reader, Writer};
@@ -155,8 +154,10 @@ impl World {
                 kind.step(&shard.state, Input::Txn(from, message), context)
             }
             (None, TxnMessage::Message(from, message)) => {
-                let answer = answer_for_removed(from, &message);
-                world.messages.extend(answer.map(|it| (KEYS, TxnMessage::Message(SiteId(to.into()), it))));
+                let answer = answer_for_retired(SiteId(to.into()), from, &message);
+                world
+                    .messages
+                    .extend(answer.map(|it| (from.0 as u32, TxnMessage::Message(SiteId(to.into()), it))));
             }
             (_, message) => panic!("{message:?}"),
         });

@@ -1,0 +1,124 @@
+//! Tests the deletion of keyspaces that share transactions with others.
+
+use std::time::Duration;
+
+use quorate_api::proto::etcdserverpb::RequestOp;
+use quorate_api::proto::etcdserverpb::request_op::Request as Op;
+use quorate_api::proto::quorate::{TransactionCommitRequest, TransactionListRequest, TransactionPart};
+use quorate_harness::raw::{self, Raw};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+
+use crate::common::{run, start};
+
+/// Returns a transaction that puts a key into each of the keyspaces.
+fn puts(keyspaces: &[&str], key: &str, protocol: usize) -> TransactionCommitRequest {
+    let part = |keyspace: &&str| TransactionPart {
+        keyspace: (*keyspace).into(),
+        success: vec![RequestOp { request: Some(Op::RequestPut(raw::put(key, ""))) }],
+        ..Default::default()
+    };
+    TransactionCommitRequest {
+        parts: keyspaces.iter().map(part).collect(),
+        protocol: protocol as i32,
+        outcome_only: true,
+    }
+}
+
+/// Commits transactions until the keyspace is gone. Returns the keys of those that were acknowledged.
+async fn write(member: Raw, round: usize, writer: usize) -> Vec<String> {
+    let mut acknowledged = Vec::new();
+    for number in 0..100_000 {
+        let key = format!("{round}/{writer}/{number}");
+        match member.call(puts(&["doomed", "a", "b"], &key, writer / 3)).await {
+            Ok(_) => acknowledged.push(key),
+            Err(status) if status.code() == tonic::Code::NotFound => break,
+            Err(_) => {}
+        }
+    }
+    acknowledged
+}
+
+async fn doubts(cluster: &Cluster, at: usize) -> usize {
+    cluster.raw(at).call(TransactionListRequest {}).await.expect("a list").transactions.len()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_under_load_leaves_no_key_locked_and_aborts_nothing_that_was_acknowledged() {
+    let cluster = start(3);
+    let ok = |line: &str| cluster.retry(&[0], &Vec::from_iter(line.split(' ')), TIMEOUT);
+    ok("keyspace create a");
+    ok("keyspace create b");
+    for round in 0..3 {
+        ok("keyspace create doomed");
+        let member = |writer: usize| cluster.raw(writer % 3);
+        let writers = Vec::from_iter((0..9).map(|writer| tokio::spawn(write(member(writer), round, writer))));
+        wait_until!(
+            ok(&format!("get {round}/ --prefix --keyspace=a")).lines().count() > 100,
+            TIMEOUT,
+            "nothing commits"
+        );
+        ok("keyspace delete doomed --command-timeout=30s");
+        let mut acknowledged = Vec::new();
+        for writer in writers {
+            acknowledged.extend(writer.await.expect("a writer"));
+        }
+        wait_until!(doubts(&cluster, 0).await == 0, TIMEOUT, "transactions stay in doubt");
+        let [a, b] =
+            ["a", "b"].map(|name| ok(&format!("get {round}/ --prefix --keys-only --keyspace={name}")));
+        assert_eq!(a, b);
+        assert!(!acknowledged.is_empty() && acknowledged.iter().all(|key| a.lines().any(|line| line == key)));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_keyspace_for_which_a_transaction_waits_is_deleted_only_by_force() {
+    let mut cluster = start(3);
+    // With two replicas, the keyspace `down` loses its majority with the member m2.
+    for line in ["keyspace create up", "keyspace create down --replicas=2", "keyspace move down m0 m2"] {
+        cluster.ok(0, &Vec::from_iter(line.split(' ')));
+    }
+    cluster.kill(2);
+    cluster.await_write(&[0]);
+    let is_in_doubt = async || {
+        let member = cluster.raw(0).with_timeout(Duration::from_secs(1));
+        assert!(member.call(puts(&["up", "default", "down"], "k", 0)).await.is_err());
+        doubts(&cluster, 0).await >= 2
+    };
+    wait_until!(is_in_doubt().await, TIMEOUT, "no transaction is prepared");
+    for (name, why) in [("down", "start m2 first"), ("up", "unfinished transactions")] {
+        let output = cluster.run(&[0], &["keyspace", "delete", name, "--command-timeout=30s"]);
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(why),
+            "{output:?}"
+        );
+    }
+    cluster.ok(0, &["keyspace", "delete", "down", "--force", "--command-timeout=30s"]);
+    wait_until!(doubts(&cluster, 0).await == 0, TIMEOUT, "transactions stay in doubt");
+    assert_eq!(cluster.ok(0, &["get", "k"]), "");
+    let is_refused = async || {
+        let answer = cluster.raw(0).call(puts(&["up"], "k", 0)).await;
+        answer.expect_err("it takes no transactions").message().contains("is being deleted")
+    };
+    wait_until!(is_refused().await, TIMEOUT, "a transaction is not told why it fails");
+    cluster.retry(&[0], &["keyspace", "delete", "up"], TIMEOUT);
+}
+
+#[test]
+fn a_deletion_that_has_waited_spares_a_new_keyspace_of_the_same_name() {
+    let mut cluster = start(3);
+    cluster.ok(0, &["keyspace", "create", "k", "--replicas=1"]);
+    cluster.ok(0, &["keyspace", "move", "k", "m2"]);
+    cluster.kill(2);
+    cluster.await_write(&[0]);
+    let endpoint = cluster.endpoint(0);
+    let delete = || run(&["keyspace", "delete", "k", "--command-timeout=30s", "--endpoints", &endpoint]);
+    std::thread::scope(|scope| {
+        let first = scope.spawn(delete);
+        // Each deletion waits for three seconds, so the second one ends a second after the first.
+        std::thread::sleep(Duration::from_secs(1));
+        scope.spawn(delete);
+        assert!(first.join().expect("it has run").status.success());
+        cluster.ok(0, &["keyspace", "create", "k", "--command-timeout=30s"]);
+    });
+    cluster.ok(0, &["keyspace", "show", "k"]);
+}

@@ -1,0 +1,80 @@
+//! Deletes a keyspace, without harm to the transactions that it shares with other groups.
+//!
+//! The keyspace first [retires](quorate_commit::Retirement): it refuses new transactions and finishes the
+//! others. A keyspace without a leader cannot do that. It is deleted if no transaction can be waiting for it.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use quorate_api::ApiError;
+use quorate_commit::Retirement;
+use quorate_kv::{Command, DirectoryChange, DirectoryEntry};
+use quorate_protocol::NodeId;
+use quorate_wire::{PeerRequest, PeerResponse};
+use tonic::Status;
+
+use super::admission::Caller;
+use super::guards::Guard;
+use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::transactions::RETIREMENT_LEVEL;
+
+/// How long a deletion waits for the retirement. It allows for an election, within a client's usual timeout.
+const RETIREMENT_TIMEOUT: Duration = Duration::from_secs(3);
+
+const ASK_TIMEOUT: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+const STILL_DRAINING: &str = "the keyspace has unfinished transactions with other keyspaces or topics, and \
+    takes no new ones from now on: repeat the deletion once `quorate status` shows that all are served";
+
+impl Caller<'_> {
+    pub(super) async fn delete_keyspace(&self, name: String, is_forced: bool) -> Result<(), Status> {
+        self.check_cluster()?;
+        self.confirm_read().await?;
+        let directory = self.as_node().cluster.directory();
+        let mut change = DirectoryChange::Delete { name: name.clone() };
+        if let Some(keyspace) = directory.keyspace(&name)
+            && self.as_node().node.level.get() >= RETIREMENT_LEVEL
+        {
+            // By the end of the wait, another keyspace may have this name.
+            change = DirectoryChange::Remove { id: keyspace.id };
+            match self.retire(keyspace).await? {
+                Retirement::NotBegun => {
+                    self.guard(Guard::Deletion, is_forced, |survey| survey.against_deletion(&name)).await?
+                }
+                Retirement::Draining if !is_forced => return Err(Guard::Deletion.refusal(STILL_DRAINING)),
+                Retirement::Draining | Retirement::Complete => {}
+            }
+        }
+        let applied = self.propose(&Command::Keyspace(change)).await?;
+        applied.outcome.map(drop).map_err(|error| ApiError::from(error).into())
+    }
+
+    /// Returns the furthest stage that a replica has reported in time.
+    async fn retire(&self, keyspace: &DirectoryEntry) -> Result<Retirement, ApiError> {
+        let deadline = Instant::now() + RETIREMENT_TIMEOUT;
+        let mut stage = Retirement::NotBegun;
+        let holders = || keyspace.replicas.iter().chain(&keyspace.leaving);
+        while stage != Retirement::Complete && Instant::now() < deadline && holders().next().is_some() {
+            let answers = join_all(holders().map(|member| self.ask_to_retire(keyspace, *member))).await;
+            stage = answers.into_iter().fold(stage, Retirement::max);
+            self.pause(CHECK_INTERVAL).await?;
+        }
+        Ok(stage)
+    }
+
+    async fn ask_to_retire(&self, keyspace: &DirectoryEntry, member: u64) -> Retirement {
+        let cluster = &self.as_node().cluster;
+        let answer = match member == cluster.member() {
+            true => cluster.host::<KeyspaceReplica>(keyspace.id).map(|replica| replica.retire_here()),
+            false => {
+                cluster.node.peers.ask(keyspace.id, NodeId(member), &PeerRequest::Retire, ASK_TIMEOUT).await
+            }
+        };
+        match answer {
+            Some(PeerResponse::Retiring { is_complete: true }) => Retirement::Complete,
+            Some(PeerResponse::Retiring { is_complete: false }) => Retirement::Draining,
+            _ => Retirement::NotBegun,
+        }
+    }
+}
