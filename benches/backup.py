@@ -62,7 +62,7 @@ def running(work: pathlib.Path) -> Iterator[Cluster]:
         cluster = Cluster(pathlib.Path(folder))
         cluster.start()
         try:
-            wait_until("level 6", lambda: "level 6" in cluster.run("upgrade", "status").stdout, 60)
+            wait_until("the cluster", lambda: cluster.run("backup", f"{folder}/empty").returncode == 0, 60)
             yield cluster
         finally:
             cluster.kill()

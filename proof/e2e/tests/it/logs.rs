@@ -103,3 +103,19 @@ fn the_log_and_the_tables_call_members_by_their_names() {
         assert_eq!(line, None);
     }
 }
+
+/// Peers keep calling a member that has been replaced at its address. Here a learner stands for that member.
+#[test]
+fn calls_for_another_member_at_this_address_are_logged_once() {
+    let cluster = Cluster::start(setup(2));
+    let url = format!("http://localhost:{}", cluster.peer_port(0));
+    cluster.retry(&[0], &["member", "add", "former", "--learner", "--peer-urls", &url], TIMEOUT);
+    let lines = || {
+        let log = cluster.log(0);
+        (log.matches("peers expect member").count(), log.matches("belongs to member").count())
+    };
+    wait_until!(lines() != (0, 0), TIMEOUT, "nobody calls");
+    // The call is repeated about ten times in this time.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert_eq!(lines(), (1, 0), "{}", cluster.log(0));
+}
