@@ -157,7 +157,7 @@ impl KindHost for ShardReplica {
     /// the more of them never reach the state's file. Those of slow partitions reach it in any case, so they
     /// are not kept in memory for long.
     const CHECKPOINTS: Schedule =
-        Schedule { max_pending_bytes: 5 << 20, max_age: Duration::from_secs(2), follows_compactions: false };
+        Schedule { max_pending_bytes: 8 << 20, max_age: Duration::from_secs(2), follows_compactions: false };
 
     fn replica(&self) -> &Arc<Replica> {
         &self.replica

@@ -1,6 +1,6 @@
 //! Serves one connection: reads its requests, and answers them in their order.
 //!
-//! Requests are read ahead while an earlier one is served. All `Produce` requests that have gathered
+//! Requests are read ahead while an earlier one is served. The `Produce` requests that have gathered
 //! meanwhile are then served together, with one command for each shard. That keeps a producer's order, and
 //! makes the commands grow with the load.
 
@@ -31,6 +31,10 @@ const MAX_QUEUED: usize = 64;
 
 /// How much of the budget for bodies a connection's queued requests may take, unless there is only one.
 const MAX_QUEUED_BYTES: usize = 8 << 20;
+
+/// The maximum size of the `Produce` requests that are served together. Every other write to the log that all
+/// groups share may have to wait for that much.
+const MAX_JOINED_BYTES: usize = 2 << 20;
 
 /// How long the request in progress may take once the member is stopping.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -172,7 +176,12 @@ impl Connection<'_> {
         let mut received = Vec::new();
         while queued.recv_many(&mut received, MAX_QUEUED).await > 0 {
             while !received.is_empty() {
-                let produces = received.iter().take_while(|it| calls::is_produce(self, &it.data)).count();
+                let mut joined_bytes = 0;
+                let can_join = |request: &&Received| {
+                    joined_bytes += request.data.len();
+                    joined_bytes <= MAX_JOINED_BYTES && calls::is_produce(self, &request.data)
+                };
+                let produces = received.iter().take_while(can_join).count();
                 let requests: Vec<Received> = received.drain(..produces.max(1)).collect();
                 let reply = calls::serve(self, requests.iter().map(|it| it.data.clone()).collect()).await?;
                 let bytes: usize = requests.iter().map(|request| request.data.len()).sum();
