@@ -1,5 +1,7 @@
 //! Tests the deletion of keyspaces that share transactions with others.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quorate_api::proto::etcdserverpb::RequestOp;
@@ -25,12 +27,15 @@ fn puts(keyspaces: &[&str], key: &str, protocol: usize) -> TransactionCommitRequ
 }
 
 /// Commits transactions until the keyspace is gone. Returns the keys of those that were acknowledged.
-async fn write(member: Raw, round: usize, writer: usize) -> Vec<String> {
+async fn write(member: Raw, round: usize, writer: usize, count: Arc<AtomicUsize>) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for number in 0..100_000 {
         let key = format!("{round}/{writer}/{number}");
         match member.call(puts(&["doomed", "a", "b"], &key, writer / 3)).await {
-            Ok(_) => acknowledged.push(key),
+            Ok(_) => {
+                acknowledged.push(key);
+                count.fetch_add(1, Ordering::Relaxed);
+            }
             Err(status) if status.code() == tonic::Code::NotFound => break,
             Err(_) => {}
         }
@@ -50,13 +55,13 @@ async fn a_deletion_under_load_leaves_no_key_locked_and_aborts_nothing_that_was_
     ok("keyspace create b");
     for round in 0..3 {
         ok("keyspace create doomed");
+        let count = Arc::new(AtomicUsize::new(0));
         let member = |writer: usize| cluster.raw(writer % 3);
-        let writers = Vec::from_iter((0..9).map(|writer| tokio::spawn(write(member(writer), round, writer))));
-        wait_until!(
-            ok(&format!("get {round}/ --prefix --keyspace=a")).lines().count() > 100,
-            TIMEOUT,
-            "nothing commits"
+        let writers = Vec::from_iter(
+            (0..9).map(|writer| tokio::spawn(write(member(writer), round, writer, Arc::clone(&count)))),
         );
+        // A read of a range would wait until none of its keys is locked, so count the acknowledgements.
+        wait_until!(count.load(Ordering::Relaxed) > 50, TIMEOUT, "nothing commits");
         ok("keyspace delete doomed --command-timeout=30s");
         let mut acknowledged = Vec::new();
         for writer in writers {

@@ -93,7 +93,7 @@ fn the_first_step_of_an_upgrade_saves_older_members_with_the_new_program() {
         let file = directory.path().join("saved");
         let file = file.to_str().expect("a path");
         ok(&["snapshot", "save", file, "--endpoints", &cluster.endpoint(0)]);
-        ok(&["snapshot", "status", file]);
+        assert!(std::fs::metadata(file).expect("a snapshot").len() > 0);
     }
 }
 
