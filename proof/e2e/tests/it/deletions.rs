@@ -12,6 +12,15 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
 use crate::common::{run, start};
 
+/// A new cluster begins at an older level, which rises only while all members run.
+fn start_at_level_6() -> Cluster {
+    let cluster = start(3);
+    for at in 0..3 {
+        wait_until!(cluster.log(at).contains("the cluster is at level 6"), TIMEOUT, "the level stays low");
+    }
+    cluster
+}
+
 /// Returns a transaction that puts a key into each of the keyspaces.
 fn puts(keyspaces: &[&str], key: &str, protocol: usize) -> TransactionCommitRequest {
     let part = |keyspace: &&str| TransactionPart {
@@ -49,7 +58,7 @@ async fn doubts(cluster: &Cluster, at: usize) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deletion_under_load_leaves_no_key_locked_and_aborts_nothing_that_was_acknowledged() {
-    let cluster = start(3);
+    let cluster = start_at_level_6();
     let ok = |line: &str| cluster.retry(&[0], &Vec::from_iter(line.split(' ')), TIMEOUT);
     ok("keyspace create a");
     ok("keyspace create b");
@@ -77,7 +86,7 @@ async fn a_deletion_under_load_leaves_no_key_locked_and_aborts_nothing_that_was_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_keyspace_for_which_a_transaction_waits_is_deleted_only_by_force() {
-    let mut cluster = start(3);
+    let mut cluster = start_at_level_6();
     // With two replicas, the keyspace `down` loses its majority with the member m2.
     for line in ["keyspace create up", "keyspace create down --replicas=2", "keyspace move down m0 m2"] {
         cluster.ok(0, &Vec::from_iter(line.split(' ')));
@@ -110,7 +119,7 @@ async fn a_keyspace_for_which_a_transaction_waits_is_deleted_only_by_force() {
 
 #[test]
 fn a_deletion_that_has_waited_spares_a_new_keyspace_of_the_same_name() {
-    let mut cluster = start(3);
+    let mut cluster = start_at_level_6();
     cluster.ok(0, &["keyspace", "create", "k", "--replicas=1"]);
     cluster.ok(0, &["keyspace", "move", "k", "m2"]);
     cluster.kill(2);
