@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 
 use quorate_group::orderer::{Limits, Orderer, Output};
+use quorate_kv::{Command, DirectoryChange, GroupSettings, Member, MemoryStorage, State};
 use quorate_paxos::Paxos;
 use quorate_protocol::{Config, Consensus, Effect, Event, NodeId, Random, Recovered, Role};
 use quorate_raft::Raft;
@@ -88,5 +89,35 @@ fn with_read_leases_nobody_campaigns_early() {
             assert_eq!(ticks(voters, None), 1);
             assert!(ticks(voters, Some(5)) >= promised, "{voters} voters");
         }
+    }
+}
+
+#[test]
+fn a_member_that_hangs_is_replaced_as_first_leader() {
+    let members = (1..=3).map(|id| Member { id, ..Member::default() });
+    let mut state = State::found(MemoryStorage::new(), members, bytes::Bytes::new());
+    let create = |name: u8| {
+        let (name, settings) = (format!("k{name}"), GroupSettings::default());
+        Command::Keyspace(DirectoryChange::Create {
+            name,
+            settings,
+            write_quorum: 0,
+            replicas: vec![1, 2, 3],
+        })
+    };
+    for command in [Command::Level(5)].into_iter().chain((0..9).map(create)) {
+        state.apply(state.meta().applied_index + 1, (1, 1), &command).outcome.expect("a valid command");
+    }
+    let cluster = quorate_group::cluster::Cluster {
+        own: NodeId(1),
+        members: &state.meta().members,
+        directory: state.meta().directory.as_deref().expect("it has keyspaces"),
+        is_connected: &|_| true,
+        leads: &|_| false,
+    };
+    let (usual, first) = (cluster.leaders(), cluster.first_leaders(|member| member == NodeId(3)));
+    assert!(usual.values().any(|leader| *leader == NodeId(3)));
+    for (group, leader) in usual {
+        assert_eq!(first[&group] != leader, leader == NodeId(3), "only the groups of member 3 change");
     }
 }

@@ -88,4 +88,13 @@ pub(crate) struct Peer {
     /// owners in `hints`. It has been told about those in `hints_sent`, but has not acknowledged them.
     pub hints: BTreeSet<u32>,
     pub hints_sent: BTreeSet<u32>,
+    /// The owners for which a hint must be repeated, each with the time at which the repetition is due.
+    pub hints_due: BTreeMap<u32, u64>,
+}
+
+impl Peer {
+    /// Returns true if the peer may lack blocks without knowing it.
+    pub fn has_hints(&self) -> bool {
+        !(self.hints.is_empty() && self.hints_sent.is_empty() && self.hints_due.is_empty())
+    }
 }

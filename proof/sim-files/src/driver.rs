@@ -43,6 +43,9 @@ const POLL: u8 = 70;
 /// How long a process stays down during an immediate restart.
 const RESTART_US: u64 = 1_000;
 
+/// The time after which the pings between servers reveal that a member hangs.
+const SILENT_US: u64 = 1_000_000;
+
 /// The simulated world of the object store, which `--protocol files` and `--protocol topics` select.
 pub struct FilesWorld<C: Consensus> {
     cluster: Cluster<C>,
@@ -259,6 +262,7 @@ impl<C: Consensus> FilesWorld<C> {
             Order::Restart { member, power } => _ = nodes[place(member)].crash(power, RESTART_US, env),
             Order::Pause { member, until_ms } => {
                 nodes[place(member)].stall().paused_until = until_ms * 1000;
+                env.silent.insert(NodeId(member), env.now + SILENT_US..until_ms * 1000);
                 self.sim.runtime.pause(member, until_ms);
             }
             Order::Add => self.cluster.add_member(),

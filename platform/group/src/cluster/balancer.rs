@@ -1,6 +1,6 @@
 //! Moves replicas and leaderships to the members that [`placement`] chooses, a few at a time.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use quorate_kv::{Directory, DirectoryEntry, GroupKind, Members, Placement};
@@ -67,6 +67,21 @@ impl Cluster<'_> {
     /// Returns the member that should lead each group.
     pub fn leaders(&self) -> BTreeMap<GroupId, NodeId> {
         placement::leaders(self.members, self.directory, |member| self.is_up(member))
+    }
+
+    /// Returns the member that should campaign at once when a group starts. This is the group's
+    /// [leader](Self::leaders), unless that member hangs: the group would then wait for an election timeout.
+    pub fn first_leaders(&self, hangs: impl Fn(NodeId) -> bool) -> BTreeMap<GroupId, NodeId> {
+        let mut leaders = self.leaders();
+        let hung: BTreeSet<u64> = self.members.voters().filter(|member| hangs(NodeId(*member))).collect();
+        if leaders.values().any(|leader| hung.contains(&leader.0)) {
+            leaders.retain(|_, leader| !hung.contains(&leader.0));
+            let responds = |member| self.is_up(member) && !hung.contains(&member);
+            for (group, substitute) in placement::leaders(self.members, self.directory, responds) {
+                leaders.entry(group).or_insert(substitute);
+            }
+        }
+        leaders
     }
 }
 

@@ -14,13 +14,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::RwLock;
 use quorate_group::cluster::report::ReplicaReport;
 use quorate_group::{Target, membership};
-use quorate_kv::{Member, Members, Meta};
+use quorate_kv::{Members, Meta};
 use quorate_protocol::{Caps, Index, LogId, Membership, NodeId, PeerStatus, Role, Status};
 use quorate_wire::Roster;
 use tokio::sync::watch;
 
-use crate::node::peers::registry::PeerAddresses;
-use quorate_config::Url;
+use crate::node::peers::registry::{PeerAddresses, member_addresses, roster_addresses};
 
 #[derive(Debug)]
 pub struct ClusterView {
@@ -233,13 +232,4 @@ impl ClusterView {
     pub fn set_removed(&self) -> bool {
         !self.removed.swap(true, Ordering::SeqCst)
     }
-}
-
-fn member_addresses(member: &Member) -> Vec<String> {
-    let urls = member.peer_urls.iter().filter_map(|url| url.parse::<Url>().ok());
-    urls.map(|url| url.peer_address()).collect()
-}
-
-pub fn roster_addresses(roster: &Roster) -> PeerAddresses {
-    roster.members.iter().map(|member| (NodeId(member.id), member_addresses(member))).collect()
 }

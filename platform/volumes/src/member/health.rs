@@ -26,9 +26,7 @@ impl Volumes {
         self.state(|state| {
             let is_current =
                 !is_leaving && state.stale.is_empty() && state.counted.as_ref() == Some(&volumes);
-            let has_missed = |(member, peer): (&u64, &Peer)| {
-                (!peer.hints.is_empty() || !peer.hints_sent.is_empty()).then_some(*member)
-            };
+            let has_missed = |(member, peer): (&u64, &Peer)| peer.has_hints().then_some(*member);
             Health {
                 report,
                 unreadable: state.unreadable,

@@ -63,7 +63,10 @@ impl Volumes {
     }
 
     async fn heartbeat(self, member: u64) {
+        let now = self.now_ms();
         let missed: Vec<u32> = self.with_peer(member, |peer| {
+            peer.hints
+                .extend(peer.hints_due.extract_if(.., |_, due_ms| *due_ms <= now).map(|(owner, _)| owner));
             peer.hints_sent.append(&mut peer.hints);
             peer.hints_sent.iter().copied().collect()
         });

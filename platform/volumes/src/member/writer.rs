@@ -74,6 +74,10 @@ struct Sent {
     generation: u64,
 }
 
+/// How long a commit with an unknown outcome is expected to stay in flight. If it takes effect even later,
+/// the periodic repair finds the missing blocks.
+const IN_DOUBT_MS: u64 = 10_000;
+
 /// What members must be told after a blob has been committed: see [`Volumes::send_hints`].
 #[derive(Clone, Debug, Default)]
 pub struct Hints {
@@ -107,12 +111,19 @@ impl Volumes {
 
     /// Tells the replicas that lack blocks of a blob to fetch them. Call this after each attempt to commit
     /// the blob, and not before: a replica fetches only the blocks of blobs that the owner lists.
-    pub fn send_hints(&self, owner: u32, hints: &Hints) {
+    ///
+    /// Set `is_in_doubt` if the outcome of the attempt is unknown. The commit may then take effect after the
+    /// replicas have acted on the hint, so they get a second hint later.
+    pub fn send_hints(&self, owner: u32, hints: &Hints, is_in_doubt: bool) {
+        let later = is_in_doubt.then(|| (owner, self.now_ms() + IN_DOUBT_MS));
         // If the volume has moved since the upload began, its new replicas may lack blocks too. So all
         // replicas get a hint.
         let moved = hints.placed.and_then(|(id, began)| self.volume(id).filter(|it| it.generation != began));
         for member in hints.left_out.iter().chain(moved.iter().flat_map(|volume| &volume.replicas)) {
-            self.with_peer(*member, |peer| peer.hints.insert(owner));
+            self.with_peer(*member, |peer| {
+                peer.hints.insert(owner);
+                peer.hints_due.extend(later);
+            });
         }
     }
 }

@@ -164,6 +164,22 @@ async fn a_member_that_moves_is_found_again_and_joiners_are_checked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_finds_a_leader_that_moved_while_it_was_down() {
+    let mut cluster = start(3);
+    let (first, id, moved) = (cluster.id(0, 0), cluster.id(2, 2), cluster.spare_url(2));
+    cluster.kill(1);
+    cluster.retry(&[0, 2], &["move-leader", &first], TIMEOUT);
+    cluster.ok(0, &["member", "update", &id, "--peer-urls", &moved]);
+    cluster.kill(2);
+    let flags = ["--listen-peer-urls", &moved, "--initial-advertise-peer-urls", &moved];
+    cluster.launch_with(2, &[&flags[..], &[&format!("--initial-cluster=m2={moved}")]].concat());
+    cluster.await_write(&[2]);
+    cluster.retry(&[0, 2], &["move-leader", &id], TIMEOUT);
+    cluster.restart(1);
+    cluster.await_write(&[1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_disk_is_one_command_and_a_damaged_one_too() {
     let mut cluster = start(3);
     let load = Load::on(&cluster, &[0, 1, 2]);

@@ -6,10 +6,11 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
+use std::ops::Range;
 use std::sync::Arc;
 
 use quorate_kv::Directory;
-use quorate_protocol::{Caps, Random};
+use quorate_protocol::{Caps, NodeId, Random};
 
 use super::event::{Event, NodeEvent};
 use super::network::Network;
@@ -91,6 +92,8 @@ pub struct Env {
     pub damaged: BTreeMap<usize, u64>,
     /// Nodes with a slow disk, and until when it is slow.
     pub slow_disks: BTreeMap<usize, u64>,
+    /// Nodes that hang, each with the time span in which its peers know so from unanswered pings.
+    pub silent: BTreeMap<NodeId, Range<u64>>,
     pub releases: Releases,
     /// The notifications that the simulated object store has yet to receive, each with the index of the node
     /// that it concerns.
@@ -125,6 +128,7 @@ impl Env {
             lives: BTreeMap::new(),
             damaged: BTreeMap::new(),
             slow_disks: BTreeMap::new(),
+            silent: BTreeMap::new(),
             swarm,
             plant: options.plant,
             three_phases,

@@ -210,8 +210,10 @@ impl<C: Consensus> Host<C> {
             }
         }
         let found = self.directory.stopped.remove(&group).map(|(_, found)| found).unwrap_or_default();
-        let leads_first =
-            self.in_cluster(directory, |cluster, _| cluster.leaders().get(&group) == Some(&cluster.own));
+        let hangs = |peer| env.silent.get(&peer).is_some_and(|during| during.contains(&env.now));
+        let leads_first = self.in_cluster(directory, |cluster, _| {
+            cluster.first_leaders(hangs).get(&group) == Some(&cluster.own)
+        });
         let (name, _) = directory.iter().find(|(_, listed)| listed.id == group).expect("it is listed");
         let cx = &mut Cx { group, process: &mut self.process, env };
         let replica = Replica::start(GroupKind::of(name), found, leads_first, cx);

@@ -53,7 +53,7 @@ use quorate_node::disk_limits::MAX_PINNED_SEGMENTS;
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::identity::{Identity, InitialCluster, InitialMember};
 use quorate_node::peers::registry::PeerAddresses;
-use quorate_node::replica::cluster_view::roster_addresses;
+use quorate_node::peers::registry::roster_addresses;
 use quorate_node::replica::{Replica, StateFiles};
 
 /// How long to wait before exiting, so that the last log message gets written.

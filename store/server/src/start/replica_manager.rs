@@ -207,7 +207,9 @@ impl ReplicaManager {
                 shortage = Some(Shortage::Descriptors);
                 continue;
             }
-            let leaders = leaders.get_or_insert_with(|| self.in_cluster(|cluster, _| cluster.leaders()));
+            let leaders = leaders.get_or_insert_with(|| {
+                self.in_cluster(|cluster, _| cluster.first_leaders(|peer| node.peers.is_silent(peer)))
+            });
             match self.start(names[&id], origin, leaders.get(&id) == Some(&own)) {
                 Ok(()) => self.waiting.remove(id),
                 Err(error) if !is_open && is_out_of_descriptors(&error) => {

@@ -44,7 +44,7 @@ impl Peers {
         let peers = Arc::clone(self);
         let started = threads::spawn(move || {
             let gone = || io::Error::new(io::ErrorKind::NotConnected, "it is no longer a peer");
-            let addresses = peers.link(to).map(|link| link.addresses()).ok_or_else(gone);
+            let addresses = peers.link(to).map(|link| link.dial_addresses()).ok_or_else(gone);
             let sent = addresses.and_then(|at| peers.stream_image(group, to, &at, staged, &message));
             if let Err(error) = &sent {
                 tracing::warn!(to = peers.name_of(to), "a snapshot did not arrive: {error}");

@@ -24,7 +24,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::registry::Frame;
 use super::socket::{TIMEOUT, Waker, wait_for};
-use super::stream::Seal;
+use super::stream::{Seal, split};
 use super::traffic::Traffic;
 
 /// Size of the backlog above which messages are dropped.
@@ -72,9 +72,11 @@ impl Drop for Cork {
 pub struct Link {
     /// The peer's addresses as `host:port`, resolved at each attempt to connect.
     addresses: Mutex<Vec<String>>,
+    /// The addresses that the peer has announced for itself. See [`dial_addresses`](Self::dial_addresses).
+    announced: Mutex<Vec<String>>,
     /// When the link connected; `None` while it is disconnected.
     connected: Mutex<Option<Instant>>,
-    /// When the peer last answered a ping.
+    /// When the peer last answered a ping. Until its first answer, this is when the link first connected.
     pub(super) answered: Mutex<Option<Instant>>,
     /// The link has been closed permanently, and its thread must end.
     closed: AtomicBool,
@@ -104,6 +106,7 @@ impl Link {
     pub fn new(addresses: Vec<String>) -> io::Result<Self> {
         Ok(Link {
             addresses: Mutex::new(addresses),
+            announced: Mutex::default(),
             connected: Mutex::default(),
             answered: Mutex::default(),
             closed: AtomicBool::new(false),
@@ -115,6 +118,24 @@ impl Link {
 
     pub fn addresses(&self) -> Vec<String> {
         self.addresses.lock().clone()
+    }
+
+    /// Returns the addresses to try, in order: those from the members table, then those that the peer has
+    /// announced.
+    ///
+    /// The table is outdated if the peer moved while this member was down. If that peer is now the leader,
+    /// this member must reach it in order to catch up. An announcement cannot turn TLS off.
+    pub fn dial_addresses(&self) -> Vec<String> {
+        let (mut addresses, mut announced) = (self.addresses(), self.announced.lock().clone());
+        let has_tls = |address: &String| split(address).1.is_some();
+        let needs_tls = addresses.iter().all(has_tls);
+        announced.retain(|address| !addresses.contains(address) && (has_tls(address) || !needs_tls));
+        addresses.append(&mut announced);
+        addresses
+    }
+
+    pub fn set_announced(&self, addresses: Vec<String>) {
+        *self.announced.lock() = addresses;
     }
 
     /// Sets the addresses to dial. If they have changed, the current connection is closed.
@@ -169,6 +190,7 @@ impl Link {
     pub fn connect(&self, socket: &Arc<TcpStream>, seal: Seal) {
         *self.out.lock() = Out { socket: Some(Arc::clone(socket)), seal, ..Out::default() };
         *self.connected.lock() = Some(Instant::now());
+        self.answered.lock().get_or_insert_with(Instant::now);
     }
 
     /// Records that the connection is lost. Messages are dropped until the next [`connect`](Self::connect).
@@ -303,6 +325,15 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
+
+    #[test]
+    fn announced_addresses_are_dialled_last_and_do_not_turn_tls_off() {
+        let link = Link::new(vec!["old:1".into()]).expect("a link");
+        link.set_announced(["new:1", "old:1", "https://new:2"].map(String::from).into());
+        assert_eq!(link.dial_addresses(), ["old:1", "new:1", "https://new:2"]);
+        link.set_addresses(&["https://old:2".into()]);
+        assert_eq!(link.dial_addresses(), ["https://old:2", "https://new:2"]);
+    }
 
     #[test]
     fn what_is_corked_is_written_at_the_end_or_by_another_thread() {

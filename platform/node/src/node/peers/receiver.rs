@@ -254,9 +254,7 @@ impl InboundConnection<'_> {
                 let answer = Reader::whole::<PeerResponse>(body).map_err(io::Error::other)?;
                 match answer {
                     PeerResponse::Members(roster) if token == UNREQUESTED => {
-                        if let Some(group) = self.peers.groups.first() {
-                            group.merge_roster(&roster);
-                        }
+                        self.peers.take_roster(self.from, &roster)
                     }
                     answer => self.peers.take_answer(token, answer),
                 }

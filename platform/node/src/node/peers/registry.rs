@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use quorate_config::Url;
+use quorate_kv::Member;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::Encode;
 use quorate_storage::ImageReader;
@@ -178,6 +180,16 @@ impl Peers {
     pub fn broadcast_roster(&self, roster: Roster) {
         if let Some(frame) = roster_frame(roster) {
             self.links.read().values().for_each(|link| link.send(frame.clone()));
+        }
+    }
+
+    /// Learns from a peer's roster: members that are not known here yet, and the peer's own addresses.
+    pub(super) fn take_roster(&self, from: NodeId, roster: &Roster) {
+        if let Some(group) = self.groups.first() {
+            group.merge_roster(roster);
+        }
+        if let Some((link, addresses)) = self.link(from).zip(roster_addresses(roster).remove(&from)) {
+            link.set_announced(addresses);
         }
     }
 
@@ -388,6 +400,15 @@ impl Peers {
 /// Returns the frame that sends the list of members to a peer that has not asked for it.
 pub(super) fn roster_frame(roster: Roster) -> Option<Frame> {
     Packet::response(UNREQUESTED, &PeerResponse::Members(roster)).encode().ok()
+}
+
+pub(crate) fn member_addresses(member: &Member) -> Vec<String> {
+    let urls = member.peer_urls.iter().filter_map(|url| url.parse::<Url>().ok());
+    urls.map(|url| url.peer_address()).collect()
+}
+
+pub fn roster_addresses(roster: &Roster) -> PeerAddresses {
+    roster.members.iter().map(|member| (NodeId(member.id), member_addresses(member))).collect()
 }
 
 /// A socket that [`Peers::stop`] will shut down.

@@ -30,8 +30,8 @@ const PING_INTERVAL: Duration = Duration::from_millis(500);
 const SILENT_PINGS: u32 = 2;
 
 impl Peers {
-    /// Returns true if a peer has answered pings before, but its last answer is more than two ping intervals
-    /// old. This detects a peer that hangs while its connection stays open.
+    /// Returns true if a peer has been connected, but has answered no ping for more than two ping intervals.
+    /// This detects a peer that hangs while its connection stays open.
     pub fn is_silent(&self, peer: NodeId) -> bool {
         let answered = self.link(peer).and_then(|link| *link.answered.lock());
         answered.is_some_and(|at| at.elapsed() > SILENT_PINGS * PING_INTERVAL)
@@ -121,7 +121,7 @@ fn keep_connected(peers: &Peers, to: NodeId, link: &Arc<Link>) {
     let mut last_error = String::new();
     while !is_over() {
         let mut pause = RETRY_INTERVAL;
-        let addresses = link.addresses();
+        let addresses = link.dial_addresses();
         let dialled = dial(peers, to, &addresses);
         let error = match dialled.and_then(non_blocking) {
             Ok((socket, seal)) => {
@@ -239,7 +239,7 @@ fn serve(
         }
         // Count unanswered pings, not elapsed time, since no ping is sent while messages are queued.
         let answer = *link.answered.lock();
-        unanswered = if answer.is_some() && answer == last_answer { unanswered + 1 } else { 0 };
+        unanswered = if answer == last_answer { unanswered + 1 } else { 0 };
         last_answer = answer;
         if unanswered == u64::from(SILENT_PINGS) {
             peers.groups.all().iter().for_each(|group| group.peer_silent(to));
@@ -255,6 +255,18 @@ mod tests {
 
     use super::*;
     use crate::node::peers::any_group::peers;
+
+    #[test]
+    fn a_peer_that_hangs_before_its_first_ping_is_silent() {
+        let peers = peers(8);
+        peers.follow(1, |_| [(NodeId(2), Vec::new())].into());
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let socket = TcpStream::connect(listener.local_addr().expect("an address")).expect("connected");
+        peers.link(NodeId(2)).expect("a link").connect(&Arc::new(socket), Seal::default());
+        std::thread::sleep((SILENT_PINGS + 1) * PING_INTERVAL);
+        assert!(peers.is_silent(NodeId(2)));
+        peers.stop();
+    }
 
     #[test]
     fn links_follow_what_was_known_last() {

@@ -55,7 +55,7 @@ impl Peers {
     /// Fails if the peer cannot be reached, or does not accept the tunnel.
     pub fn open_tunnel(&self, to: NodeId, purpose: Purpose) -> io::Result<Tunnel> {
         let link = self.link(to).ok_or(io::ErrorKind::NotConnected)?;
-        let mut stream = dial(self, to, &link.addresses())?;
+        let mut stream = dial(self, to, &link.dial_addresses())?;
         let packet = match purpose {
             Purpose::Relay => Packet::Tunnel,
             Purpose::Rpc => Packet::FileTunnel,

@@ -170,7 +170,7 @@ impl Shard {
         let cleaned_offset = end_offset.min(due.end_offset);
         let replacement = Replacement { partition: due.partition, old, new, cleaned_offset };
         let errors = self.execute_each(Command::Replace(replacement)).await;
-        self.streams.volumes.send_hints(self.id, &hints);
+        self.streams.volumes.send_hints(self.id, &hints, errors == Err(Error::OutcomeUnknown));
         errors?.into_iter().flatten().next().map_or(Ok(()), Err)
     }
 }

@@ -75,7 +75,8 @@ impl Shard {
         let (offloads, hints): (Vec<Offload>, Vec<Hints>) = written.into_iter().flatten().unzip();
         if !offloads.is_empty() {
             let errors = self.execute_each(Command::Offload(offloads)).await;
-            hints.iter().for_each(|hints| self.streams.volumes.send_hints(self.id, hints));
+            let is_in_doubt = errors == Err(Error::OutcomeUnknown);
+            hints.iter().for_each(|hints| self.streams.volumes.send_hints(self.id, hints, is_in_doubt));
             failure = failure.or(errors?.into_iter().flatten().next());
         }
         failure.map_or(Ok(hints.len()), Err)

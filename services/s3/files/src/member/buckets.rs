@@ -238,7 +238,7 @@ impl Bucket {
         }
         let response =
             self.request(&|bucket| Request::Execute { bucket, command: command.clone() }, false).await;
-        self.store.volumes.send_hints(self.id, &self.hints);
+        self.store.volumes.send_hints(self.id, &self.hints, matches!(response, Err(Error::OutcomeUnknown)));
         match response? {
             Response::Outcome(outcome) => Ok(outcome),
             _ => Err(Error::OutcomeUnknown),

@@ -1,7 +1,7 @@
 //! Tests how a member that hangs, is full or has a failing disk affects the others, and what the members
 //! report about it.
 
-use quorate_files::{Error, Health};
+use quorate_files::{Error, Health, Options};
 use quorate_kv::{Command, DirectoryChange, GroupKind, Placement};
 
 use crate::running::{Cluster, Machine, OPTIONS};
@@ -111,6 +111,21 @@ fn a_member_that_has_refused_blocks_is_never_well_until_it_has_them() {
             cluster.has_logged(3, "repair begins") && cluster.has_logged(3, "repair ends: 10 blocks fetched")
         );
     }
+}
+
+#[test]
+fn a_member_fetches_the_blocks_of_a_commit_that_takes_effect_after_its_hint() {
+    let cluster = Cluster::start(3, Options { repair_ms: 600_000, ..OPTIONS });
+    cluster.machine(3, |machine| machine.fails_writes = true);
+    let (mut bucket, put) = cluster.run(cluster.upload(1, "late", b"data")).expect("an upload");
+    cluster.pass(1_000);
+    cluster.machine(3, |machine| machine.fails_writes = false);
+    cluster.world().late_ms = Some(3_000);
+    assert_eq!(cluster.run(bucket.change(put)).err(), Some(Error::OutcomeUnknown));
+    cluster.pass(4_000);
+    assert_eq!((cluster.block_count(3), is_well(&cluster, 3)), (0, false));
+    cluster.pass(8_000);
+    assert_eq!((cluster.block_count(3), is_well(&cluster, 3)), (1, true));
 }
 
 #[test]

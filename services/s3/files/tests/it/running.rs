@@ -65,6 +65,8 @@ pub struct World {
     /// If set, `Command::Close` removes the bucket from the directory and fails with `OutcomeUnknown`. This
     /// simulates another member that removes the closed bucket before the replica has answered.
     pub overtakes_close: bool,
+    /// If set, the next command fails with `OutcomeUnknown`, and takes effect this many milliseconds later.
+    pub late_ms: Option<u64>,
     first: State<MemoryStorage>,
     buckets: BTreeMap<u32, State<MemoryStorage>>,
     spawned: Tasks,
@@ -93,6 +95,7 @@ impl Cluster {
             silent,
             queries: 0,
             overtakes_close: false,
+            late_ms: None,
             first,
             buckets,
             spawned,
@@ -269,6 +272,17 @@ impl Host for Process {
     fn execute(&self, id: u32, command: Command) -> Task<'_, Result<Outcome, Error>> {
         if command == Command::Close && self.cluster.world().overtakes_close {
             self.cluster.commit(kv::Command::Keyspace(DirectoryChange::Remove { id }));
+            return Box::pin(ready(Err(Error::OutcomeUnknown)));
+        }
+        let late_ms = self.cluster.world().late_ms.take();
+        if let Some(ms) = late_ms {
+            let (cluster, delay) = (self.cluster.clone(), self.cluster.sleep(ms));
+            let apply = async move {
+                delay.await;
+                bucket::apply(cluster.world().buckets.get_mut(&id).expect("a bucket"), 1, 1, command)
+                    .expect("applied");
+            };
+            self.cluster.world().spawned.push((self.id, Box::pin(apply)));
             return Box::pin(ready(Err(Error::OutcomeUnknown)));
         }
         self.in_bucket(id, |state| bucket::apply(state, 1, 1, command))
