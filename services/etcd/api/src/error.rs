@@ -160,8 +160,8 @@ errors! {
     TooManyKeyspaces: FailedPrecondition, "quorate: too many keyspaces";
     LastReplica: FailedPrecondition, "quorate: the member has the only replica of a keyspace";
     KeyspaceUnreachable: Unavailable, "quorate: no member that has the keyspace can be reached";
-    /// Ends a watch stream because the keyspace now authenticates callers against a different set of users.
-    /// Since the stream's watchers were created, the keyspace has been closed or has got users of its own.
+    /// Ends a watch stream whose watchers must be authorized again. After they were created, the keyspace
+    /// began to require the cluster's users, or switched from those to users of its own.
     KeyspaceClosed: Unavailable, "quorate: the keyspace now requires other users: watch again";
     NotEmpty: FailedPrecondition,
         "quorate: a snapshot is loaded into a keyspace that has never been written, and this one has been";

@@ -1,9 +1,10 @@
-//! What clients and members must agree on about topics.
+//! Conventions for Kafka topics that clients and members share: names in transactions, and partitioning.
 
-/// The prefix of a topic's name in a part of a transaction. No keyspace has a name with a slash.
+/// A part of a transaction names either a keyspace or, with this prefix, a topic. The two cannot be confused,
+/// because keyspace names contain no slash.
 pub const PART_PREFIX: &str = "topic/";
 
-/// Returns the hash by which Kafka's Java client chooses the partition for a key: MurmurHash2 with its seed.
+/// Computes MurmurHash2 with Kafka's seed. Kafka's Java client uses this hash to choose a key's partition.
 fn murmur2(key: &[u8]) -> u32 {
     const FACTOR: u32 = 0x5bd1_e995;
     let (words, rest) = key.as_chunks::<4>();
@@ -20,8 +21,8 @@ fn murmur2(key: &[u8]) -> u32 {
     hash ^ (hash >> 15)
 }
 
-/// Chooses one of `partitions` for a record, as Kafka's Java client does if the record has a key. Otherwise
-/// the number `keyless` decides.
+/// Returns the partition for a record. A record with a key gets the same partition as in Kafka's Java client.
+/// For a record without a key, `keyless` is used in place of the key's hash.
 pub fn partition_for(key: Option<&[u8]>, keyless: u32, partitions: u32) -> u32 {
     (key.map_or(keyless, murmur2) & 0x7fff_ffff) % partitions.max(1)
 }

@@ -80,8 +80,8 @@ pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
     own.merge(router(Arc::clone(group), group.shared.admin, accept)).layer(wait)
 }
 
-/// Returns the routes of gRPC's own services, which are the same for every server. They touch no data, so
-/// their calls skip admission.
+/// Returns the routes of gRPC's standard services: health checks and reflection. They touch no data, so their
+/// calls skip admission.
 pub fn common_routes(group: &KeyspaceReplica) -> Router {
     // These are gRPC's default settings.
     let accept = Accept { max_bytes: 4 << 20, gzip: false };

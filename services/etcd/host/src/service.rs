@@ -162,8 +162,8 @@ impl Service for EtcdService {
         self.shared.keyspaces.remove(group);
     }
 
-    /// Updates each keyspace's limits, route and port. Its clients are served here only once the local
-    /// replica has started.
+    /// Updates each keyspace's limits, route and port. A keyspace's clients are served here only once its
+    /// local replica has started.
     fn after_replicas_change(&self, directory: &Directory, is_waiting: &dyn Fn(GroupId) -> bool) {
         let config = &self.cluster.node.config;
         let keyspaces = &self.shared.keyspaces;

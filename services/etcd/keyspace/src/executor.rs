@@ -60,13 +60,13 @@ pub enum Output {
     /// An executed command. If it concerns users or roles, the second field has the resulting users and
     /// roles.
     Executed(Executed, Option<Arc<Auth>>),
-    /// The changes of a transaction across keyspaces, and their revision.
+    /// The revision and the events that a transaction across keyspaces has produced in this keyspace.
     Events(i64, Vec<Event>),
     /// The store was loaded from a snapshot, and is now at this revision. A load produces no events.
     Loaded(i64),
     /// This replica leads, and has leases that may expire.
     LeasesTakenOver,
-    /// The revocation of this many leases is proposed.
+    /// This many leases have expired, and the leader has proposed to revoke them.
     LeasesExpired(usize),
     Txn(Outgoing),
 }

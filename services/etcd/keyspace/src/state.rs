@@ -85,7 +85,8 @@ impl<S: Storage> Keyspace<S> {
         self.site.retirement()
     }
 
-    /// Returns the groups of the transactions that are undecided in this keyspace.
+    /// Returns the coordinators and participants of the transactions that are undecided in this keyspace. A
+    /// group may appear more than once.
     pub fn undecided_groups(&self) -> Vec<GroupId> {
         self.site.undecided_sites().map(group_of).collect()
     }

@@ -126,8 +126,8 @@ pub(crate) fn read_leases(database: &mut Database) -> Result<Vec<(LeaseId, i64)>
     Ok(leases)
 }
 
-/// Reads the alarms. They name members of the old cluster. The value `false` marks each as not raised
-/// automatically, so only an operator can clear it.
+/// Reads the alarms, which name members of the old cluster. Each alarm is imported as if an operator had
+/// raised it, so it is never cleared automatically.
 fn read_alarms(database: &mut Database) -> Result<Option<Maintenance>, SnapshotError> {
     let mut all = Maintenance::default();
     database.visit_named("alarm", "an alarm is malformed", &mut |key, _| {

@@ -37,7 +37,7 @@ impl ObjectStore {
     pub fn tasks(&self) -> Vec<Task<'static, ()>> {
         let mut workers = self.volumes().workers();
         let mut own = self.workers();
-        // Keep this order of the tasks: in another order, the simulator's recorded seeds give other runs.
+        // Do not reorder the tasks, or the simulator's recorded seeds would no longer reproduce their runs.
         workers.insert(workers.len() - 1, own.remove(0));
         workers.into_iter().chain(own).map(|(_, task)| task).collect()
     }

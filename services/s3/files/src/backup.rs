@@ -18,8 +18,8 @@ pub enum Saved {
     Settings {
         created_ms: u64,
         versioning: Versioning,
-        /// An offset that the restored bucket adds to its revision when it numbers new versions, so that they
-        /// get greater [sequences](Summary::sequence) than the saved ones.
+        /// The restored bucket adds this offset to its revision when it numbers new versions. So new versions
+        /// get higher [sequence numbers](Summary::sequence) than the saved ones.
         base_revision: u64,
     },
     Lifecycle(Vec<Rule>),

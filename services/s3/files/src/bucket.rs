@@ -138,7 +138,8 @@ impl Change<'_> {
             Command::SetDocument { name, text: None } => self.remove(keys::document(&name)),
             Command::Open if self.settings.created_ms == 0 => self.settings.created_ms = self.time_ms,
             Command::Open => {}
-            // During a restore the bucket need not be empty: all its content is also in the backup.
+            // A bucket that is being restored may be closed even if it is not empty: the backup still has all
+            // its content.
             Command::Close if is_restoring => self.settings.is_closed = true,
             Command::Close if self.has_any(&[keys::LATEST]) || self.has_any(&[keys::NONCURRENT]) => {
                 return Err(Error::BucketNotEmpty);

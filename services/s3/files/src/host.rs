@@ -44,8 +44,8 @@ pub trait BucketHost: Send + Sync {
     fn call(&self, member: u64, request: Request) -> Call;
 }
 
-/// Combines [`BucketHost`] and [`quorate_volumes::Host`], for a member whose object store creates the
-/// volumes. The methods are described in those two traits.
+/// Combines [`BucketHost`] and [`quorate_volumes::Host`], which document the methods. `ObjectStore::new`
+/// takes such a host, and builds both the object store and its `Volumes` on it.
 pub trait Host: Send + Sync {
     fn member(&self) -> u64;
 

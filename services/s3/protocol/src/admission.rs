@@ -73,8 +73,8 @@ pub struct Demand {
     pub has_signed_chunks: bool,
 }
 
-/// Bytes that own a guard, such as a lease. The guard is dropped only once the connection has written the
-/// bytes.
+/// A buffer together with a guard, such as a memory reservation. The guard is dropped with the buffer, that
+/// is, once the connection has written the bytes.
 struct Guarded<T> {
     bytes: Bytes,
     _guard: T,

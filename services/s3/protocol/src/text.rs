@@ -25,8 +25,8 @@ pub fn from_hex(text: &str) -> Option<Vec<u8>> {
 
 pub fn percent_encode(text: String) -> String {
     match utf8_percent_encode(&text, ESCAPED).into() {
-        // A borrowed result usually means that nothing was escaped. But a text of one escaped byte is
-        // borrowed too, from the library's table, so compare the lengths.
+        // The encoder returns `Cow::Borrowed` if nothing was escaped, but also if the text is a single byte
+        // that needs escaping. The length tells the two cases apart.
         Cow::Borrowed(encoded) if encoded.len() == text.len() => text,
         encoded => encoded.into_owned(),
     }

@@ -23,7 +23,7 @@ use pb::response_op::Response;
 pub struct Answering {
     pub cluster_id: u64,
     pub member_id: u64,
-    /// The Raft term, that is, the round of the latest known ballot. It never decreases.
+    /// The latest consensus round that this member knows, reported as etcd's Raft term. It never decreases.
     pub raft_term: u64,
 }
 

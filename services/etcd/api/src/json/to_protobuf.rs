@@ -150,8 +150,8 @@ impl Value<'_> {
         self.out.extend_from_slice(value);
     }
 
-    /// Writes an integer. Sign extension makes a negative 32-bit number ten bytes long, as protobuf's format
-    /// requires.
+    /// Writes an integer. As protobuf requires, a negative 32-bit number is sign-extended to 64 bits, and so
+    /// takes ten bytes.
     fn integer<E: serde_core::de::Error>(self, value: i128) -> Result<(), E> {
         let encoded = match self.field.kind {
             Kind::Int32 | Kind::Enum(_) => i32::try_from(value).ok().map(|value| i64::from(value) as u64),

@@ -156,10 +156,11 @@ impl<R: Reply> Batch<R> {
     }
 
     /// Adds a call to the batch, for the next `run`. Returns `reply` unused if the gRPC services must handle
-    /// the call instead. That happens if the message is malformed (so that the gRPC library reports the
-    /// error), or if the call requests a consistency level. It also happens if the call must wait for this
-    /// member to apply a log entry: the entry that issued the call's token, or the entry that made keyspaces
-    /// *closed*, so that they require the cluster's users.
+    /// the call instead, which happens in these cases:
+    /// * The message is malformed. The gRPC library then reports the error.
+    /// * The call requests a consistency level.
+    /// * This member has not yet applied the log entry that issued the call's token.
+    /// * The member that relayed the call knows that keyspaces are closed, but this member does not yet.
     pub fn call(&mut self, method: Method, context: CallContext<'_>, message: Bytes, reply: R) -> Option<R> {
         if early_entry(&self.group, context.headers).is_some()
             || closing::is_in_doubt(&self.group, context.headers)

@@ -96,15 +96,16 @@ const FILES: &[File] = files! {
     "views/verdict.js" SCRIPT "console/views/verdict.js"
 };
 
-/// What is served for each of [`FILES`].
+/// The response body for each entry of [`FILES`], in the same order.
 static CONTENTS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let content =
         |file: &File| if file.media_type == SCRIPT { without_docs(file.source) } else { file.source.into() };
     FILES.iter().map(content).collect()
 });
 
-/// Removes the JSDoc comments that share no line with code. They are a fifth of the scripts, and only the
-/// type checker needs them. All other lines keep their numbers.
+/// Replaces JSDoc comments with empty lines, so that line numbers do not change. These comments make up a
+/// fifth of the scripts, and only the type checker needs them. A comment that shares a line with code is
+/// kept.
 fn without_docs(script: &str) -> String {
     let mut kept = String::new();
     let mut rest = script;

@@ -77,8 +77,8 @@ impl Frontend for EtcdFrontend {
     }
 
     fn serve(self: Arc<Self>, Accepted { socket, info, begun, mut open }: Accepted) -> Task<'static, ()> {
-        // A watch may be silent for hours. So that the connection is never closed as idle, mark its client as
-        // known, and count one request as running for as long as the connection is open.
+        // A watch may be silent for hours, and its connection must not be closed as idle. So mark the client
+        // as known, and count one request as running for as long as the connection is open.
         let client = open.client();
         client.set_standing(Standing::Known);
         open.hold(client.begin_request());

@@ -83,7 +83,8 @@ impl Gateway {
     async fn call(&self, method: &'static schema::Method, request: Request) -> Result<Response, Status> {
         let (parts, body) = request.into_parts();
         let headers = headers::to_grpc(&parts.headers)?;
-        // `ObjectPut` accepts raw bytes, because to encode a file as JSON, a browser must load all of it.
+        // `ObjectPut` also accepts raw bytes. Otherwise a browser would have to load a whole file into memory
+        // to encode it as JSON.
         let has_raw_data = method.name == "ObjectPut"
             && parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == "application/octet-stream");
         let body = match method.client_streaming {

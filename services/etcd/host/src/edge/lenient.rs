@@ -158,8 +158,8 @@ impl Filter {
     }
 }
 
-/// Returns the start and end of the value of `:authority` in a HEADERS frame, including its length prefix, if
-/// the value is a literal that the library would refuse.
+/// Looks in a HEADERS frame for a literal `:authority` value that the HTTP/2 library would refuse. Returns
+/// the start and end offsets of that value, including its length prefix.
 fn authority(frame: &[u8]) -> Option<(usize, usize)> {
     let flags = frame[4];
     let (mut from, mut padding) = (FRAME_HEADER, 0);

@@ -37,7 +37,7 @@ use quorate_node::peers::tunnel::Purpose;
 use quorate_node::ports::ConnectionInfo;
 use quorate_node::ports::socket::Socket;
 
-/// The host name that the client has asked for.
+/// The header that carries the host name by which the client has selected the keyspace.
 const ASKED_HOST: HeaderName = HeaderName::from_static("quorate-asked-host");
 
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;

@@ -63,8 +63,9 @@ pub fn restore(
     Ok(load::spawn(keyspace, Principal::Node, parts.map_ok(|part| part.blob).boxed(), IfWritten::Compare))
 }
 
-/// Checks that the keyspace has the same content as `snapshot`, and returns the keyspace's revision. The only
-/// changes allowed since the snapshot are those caused by the end of a lease.
+/// Checks that the keyspace has the same content as `snapshot`, and returns the keyspace's revision. Keys
+/// with a lease may have been deleted since the snapshot, because leases expire. Any other write is a
+/// mismatch.
 pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64, Status> {
     let mut is_any_absent = false;
     let compared = quorate_snapshot::commands(snapshot, Path::new("what was sent"), &mut |load| {
@@ -76,8 +77,8 @@ pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64,
                 own.map_or(revision.main <= state.compact_revision(), |own| own == *record)
             }),
             Load::Finish(loaded) => {
-                // Records of the snapshot may be missing from the keyspace only if the snapshot was taken
-                // during a compaction, which may have removed them since.
+                // If the snapshot was taken during a compaction, that compaction may since have removed some
+                // of the snapshot's records. Otherwise no record may be missing from the keyspace.
                 let was_compacting = loaded.finished_compaction < loaded.compact_revision;
                 (was_compacting || !is_any_absent) && is_unchanged_since(&state, &loaded)
             }

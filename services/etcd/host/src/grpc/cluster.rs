@@ -72,8 +72,8 @@ fn own_port(group: &KeyspaceReplica) -> u16 {
 }
 
 /// Removes a member. Returns the remaining members and, if known, the number of blocks left without a copy.
-/// The future must run to completion even if the client has gone, because the member accepts no blocks until
-/// its removal is completed or cancelled.
+/// Do not drop this future, even if the client has gone: the member being removed accepts no blocks until its
+/// removal is completed or cancelled.
 async fn remove(
     group: Arc<KeyspaceReplica>,
     volumes: Volumes,

@@ -1,7 +1,8 @@
-//! Deletes a keyspace, without harm to the transactions that it shares with other groups.
+//! Deletes a keyspace without breaking the transactions across groups in which it takes part.
 //!
-//! The keyspace first [retires](quorate_commit::Retirement): it refuses new transactions and finishes the
-//! others. A keyspace without a leader cannot do that. It is deleted if no transaction can be waiting for it.
+//! The keyspace first [retires](quorate_commit::Retirement): it refuses new transactions and finishes those
+//! in progress. A keyspace without a leader cannot retire. Such a keyspace is deleted only if a survey shows
+//! that no transaction can be waiting for it, or if the deletion is forced.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +19,8 @@ use super::guards::Guard;
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::transactions::RETIREMENT_LEVEL;
 
-/// How long a deletion waits for the retirement. It allows for an election, within a client's usual timeout.
+/// How long a deletion waits for the keyspace to finish its transactions. This is long enough for a leader
+/// election, but shorter than a client's usual timeout.
 const RETIREMENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 const ASK_TIMEOUT: Duration = Duration::from_millis(250);
@@ -36,7 +38,7 @@ impl Caller<'_> {
         if let Some(keyspace) = directory.keyspace(&name)
             && self.as_node().node.level.get() >= RETIREMENT_LEVEL
         {
-            // By the end of the wait, another keyspace may have this name.
+            // Delete by id, not by name: another keyspace may take the name while `retire` waits.
             change = DirectoryChange::Remove { id: keyspace.id };
             match self.retire(keyspace).await? {
                 Retirement::NotBegun => {
@@ -50,7 +52,9 @@ impl Caller<'_> {
         applied.outcome.map(drop).map_err(|error| ApiError::from(error).into())
     }
 
-    /// Returns the furthest stage that a replica has reported in time.
+    /// Asks the keyspace's replicas to retire, that is, to refuse new transactions and finish those in
+    /// progress. Polls until that is complete or `RETIREMENT_TIMEOUT` has passed. Returns the most advanced
+    /// stage that any replica has reported.
     async fn retire(&self, keyspace: &DirectoryEntry) -> Result<Retirement, ApiError> {
         let deadline = Instant::now() + RETIREMENT_TIMEOUT;
         let mut stage = Retirement::NotBegun;

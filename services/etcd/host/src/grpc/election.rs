@@ -90,7 +90,7 @@ impl Caller<'_> {
         Ok(())
     }
 
-    /// Watches a range for changes after `revision`, at which the caller has just read it.
+    /// Watches a range for changes after `revision`. The caller has just read the range at that revision.
     fn watch(&self, range: KeyRange, revision: i64) -> WatchStream {
         let create = WatchCreate { range, start_revision: revision + 1, ..WatchCreate::default() };
         WatchStream::with_watcher(self.as_node(), create)
@@ -137,7 +137,7 @@ fn leader_key(leader: Option<pb::LeaderKey>) -> Result<pb::LeaderKey, Status> {
 impl pb::election_server::Election for Service {
     type ObserveStream = Pin<Box<dyn Stream<Item = Result<pb::LeaderResponse, Status>> + Send>>;
 
-    /// Returns once the caller leads, however long that takes.
+    /// Returns once the caller has won the election, however long that takes.
     async fn campaign(
         &self,
         request: Request<pb::CampaignRequest>,

@@ -1,7 +1,7 @@
 //! Refuses commands that the [guards](quorate_group::cluster::guards) find unsafe, and says why.
 //!
-//! A client overrides a guard with the gRPC metadata `quorate-force: true`. A request field cannot serve this
-//! purpose: etcd defines one of the guarded requests, so no field can be added to it.
+//! A client overrides a guard with the gRPC metadata `quorate-force: true`. The override is not a request
+//! field, because one of the guarded requests belongs to etcd's API, and so cannot be extended.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

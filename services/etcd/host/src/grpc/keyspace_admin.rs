@@ -155,9 +155,9 @@ impl Caller<'_> {
         }
     }
 
-    /// Waits until the other members have started their replicas of a new keyspace, because they refuse its
-    /// clients until then. A majority of the replicas runs already, so a member that is down or takes too
-    /// long is not an error.
+    /// Waits until the other members have started their replicas of a new keyspace. Until then, those members
+    /// refuse the keyspace's clients. A majority of the replicas is already running, so it is not an error if
+    /// a member is down or takes too long.
     async fn wait_for_replicas(&self, created: &pb::Keyspace) {
         let (peers, end) = (&self.as_node().node.peers, Instant::now() + START_TIMEOUT);
         for member in created.replicas.iter().copied().map(NodeId) {

@@ -57,7 +57,7 @@ fn waiter_key(waiters: &KeyRange, lease: LeaseId) -> Bytes {
     Bytes::from([&waiters.key, number.as_bytes()].concat())
 }
 
-/// Returns the query for the first waiter, which holds the lock or leads.
+/// Returns the query for the first waiter, which holds the lock or has won the election.
 pub fn first_of(waiters: &KeyRange) -> Range {
     let (sort_target, sort_order) = (SortTarget::Create, SortOrder::Ascend);
     Range { range: waiters.clone(), sort_target, sort_order, limit: 1, ..Range::default() }
@@ -84,7 +84,7 @@ pub fn delete_if(key: &Bytes, revision: i64) -> Txn {
     Txn { compare: vec![created_at(key, revision)], success: vec![delete], failure: Vec::new() }
 }
 
-/// Returns the first record that an operation of a transaction has found.
+/// Returns the first record read by the transaction's operation at index `at`, if that operation is a range.
 fn found(outcome: &TxnOutcome, at: usize) -> Option<&KeyValue> {
     match &outcome.responses.get(at)?.outcome {
         OpResult::Range(range) => range.kvs.first(),
@@ -109,7 +109,7 @@ pub struct QueuePosition {
 }
 
 impl QueuePosition {
-    /// Keeps the key after the call, because the caller now has the lock or leads.
+    /// Keeps the key after the call, because the caller now holds the lock or has won the election.
     pub fn keep(mut self) {
         self.ends_with_call = false;
     }
@@ -182,9 +182,9 @@ impl Caller<'_> {
             revision,
             is_first: found(&outcome, 1).is_none_or(|first| first.create_revision == create_revision),
             found_value: before.map(|kv| kv.value.clone()),
-            // If this call created the key, it deletes the key at its end, unless the caller gets the lock or
-            // leads. A key that existed before is deleted only if the call goes on to `wait_for_turn`, which
-            // sets this flag.
+            // The transaction has succeeded if it created the key. A new key is deleted when the call ends,
+            // unless the caller gets the lock or wins the election. For a key that already existed, this flag
+            // is set later, by `wait_for_turn`.
             ends_with_call: outcome.succeeded,
             key,
         })
@@ -249,9 +249,9 @@ impl Caller<'_> {
         }
     }
 
-    /// Waits for an event, or until the watch is cancelled because the revisions that it needs were compacted
-    /// or a snapshot has replaced the state. Permissions are not checked, so the range must be one that the
-    /// caller has just read.
+    /// Waits until the watch delivers an event or is cancelled. A watch is cancelled if its revisions have
+    /// been compacted, or if a snapshot has replaced the state. Permissions are not checked, so watch only a
+    /// range that the caller has just read.
     ///
     /// # Errors
     /// Fails if the client's deadline passes, or if this member stops.

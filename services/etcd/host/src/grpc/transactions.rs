@@ -1,6 +1,7 @@
-//! Runs transactions across keyspaces for their gRPC service. That is an
-//! [`AdminService`](crate::keyspace::shared::AdminService), because groups of other kinds can take part. The
-//! exchange of messages between the groups is in [`keyspace::transactions`](crate::keyspace::transactions).
+//! Runs transactions across keyspaces on behalf of the gRPC service `Transactions`. Other kinds of groups can
+//! take part too, so that service is an [`AdminService`](crate::keyspace::shared::AdminService), defined
+//! outside this crate. The exchange of messages between the groups is in
+//! [`keyspace::transactions`](crate::keyspace::transactions).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -117,13 +118,14 @@ impl Caller<'_> {
         Ok(parts)
     }
 
-    /// Carries out the parts of a request, which must all be for keyspaces, together with the work of
-    /// `others`, groups of other kinds. Returns the response, and those results of the others that are known.
-    /// The caller must have passed [`check_cluster`](Self::check_cluster).
+    /// Runs one transaction. `request` has the parts for keyspaces, and `others` has the parts for other
+    /// kinds of groups. Returns the response with the keyspaces' results, and the encoded results of the
+    /// other groups, as far as they are known. The caller must have passed
+    /// [`check_cluster`](Self::check_cluster).
     ///
     /// # Errors
-    /// Fails if a part is invalid or has no room, or if the transaction is aborted until the deadline.
-    /// Nothing has changed then. After a timeout, the transaction may have been committed.
+    /// Fails without changing anything if a part is invalid or exceeds its keyspace's quota, or if every
+    /// attempt is aborted. May also time out, in which case the transaction may have been committed.
     pub async fn commit_parts(
         &self,
         request: pb::TransactionCommitRequest,
@@ -156,8 +158,8 @@ impl Caller<'_> {
     ) -> Result<(bool, Vec<(SiteId, Bytes)>), Status> {
         let works: Vec<_> = parts.iter().map(|part| (part.site, part.work.clone())).chain(others).collect();
         let (age, deadline) = (Age(wall_us()), self.deadline().at);
-        // As the coordinator, prefer a keyspace that this member leads. That saves two messages. If no
-        // keyspace takes part, the default one coordinates.
+        // Choose the coordinator. Prefer a keyspace that this member leads, which saves two messages. If no
+        // keyspace takes part, the default keyspace coordinates.
         let preferred = parts.iter().find(|part| part.is_led).or(parts.first());
         let coordinator = preferred.map_or(SiteId(FIRST_GROUP.into()), |part| part.site);
         let mut interval = RETRY_INTERVAL;
@@ -191,8 +193,9 @@ impl Caller<'_> {
         found.map_or_else(|| format!("(deleted group {})", site.0), |(name, _)| name.to_owned())
     }
 
-    /// Describes the transactions that are in doubt in this member's keyspaces, and those in `doubts`, which
-    /// are of other groups. The caller must have passed [`check_cluster`](Self::check_cluster).
+    /// Lists the in-doubt (prepared but undecided) transactions of this member's keyspaces. The list also
+    /// includes `doubts`, the in-doubt transactions of other kinds of groups. The caller must have passed
+    /// [`check_cluster`](Self::check_cluster).
     pub fn in_doubt(&self, mut doubts: Vec<(GroupId, InDoubt)>) -> Vec<pb::TransactionInDoubt> {
         for group in self.keyspaces().all().iter().chain([self.as_node()]) {
             let state = group.state.read();

@@ -32,7 +32,7 @@ struct AccessCalls;
 enum Request {
     /// Asks, for each keyspace with a replica on the member, whether it has users of its own.
     Replicas,
-    /// Returns once the member has applied all that the default keyspace has committed.
+    /// Asks the member to answer once it has applied all committed entries of the default keyspace.
     CatchUp,
 }
 
@@ -60,7 +60,7 @@ impl Interface for AccessCalls {
     type Error = NotCurrent;
 }
 
-/// What the members have said about their replicas of keyspaces.
+/// The members' reports on which keyspaces have users of their own.
 pub struct AccessSurvey {
     is_cluster_closed: bool,
     members: BTreeMap<u64, Replicas>,

@@ -20,9 +20,9 @@ pub fn shown_bytes(state: &State<Store>) -> i64 {
 #[derive(Debug, Default)]
 pub struct Capacity {
     quota: Mutex<Quota>,
-    /// The size of the store after the last applied entry. The quota counts both stored bytes (`in_use`) and
-    /// proposed bytes. So that no write is counted twice, `count_staged` copies this size to `in_use` only
-    /// when the applied writes stop counting as proposed.
+    /// The size of the store after the last applied entry. `count_staged` copies it to the quota's `in_use`
+    /// at the moment when the applied writes stop counting as proposed. The quota adds up stored and proposed
+    /// bytes, so an earlier update would count those writes twice.
     staged: AtomicU64,
     /// Signals that an alarm is due, or has been raised or cleared.
     pub changed: Notify,

@@ -61,11 +61,10 @@ impl KeyspaceReplica {
         self.replica.view.table().voters().filter(is_healthy).count()
     }
 
-    /// Checks, as etcd does before a member is added, that all voters are *healthy*, that is, have been
-    /// connected for a while. Before that, it checks that enough voters have *started*, that is, have
-    /// published their client URLs. The replicated table of members checks the latter too, but only
-    /// afterwards. The check is repeated here so that the client gets the same error as from etcd if both
-    /// checks fail.
+    /// Makes etcd's two checks before a member is added. First, enough voters must have *started*, that is,
+    /// have published their client URLs. Second, all voters must be *healthy*, that is, have been connected
+    /// for a while. The members table repeats the first check when the change is applied. It is made here
+    /// too, so that the client gets the same error as from etcd if both checks fail.
     ///
     /// # Errors
     /// Fails if a voter is not healthy, or if too few voters have started.

@@ -17,6 +17,6 @@ pub struct Shared {
     pub admin: &'static [AdminService],
 }
 
-/// A gRPC service by which operators manage another kind of group: its name, and its dispatch function. The
+/// The name and the dispatch function of a gRPC service for groups other than keyspaces, such as buckets. The
 /// function receives the keyspace to which the call is addressed.
 pub type AdminService = (&'static str, fn(Arc<KeyspaceReplica>, Call) -> ResponseFuture);

@@ -1,5 +1,5 @@
-//! Delivers the messages of [transactions across keyspaces](quorate_keyspace::transactions), and resends each
-//! transaction that this member's clients have requested until it is answered.
+//! Delivers the messages of [transactions across keyspaces](quorate_keyspace::transactions). A client's
+//! request for a transaction is resent to the coordinator until the outcome arrives.
 //!
 //! A result travels between members as the protobuf message that the client will get, so that a member of any
 //! release can pass it on. The replicated state stores results in another encoding.
@@ -25,11 +25,13 @@ use quorate_node::replica::ticks::wall_us;
 /// The delay before an unanswered request is repeated.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The cluster level from which keyspaces [retire](Retirement) from transactions before they are deleted.
+/// From this cluster level on, a keyspace [retires](Retirement) before it is deleted: it refuses new
+/// transactions across keyspaces, and finishes those in progress.
 pub const RETIREMENT_LEVEL: u32 = 6;
 
 impl KeyspaceReplica {
-    /// Answers [`PeerRequest::Retire`].
+    /// Answers [`PeerRequest::Retire`]: tells the keyspace to refuse new transactions across keyspaces, and
+    /// reports whether the earlier ones have finished.
     pub fn retire_here(&self) -> PeerResponse {
         self.machine.submit(Input::Retire);
         match self.state.read().retirement() {
@@ -39,8 +41,8 @@ impl KeyspaceReplica {
     }
 
     /// Sends a transaction to the keyspace that coordinates it, and awaits the outcome. Returns `None` if the
-    /// outcome cannot be learned by the deadline, and `Retired` only if nothing was done. `self` must be the
-    /// replica of the default keyspace.
+    /// outcome cannot be learned by the deadline. `Retired` means that the coordinator has been or is being
+    /// deleted, and that the transaction has not run. `self` must be the replica of the default keyspace.
     pub async fn transact(
         &self,
         coordinator: SiteId,
@@ -98,7 +100,8 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Answers this replica's message in the place of a group that has been deleted.
+    /// Handles a message from this replica to a deleted group. Builds the answer on that group's behalf, and
+    /// delivers the answer to this replica.
     fn answer_for(&self, deleted: SiteId, message: TxnMessage) {
         let answer = match message {
             TxnMessage::Message(from, message) => {
@@ -134,7 +137,8 @@ impl KeyspaceReplica {
     }
 }
 
-/// Encodes a message for another member. The results of groups that are not keyspaces stay as they are.
+/// Encodes a message for another member. Results from keyspaces are converted to protobuf; results from other
+/// kinds of groups are left unchanged.
 fn encode(mut message: TxnMessage) -> Bytes {
     let convert = |result: &mut Bytes| {
         if let Some(response) = of_state(result) {

@@ -1,6 +1,5 @@
-//! Watch streams, which connect a gRPC call to the keyspace's watch thread, which sends events to watchers.
-//! The call is either a client's `Watch`, or a call of the Lock or Election service that waits for other
-//! clients.
+//! A watch stream carries events from the keyspace's watch thread to a gRPC call. The call is either a
+//! client's `Watch`, or a call of the Lock or Election service that waits for other clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

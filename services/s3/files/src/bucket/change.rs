@@ -83,7 +83,8 @@ impl<'a> View<'a> {
         self.keys(from, prefix, 1).pop()
     }
 
-    /// Counts the keys from `from` up to `end` without visiting them, always at the newest revision.
+    /// Counts the keys from `from` up to `end` without visiting them. The count is taken at the store's
+    /// newest revision, not at this view's revision.
     pub fn count_present(&self, from: &[u8], end: &[u8]) -> u64 {
         self.store.count_present(&KeyRange { key: from.to_vec().into(), end: end.to_vec().into() })
     }

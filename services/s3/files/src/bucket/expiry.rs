@@ -98,8 +98,8 @@ impl View<'_> {
         };
         let successor = self.with_sequence(name, successor)?;
         Ok(successor.filter(|(_, newer)| newer.sequence > candidate.sequence).map(|(_, newer)| {
-            // If the latest version is a delete marker, it is stored among the noncurrent versions, and must
-            // not be counted.
+            // Count the newer noncurrent versions. If the latest version is a delete marker, it is stored
+            // among them, so subtract it.
             let count = self.count_present(&prefix, key).saturating_sub(u64::from(!has_object));
             let newer_noncurrent = u32::try_from(count).unwrap_or(u32::MAX);
             Rank::Noncurrent { since_ms: newer.modified_ms, newer_noncurrent }

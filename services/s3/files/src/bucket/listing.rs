@@ -28,7 +28,7 @@ impl View<'_> {
     }
 
     pub fn versions(&self, list: &List) -> Result<Page<Entry>, Error> {
-        // The names come from two tables, of the latest and of the noncurrent versions. Cache each table's
+        // Merge the names from two tables: the latest versions and the noncurrent ones. Cache each table's
         // next name until the page reaches it. Otherwise one table would be searched again for each name of
         // the other. That is slow at an earlier revision, where a seek passes over every deleted version.
         let (mut latest, mut other) = (Some(Vec::new()), Some(Vec::new()));

@@ -26,7 +26,8 @@ use crate::query::{Answer, Entry, List, Page, Query};
 const TIMEOUT_MS: u64 = 5_000;
 const RETRY_MS: u64 = 20;
 
-/// How long a request waits for a current directory before it tries a member that seems to hang.
+/// Before a request is sent to a member that seems to hang, the directory is refreshed. This is the timeout
+/// of that refresh.
 const CONFIRM_MS: u64 = 500;
 
 /// A handle to a bucket for the duration of a request. Once the bucket has answered, the handle stays bound
@@ -315,8 +316,8 @@ impl Bucket {
             (*member != own && store.volumes.is_suspected(*member), member ^ own)
         });
         for member in replicas {
-            // The other replicas may have refused because the bucket has moved or is deleted. Find that out
-            // before waiting for a member that seems to hang.
+            // The replicas tried so far may have refused because the bucket has been moved or deleted. So
+            // refresh the directory before waiting for a member that seems to hang.
             if member != own
                 && store.volumes.is_suspected(member)
                 && within(store.host().confirm_directory(), store.host().sleep(CONFIRM_MS)).await.is_some()

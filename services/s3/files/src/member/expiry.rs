@@ -27,9 +27,10 @@ fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
     List { after, after_version, limit: MAX_PAGE, ..List::default() }
 }
 
-/// The version that replaced the one being examined. It is seen first, because a listing has each key's
-/// versions from newest to oldest. The examined version has been noncurrent since the successor's
-/// `modified_ms`. A noncurrent version that is about to expire is skipped, and never becomes a successor.
+/// The next newer version of the key that is being examined. A listing has each key's versions from newest to
+/// oldest, so a version's successor is already known. The successor's `modified_ms` is the time at which the
+/// examined version became noncurrent. Noncurrent versions that are about to expire do not count as
+/// successors.
 struct Successor {
     key: String,
     sequence: u64,
@@ -83,9 +84,8 @@ impl Bucket {
         let (mut next, mut successor) = (Some(Default::default()), None::<Successor>);
         while let Some(place) = next {
             let page = self.versions(page_after(place)).await?;
-            // Continue the next page from the last entry's sequence number, even if that entry is a null
-            // version (S3's version with the id `null`). That id would no longer mark a position once the
-            // version has expired.
+            // Start the next page after the last entry's sequence number, not after its version id. The id
+            // may be `null`, which no longer identifies a position once that version has been deleted.
             let last = page.entries.last().filter(|_| page.next.is_some());
             next = last.map(|(key, entry)| (key.clone(), Some(VersionId::Number(entry.summary.sequence))));
             let mut candidates = Vec::new();

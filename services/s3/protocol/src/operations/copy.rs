@@ -128,10 +128,9 @@ async fn silence(mut bucket: Bucket) {
     }
 }
 
-/// Returns true if a copy to the same key rewrites the current object, and false if it restores a version. A
-/// source without a version id is the current object. S3's null version (written while versioning is off)
-/// also counts as the current object while it is the latest, because a write can replace it. A write never
-/// replaces a numbered version.
+/// For a copy onto the source's own key, returns true if the source is the current object, which a concurrent
+/// write could replace. That is the case if the source has no version id, or if it has the id `null` and is
+/// the latest version. Returns false for a numbered version, which no write replaces.
 async fn is_in_place(source: &mut Found, at: &Location) -> S3Result<bool> {
     match parse_version(at.version_id.as_deref())? {
         None => Ok(true),

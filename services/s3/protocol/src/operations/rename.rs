@@ -28,8 +28,9 @@ fn resource(key: &str, is_folder: bool) -> Resource<'_> {
     if is_folder { Resource::Folder(key) } else { Resource::Object(key) }
 }
 
-/// Checks the rights for a rename, and returns the bucket and the checked operation. A rename reads and
-/// deletes its source, and writes its destination. Tags move with the object.
+/// Checks the rights for a rename. Returns the bucket, and the rename operation with the checks that must run
+/// in the same command. A rename reads and deletes its source, and writes its destination. Tags move with the
+/// object.
 pub async fn prepare(
     rights: &Rights<'_>,
     (from, mut source): (&str, Condition),

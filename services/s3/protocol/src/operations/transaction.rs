@@ -198,8 +198,8 @@ fn in_step(at: usize, mut error: S3Error) -> S3Error {
 /// The operations of the single command that executes all steps of a transaction.
 #[derive(Default)]
 struct Plan {
-    /// Checks that the data which was read to prepare the steps has not changed since. In the command, these
-    /// checks precede `operations`, which has one operation for each step.
+    /// Operations that fail if the data read to prepare the steps has changed. In the command, they precede
+    /// `operations`, which has one operation for each step.
     checks: Vec<Operation>,
     operations: Vec<Operation>,
     copied_blobs: usize,

@@ -45,9 +45,9 @@ const SUBRESOURCES: [(&str, &str, &str); 14] = [
     ("versions", "GET", ""),
 ];
 
-/// The S3 subresources that are not supported, and are refused. If a parameter is neither here nor in
-/// `SUBRESOURCES`, a read ignores it, as in S3. A write refuses it, unless the function `subresource` allows
-/// it.
+/// The unsupported S3 subresources. A request with one of these query parameters is refused. A read ignores
+/// other unknown parameters, as in S3. A write refuses those too, with the exceptions listed in the function
+/// `subresource`.
 const UNSUPPORTED: &str = "abac accelerate analytics annotation default-storage-class encryption intelligent-tiering \
     inventory legal-hold logging metadataAnnotationTable metadataConfiguration metadataInventoryTable \
     metadataJournalTable metadataTable metrics notification object-lock ownershipControls policyStatus \
@@ -108,7 +108,7 @@ fn subresource(method: &Method, target: &Target) -> S3Result<Option<&'static str
     }
     let (mut found, mut others) = (None, Vec::new());
     for (at, (name, _)) in target.query.iter().enumerate() {
-        // Refuse a repeated parameter: a signature of version 2 would not cover the repetition.
+        // Refuse a repeated parameter: AWS Signature Version 2 would cover only one of its occurrences.
         if target.query[..at].iter().any(|(earlier, _)| earlier == name) {
             return Err(s3_error!(InvalidArgument, "the parameter {name} is there twice"));
         }

@@ -113,7 +113,7 @@ fn events() {
     assert_eq!(watch::event(&delete, Some(kv("w"))), wanted);
 }
 
-/// One event may go to many watchers, so the conversion must share its bytes and not copy them.
+/// One event may go to many watchers, so the conversion must share the event's bytes, not copy them.
 #[test]
 fn events_share_their_bytes() {
     let key = bytes::Bytes::from(vec![b'k'; 64]);

@@ -30,7 +30,7 @@ pub fn frame(message: TypeId, json: &[u8]) -> Result<Bytes, Status> {
     Ok(frame.into())
 }
 
-/// Returns a gRPC message that has these bytes in its field 1.
+/// Returns a length-prefixed gRPC message whose protobuf field number 1 holds `data`.
 fn raw_frame(data: &[u8]) -> Bytes {
     let mut frame = Vec::with_capacity(data.len() + 2 * PREFIX_BYTES);
     frame.resize(PREFIX_BYTES, 0);

@@ -61,9 +61,9 @@ fn store(group: &KeyspaceReplica) -> Vec<Family> {
     let watch_streams = group.watch_streams.load(Ordering::Relaxed) as i64;
     vec![
         one(Gauge, "etcd_server_quota_backend_bytes", "Quota of the store", quota),
-        // etcd's alerting rules compare the total size with the quota. They also take the total size minus
-        // the size in use as the space that a defragmentation would free. Here the quota limits the size in
-        // use, and no defragmentation is needed. So both metrics report the size in use.
+        // Both metrics report the size in use, to suit etcd's alerting rules. Those rules compare the total
+        // size with the quota, which here limits the size in use. They also advise a defragmentation if the
+        // two sizes are far apart, and Quorate never needs one.
         one(Gauge, "etcd_mvcc_db_total_size_in_bytes", "Size of the data, as the quota counts it", in_use),
         one(Gauge, "etcd_mvcc_db_total_size_in_use_in_bytes", "The same", in_use),
         one(Gauge, "quorate_state_file_bytes", "Size of the state's file", file_bytes),

@@ -56,8 +56,8 @@ pub fn families(keyspaces: &Keyspaces) -> Vec<Family> {
     ]
 }
 
-/// Returns the percentage of the quota that each of the fullest keyspaces uses. These need not be the busiest
-/// keyspaces.
+/// Returns the quota usage, in percent, of the keyspaces that are closest to their quotas. These need not be
+/// the busiest keyspaces.
 fn fullest(groups: &[Arc<KeyspaceReplica>]) -> Family {
     let percent = |group: &Arc<KeyspaceReplica>| {
         let Scope::Keyspace { name, .. } = &group.scope else { return None };
